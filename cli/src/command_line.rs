@@ -72,9 +72,13 @@ impl Arguments {
         // Our own verb says best what is missing.
         let is_foreign = error.kind() == clap::error::ErrorKind::InvalidSubcommand;
         let mut result = Err(error);
-        for reading in other_platforms::readings(&texts) {
-            match Self::parse_exactly(&reading.into_iter().map(OsString::from).collect::<Vec<_>>())
-            {
+        for candidate in other_platforms::interpretations(&texts) {
+            match Self::parse_exactly(
+                &candidate
+                    .into_iter()
+                    .map(OsString::from)
+                    .collect::<Vec<_>>(),
+            ) {
                 Ok(arguments) => return Ok(arguments),
                 Err(error) if is_foreign => result = Err(error),
                 Err(_) => {}
@@ -261,89 +265,91 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Machine => wait(machine::run(global)),
         Verb::Agent(verb) => agent::run(*verb, output),
         Verb::Login(verb) => wait(login::run(&verb, global)),
-        Verb::Logout => connected(global, &(), async |cluster, ()| login::end(cluster).await),
+        Verb::Logout => with_connection(global, &(), async |cluster, ()| login::end(cluster).await),
         Verb::Init(verb) => init::run(&verb, output),
         Verb::New(verb) => new::run(&verb, output),
         Verb::Validate(verb) => validate::run(&verb, output),
         Verb::Deploy(verb) => wait(deploy::run(&verb, global)),
-        Verb::Status(verb) => connected(global, &verb, status::run),
-        Verb::Top(verb) => connected(global, &verb, top::run),
-        Verb::Run(verb) => connected(global, &verb, run::run),
-        Verb::Exec(verb) => connected(global, &verb, run::exec),
-        Verb::Env(verb) => connected(global, &verb, env::run),
-        Verb::Release(verb) => connected(global, &verb, release::run),
-        Verb::Open(verb) => connected(global, &verb, open::run),
-        Verb::Rollback(verb) => connected(global, &verb, rollback::run),
-        Verb::Restart(verb) => connected(global, &verb, restart::run),
-        Verb::Keep(verb) => connected(global, &verb, keep::run),
+        Verb::Status(verb) => with_connection(global, &verb, status::run),
+        Verb::Top(verb) => with_connection(global, &verb, top::run),
+        Verb::Run(verb) => with_connection(global, &verb, run::run),
+        Verb::Exec(verb) => with_connection(global, &verb, run::exec),
+        Verb::Env(verb) => with_connection(global, &verb, env::run),
+        Verb::Release(verb) => with_connection(global, &verb, release::run),
+        Verb::Open(verb) => with_connection(global, &verb, open::run),
+        Verb::Rollback(verb) => with_connection(global, &verb, rollback::run),
+        Verb::Restart(verb) => with_connection(global, &verb, restart::run),
+        Verb::Keep(verb) => with_connection(global, &verb, keep::run),
         Verb::Git(verb) => wait(git::run(&verb, global)),
         Verb::Service(service::ServiceVerb::Client(verb)) => Ok(service_tools::run(&verb)?),
         Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => {
             service::force_primary(&verb, output)
         }
-        Verb::Service(verb) => connected(global, &verb, service::run),
-        Verb::Offer(verb) => connected(global, &verb, offer::run),
-        Verb::Domain(verb) => connected(global, &verb, domain::run),
-        Verb::Access(verb) => connected(global, &verb, rules::access::run),
-        Verb::Maintenance(verb) => connected(global, &verb, rules::maintenance::run),
-        Verb::ErrorPage(verb) => connected(global, &verb, rules::error_page::run),
-        Verb::Cert(verb) => connected(global, &verb, cert::run),
+        Verb::Service(verb) => with_connection(global, &verb, service::run),
+        Verb::Offer(verb) => with_connection(global, &verb, offer::run),
+        Verb::Domain(verb) => with_connection(global, &verb, domain::run),
+        Verb::Access(verb) => with_connection(global, &verb, rules::access::run),
+        Verb::Maintenance(verb) => with_connection(global, &verb, rules::maintenance::run),
+        Verb::ErrorPage(verb) => with_connection(global, &verb, rules::error_page::run),
+        Verb::Cert(verb) => with_connection(global, &verb, cert::run),
         Verb::Repository(repository::RepositoryVerb::Remote(verb)) => {
             wait(git::run(&git::GitVerb::Remote(verb), global))
         }
-        Verb::Repository(verb) => connected(global, &verb, repository::run),
-        Verb::Registry(verb) => connected(global, &verb, registry::run),
+        Verb::Repository(verb) => with_connection(global, &verb, repository::run),
+        Verb::Registry(verb) => with_connection(global, &verb, registry::run),
         Verb::Promote(verb) => wait(promote::run(&verb, global)),
         Verb::Publish(verb) => wait(publish::run(&verb, global)),
-        Verb::Usage(verb) => connected(global, &verb, usage::run),
-        Verb::Delete(verb) => connected(global, &verb, delete::run),
-        Verb::Scale(verb) => connected(global, &verb, scale::run),
-        Verb::Logs(verb) => connected(global, &verb, logs::run),
-        Verb::LogDrain(verb) => connected(global, &verb, log_drain::run),
-        Verb::Job(verb) => connected(global, &verb, job::run),
-        Verb::Cron(verb) => connected(global, &verb, cron::run),
-        Verb::Route(verb) => connected(global, &verb, route::run),
-        Verb::Runtime(verb) => connected(global, &verb, runtime::run),
-        Verb::Console => connected(global, &(), async |cluster, ()| console::run(cluster).await),
-        Verb::Why(verb) => connected(global, &verb, why::run),
-        Verb::Notify(verb) => connected(global, &verb, notify::run),
-        Verb::User(verb) => connected(global, &verb, user::run),
+        Verb::Usage(verb) => with_connection(global, &verb, usage::run),
+        Verb::Delete(verb) => with_connection(global, &verb, delete::run),
+        Verb::Scale(verb) => with_connection(global, &verb, scale::run),
+        Verb::Logs(verb) => with_connection(global, &verb, logs::run),
+        Verb::LogDrain(verb) => with_connection(global, &verb, log_drain::run),
+        Verb::Job(verb) => with_connection(global, &verb, job::run),
+        Verb::Cron(verb) => with_connection(global, &verb, cron::run),
+        Verb::Route(verb) => with_connection(global, &verb, route::run),
+        Verb::Runtime(verb) => with_connection(global, &verb, runtime::run),
+        Verb::Console => {
+            with_connection(global, &(), async |cluster, ()| console::run(cluster).await)
+        }
+        Verb::Why(verb) => with_connection(global, &verb, why::run),
+        Verb::Notify(verb) => with_connection(global, &verb, notify::run),
+        Verb::User(verb) => with_connection(global, &verb, user::run),
         Verb::Token(verb) => match verb.data_dir() {
             Some(path) => {
-                wait(async { token::run(&Connection::of_node(path, global)?, &verb).await })
+                wait(async { token::run(&Connection::for_node(path, global)?, &verb).await })
             }
-            None => connected(global, &verb, token::run),
+            None => with_connection(global, &verb, token::run),
         },
-        Verb::Audit(verb) => connected(global, &verb, audit::run),
-        Verb::Workspace(verb) => connected(global, &verb, workspace::run),
+        Verb::Audit(verb) => with_connection(global, &verb, audit::run),
+        Verb::Workspace(verb) => with_connection(global, &verb, workspace::run),
         Verb::Cluster(cluster::ClusterVerb::Init(verb)) => cluster::init::run(&verb, output),
         Verb::Cluster(cluster::ClusterVerb::Recover(verb)) => {
             wait(cluster::recover::run(&verb, output))
         }
         Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => {
-            connected(global, &verb, up::upgrade::run)
+            with_connection(global, &verb, up::upgrade::run)
         }
-        Verb::Cluster(verb) => connected(global, &verb, cluster::run),
-        Verb::WhatIf(verb) => connected(global, &verb, what_if::run),
-        Verb::Node(verb) => connected(global, &verb, node::run),
+        Verb::Cluster(verb) => with_connection(global, &verb, cluster::run),
+        Verb::WhatIf(verb) => with_connection(global, &verb, what_if::run),
+        Verb::Node(verb) => with_connection(global, &verb, node::run),
         Verb::Completions(verb) => completions::run(&verb, Arguments::definition(), output),
         Verb::ManPages(verb) => man_pages::run(&verb, Arguments::definition()),
     }
 }
 
 /// Runs a verb that talks to the cluster. After a success, the login learns the URLs of all pacemakers.
-pub(crate) fn connected<T>(
+pub(crate) fn with_connection<T>(
     global: &GlobalArguments,
     arguments: &T,
     verb: impl AsyncFnOnce(&Connection, &T) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     wait(async {
         let connection = Connection::to_workspace(global).await?;
-        let done = verb(&connection, arguments).await;
-        if done.as_ref().err().is_none_or(|error| error.is_told) {
+        let result = verb(&connection, arguments).await;
+        if result.as_ref().err().is_none_or(|error| error.is_reported) {
             access::refresh(&connection.client, &connection.url).await;
         }
-        done
+        result
     })
 }
 

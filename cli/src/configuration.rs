@@ -35,23 +35,23 @@ const DEFAULT_DATA_DIRECTORY: &str = "/var/lib/paasmaker";
 /// The settings of flags and variables, then those of the file.
 pub(crate) fn settings(
     configuration: &ConfigurationArguments,
-    given: NodeSettings,
+    overrides: NodeSettings,
 ) -> Result<NodeSettings, CommandError> {
     let file = match &configuration.config {
         Some(path) => read(path)?,
-        None => match present(DEFAULT_PATHS.map(Path::new))[..] {
+        None => match existing_files(DEFAULT_PATHS.map(Path::new))[..] {
             [] => NodeSettings::default(),
             [path] => read(path)?,
             [path, other, ..] => {
-                let (read_one, other) = (path.display(), other.display());
+                let (chosen, other) = (path.display(), other.display());
                 write_stderr(&format!(
-                    "notice: ignored {other}, because {read_one} exists too"
+                    "notice: ignored {other}, because {chosen} exists too"
                 ));
                 read(path)?
             }
         },
     };
-    Ok(given.or(file))
+    Ok(overrides.or(file))
 }
 
 /// The data directory of these settings.
@@ -63,7 +63,7 @@ pub(crate) fn data_directory(settings: &NodeSettings) -> PathBuf {
 }
 
 /// The files that exist, or whose existence cannot be checked.
-fn present<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<&'a Path> {
+fn existing_files<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<&'a Path> {
     let is_absent = |error: std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
     let paths = paths.into_iter();
     paths
@@ -72,15 +72,15 @@ fn present<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<&'a Path> {
 }
 
 fn read(path: &Path) -> Result<NodeSettings, CommandError> {
-    let doing = format!("read the configuration in {}", path.display());
+    let action = format!("read the configuration in {}", path.display());
     let mut bytes = Vec::new();
     fs::File::open(path)
         .and_then(|file| file.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes))
-        .map_err(|error| CommandError::file(&doing, &error))?;
+        .map_err(|error| CommandError::file(&action, &error))?;
     if bytes.len() as u64 > FILE_MAX_BYTES {
         return Err(CommandError::new(
             code::FILE,
-            doing,
+            action,
             format!("the file is larger than {FILE_MAX_BYTES} bytes"),
         ));
     }
@@ -91,7 +91,7 @@ fn read(path: &Path) -> Result<NodeSettings, CommandError> {
         },
         Err(unread) => (unread.readable.clone(), vec![Fault::from(unread)]),
     };
-    let error = CommandError::faults(code::CONFIGURATION_INVALID, doing, path, &text, faults);
+    let error = CommandError::faults(code::CONFIGURATION_INVALID, action, path, &text, faults);
     Err(error.next(
         "correct the file; `pm agent --help` and docs/reference/configuration.md list the keys",
     ))
@@ -114,7 +114,7 @@ fn parse(text: &str) -> Result<NodeSettings, Vec<Fault>> {
             .find(|flag| *flag.get_id() == setting.key);
         match flag.map(|flag| value(&flags, flag, &setting)) {
             Some(Ok(value)) => settings = settings.or(value),
-            Some(Err(why)) => faults.push(setting.fault(why)),
+            Some(Err(reason)) => faults.push(setting.fault(reason)),
             None => {}
         }
     }
@@ -127,17 +127,17 @@ fn parse(text: &str) -> Result<NodeSettings, Vec<Fault>> {
 
 /// The settings with only this one set.
 fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings, String> {
-    let takes_several = matches!(flag.get_action(), ArgAction::Append);
+    let is_repeatable = matches!(flag.get_action(), ArgAction::Append);
     let named;
     let texts = match &setting.value {
         SettingValue::Nothing => return Ok(NodeSettings::default()),
         SettingValue::Text(text) => std::slice::from_ref(text),
         // A flag cannot express this.
-        SettingValue::List(texts) if texts.is_empty() && takes_several => {
+        SettingValue::List(texts) if texts.is_empty() && is_repeatable => {
             let empty = serde_json::json!({ setting.key.as_str(): [] });
             return serde_json::from_value(empty).map_err(|_| "found an empty list".to_owned());
         }
-        SettingValue::List(texts) if takes_several => texts.as_slice(),
+        SettingValue::List(texts) if is_repeatable => texts.as_slice(),
         SettingValue::List(_) => return Err("found a list; one value is allowed".to_owned()),
         SettingValue::Map(tags) if setting.key == TAGS => {
             let tag = |(key, value): (&String, &serde_json::Value)| NodeTag {
@@ -258,7 +258,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
 
     #[test]
     fn what_is_wrong_is_said_at_its_place_in_the_words_of_the_file() {
-        for (text, place, key, message) in [
+        for (text, position, key, message) in [
             (
                 "name: one\nroutr_port: 80\n",
                 (2, 1),
@@ -300,20 +300,20 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
             ),
             ("zone: a\nname one\n", (2, 1), "", "this line has no colon"),
         ] {
-            let (line, column, path, said) = fault(text);
+            let (line, column, path, actual) = fault(text);
             assert_eq!(
                 ((line, column), path.as_str()),
-                (place, key),
-                "{text}: {said}"
+                (position, key),
+                "{text}: {actual}"
             );
-            assert!(said.contains(message), "{text}: {said}");
+            assert!(actual.contains(message), "{text}: {actual}");
         }
     }
 
     #[test]
     fn a_file_that_says_nothing_is_no_fault() {
-        for nothing in ["", "# nothing\n---\n", "~\n"] {
-            assert!(parse(nothing).unwrap() == NodeSettings::default());
+        for empty in ["", "# nothing\n---\n", "~\n"] {
+            assert!(parse(empty).unwrap() == NodeSettings::default());
         }
     }
 
@@ -337,7 +337,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
             "{}",
             error.rendered
         );
-        let nowhere = read(Path::new("/nowhere/paasmaker.yml")).unwrap_err();
-        assert!(nowhere.doing.contains("/nowhere/paasmaker.yml"));
+        let not_found = read(Path::new("/nowhere/paasmaker.yml")).unwrap_err();
+        assert!(not_found.action.contains("/nowhere/paasmaker.yml"));
     }
 }

@@ -22,7 +22,7 @@ use crate::connection::access::{Access, GlobalArguments};
 use crate::error::{CommandError, code};
 use crate::terminal::output::Output;
 use crate::terminal::progress::Progress;
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value::NodeArgument;
 
 /// The longest wait for the list of workspaces, which adds to the time that an unreachable cluster takes.
@@ -68,7 +68,10 @@ impl Connection {
     }
 
     /// A connection to the agent of this machine, authenticated as its node.
-    pub(crate) fn of_node(data_dir: &Path, global: &GlobalArguments) -> Result<Self, CommandError> {
+    pub(crate) fn for_node(
+        data_dir: &Path,
+        global: &GlobalArguments,
+    ) -> Result<Self, CommandError> {
         let (identity, addresses) = agent::running_node(data_dir)?;
         let failed = |error: &dyn std::error::Error| {
             CommandError::new(
@@ -110,24 +113,24 @@ impl Connection {
         self.url.split(',').next().unwrap_or_default()
     }
 
-    /// Describes an error of the API while `doing` something.
+    /// Describes an error of the API while `action` something.
     pub(crate) fn failed(
         &self,
-        doing: impl Into<String>,
+        action: impl Into<String>,
     ) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
-        let doing = doing.into();
-        move |error| CommandError::api(doing, &self.url, &error)
+        let action = action.into();
+        move |error| CommandError::api(action, &self.url, &error)
     }
 
-    /// Reads a resource. `doing` completes "could not …" in the error.
+    /// Reads a resource. `action` completes "could not …" in the error.
     pub(crate) async fn get<P: Names + Send, A: DeserializeOwned>(
         &self,
         endpoint: &Endpoint<P, NoQuery, (), Json<A>>,
         names: P,
-        doing: &str,
+        action: &str,
     ) -> Result<A, CommandError> {
         let response = self.client.get(endpoint, names, &NoQuery {}).await;
-        response.map_err(self.failed(doing))
+        response.map_err(self.failed(action))
     }
 
     /// Makes a change once, even if the request has to be repeated.
@@ -140,11 +143,11 @@ impl Connection {
         endpoint: &Endpoint<P, NoQuery, B, A>,
         names: P,
         body: &B::Value,
-        doing: &str,
+        action: &str,
     ) -> Result<A::Value, CommandError> {
         let key = idempotency_key()?;
         let response = self.client.change(endpoint, names, body, Some(&key)).await;
-        response.map_err(self.failed(doing))
+        response.map_err(self.failed(action))
     }
 
     /// Fails if the workspace does not exist, because a misspelled one looks like an empty one.
@@ -153,9 +156,9 @@ impl Connection {
     }
 
     async fn check_other_workspace(&self, wanted: &WorkspaceStub) -> Result<(), CommandError> {
-        let doing = format!("look into workspace `{wanted}`");
+        let action = format!("look into workspace `{wanted}`");
         let workspaces = self.client.workspaces().await;
-        let workspaces = workspaces.map_err(self.failed(doing.clone()))?;
+        let workspaces = workspaces.map_err(self.failed(action.clone()))?;
         let names: Vec<&str> = workspaces
             .iter()
             .map(|workspace| workspace.stub.as_str())
@@ -167,7 +170,7 @@ impl Connection {
             "workspaces: {}",
             names[..names.len().min(NAMES_LISTED)].join(", ")
         );
-        Err(CommandError::new(code::NOT_FOUND, doing, "there is no such workspace").next(next))
+        Err(CommandError::new(code::NOT_FOUND, action, "there is no such workspace").next(next))
     }
 
     /// Looks an application up by its name.
@@ -198,23 +201,23 @@ impl Connection {
         workspace: &WorkspaceStub,
         name: &ApplicationName,
     ) -> Result<ApplicationView, CommandError> {
-        let doing = format!("find `{name}` in workspace `{workspace}`");
+        let action = format!("find `{name}` in workspace `{workspace}`");
         let found = self
             .client
             .applications(Some(workspace), Some(name.as_str()))
             .await
-            .map_err(self.failed(doing.clone()))?;
-        let is_meant = |view: &ApplicationView| name.is_same(&view.name);
-        if let Some(view) = found.into_iter().find(is_meant) {
+            .map_err(self.failed(action.clone()))?;
+        let is_match = |view: &ApplicationView| name.is_same(&view.name);
+        if let Some(view) = found.into_iter().find(is_match) {
             return Ok(view);
         }
         let mut others = self
             .client
             .applications(Some(workspace), None)
             .await
-            .map_err(self.failed(doing.clone()))?;
+            .map_err(self.failed(action.clone()))?;
         // Pacemakers of the first release compare names exactly.
-        if let Some(found) = others.iter().position(is_meant) {
+        if let Some(found) = others.iter().position(is_match) {
             return Ok(others.swap_remove(found));
         }
         if others.is_empty() {
@@ -222,7 +225,7 @@ impl Connection {
         }
         let names: Vec<&str> = others.iter().map(|view| view.name.as_str()).collect();
         Err(
-            CommandError::new(code::NOT_FOUND, doing, NO_SUCH_APPLICATION).next(not_found_hint(
+            CommandError::new(code::NOT_FOUND, action, NO_SUCH_APPLICATION).next(not_found_hint(
                 name.as_str(),
                 &names,
                 workspace,
@@ -247,15 +250,15 @@ impl Connection {
             NodeArgument::Number(number) => return Ok(*number),
             NodeArgument::Name(name) => name,
         };
-        let doing = format!("find node `{name}`");
+        let action = format!("find node `{name}`");
         let nodes = self.client.nodes().await;
-        let nodes = nodes.map_err(self.failed(doing.clone()))?;
+        let nodes = nodes.map_err(self.failed(action.clone()))?;
         let named: Vec<NodeId> = nodes
             .iter()
             .filter(|node| node.description.name.eq_ignore_ascii_case(name))
             .map(|node| node.id)
             .collect();
-        let why = match named.as_slice() {
+        let reason = match named.as_slice() {
             [node] => return Ok(*node),
             [] => "no node has that name".to_owned(),
             several => {
@@ -263,7 +266,7 @@ impl Connection {
                 format!("several nodes have that name: {}", numbers.join(", "))
             }
         };
-        Err(CommandError::new(code::NOT_FOUND, doing, why)
+        Err(CommandError::new(code::NOT_FOUND, action, reason)
             .next("`pm node list` shows the nodes; a number identifies exactly one"))
     }
 }
@@ -278,7 +281,7 @@ fn not_found_hint(name: &str, names: &[&str], workspace: &WorkspaceStub) -> Stri
     let mut hint = if names.is_empty() {
         format!(
             "deploy it first with `pm deploy {}`, or name another workspace with --workspace",
-            typed_in("DIR", workspace)
+            with_workspace("DIR", workspace)
         )
     } else {
         let mut hint = format!(

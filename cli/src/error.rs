@@ -65,17 +65,19 @@ pub(crate) mod code {
 
 /// An error of a verb. It is boxed to keep `Result` small.
 #[derive(Clone, Debug)]
-pub(crate) struct CommandError(Box<Facts>);
+pub(crate) struct CommandError(Box<ErrorDetails>);
 
 /// Everything known about an error.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Facts {
+pub(crate) struct ErrorDetails {
     /// A stable code, for programs.
     pub(crate) code: String,
     /// What was tried: completes "could not …".
-    pub(crate) doing: String,
+    #[serde(rename = "doing")]
+    pub(crate) action: String,
     /// Why it failed, in sentences.
-    pub(crate) why: String,
+    #[serde(rename = "why")]
+    pub(crate) reason: String,
     /// What to do next.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<String>,
@@ -99,21 +101,21 @@ pub(crate) struct Facts {
     pub(crate) exit_code: u8,
     /// True if everything has been printed already, and only the exit code is missing.
     #[serde(skip)]
-    pub(crate) is_told: bool,
+    pub(crate) is_reported: bool,
 }
 
 /// The exit code of a failure.
 const EXIT_FAILED: u8 = 1;
 /// The exit code if the request succeeded, but the result is bad; 2 means wrong usage.
-const EXIT_BAD_NEWS: u8 = 3;
+const EXIT_PROBLEMS: u8 = 3;
 
 impl CommandError {
     /// An error without advice.
-    pub(crate) fn new(code: &str, doing: impl Into<String>, why: impl Into<String>) -> Self {
-        Self(Box::new(Facts {
+    pub(crate) fn new(code: &str, action: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self(Box::new(ErrorDetails {
             code: code.to_owned(),
-            doing: doing.into(),
-            why: why.into(),
+            action: action.into(),
+            reason: reason.into(),
             next: None,
             output: String::new(),
             is_output_shown: false,
@@ -121,44 +123,44 @@ impl CommandError {
             rendered: String::new(),
             job: None,
             exit_code: EXIT_FAILED,
-            is_told: false,
+            is_reported: false,
         }))
     }
 
     /// The request succeeded, but its result, which has been printed, shows problems.
-    pub(crate) fn bad_news() -> Self {
+    pub(crate) fn problems_found() -> Self {
         let mut error = Self::new(code::PROBLEMS, "find everything well", "there are problems")
-            .exit_code(EXIT_BAD_NEWS);
-        error.is_told = true;
+            .exit_code(EXIT_PROBLEMS);
+        error.is_reported = true;
         error
     }
 
     /// The user's command ended with this code, and has printed its own errors.
-    pub(crate) fn told(exit_code: u8) -> Self {
+    pub(crate) fn silent_exit(exit_code: u8) -> Self {
         let mut error = Self::new(code::FAILED, "succeed", "the command failed");
         error.exit_code = exit_code;
-        error.is_told = true;
+        error.is_reported = true;
         error
     }
 
     /// A failure to read or write something on this machine.
-    pub(crate) fn file(doing: impl Into<String>, error: &io::Error) -> Self {
-        Self::new(code::FILE, doing, cause::reason(error))
+    pub(crate) fn file(action: impl Into<String>, error: &io::Error) -> Self {
+        Self::new(code::FILE, action, cause::reason(error))
     }
 
     /// One of our own files was changed by someone else.
-    pub(crate) fn damaged(doing: impl Into<String>, error: &serde_json::Error) -> Self {
-        let why = format!(
+    pub(crate) fn damaged(action: impl Into<String>, error: &serde_json::Error) -> Self {
+        let reason = format!(
             "the file is damaged on line {}: pm did not write this",
             error.line()
         );
-        Self::new(code::FILE, doing, why)
+        Self::new(code::FILE, action, reason)
     }
 
     /// The faults of a file that a person wrote, each with its line of `text`.
     pub(crate) fn faults(
         code: &str,
-        doing: impl Into<String>,
+        action: impl Into<String>,
         path: &Path,
         text: &str,
         faults: Vec<Fault>,
@@ -168,7 +170,7 @@ impl CommandError {
             1 => "1 fault".to_owned(),
             several => format!("{several} faults"),
         };
-        let mut error = Self::new(code, doing, format!("{path} has {count}"));
+        let mut error = Self::new(code, action, format!("{path} has {count}"));
         error.rendered = render_faults(&path, text, &faults);
         error.faults = faults;
         error
@@ -208,20 +210,20 @@ impl CommandError {
 
     /// An error that the API reported, or a failure to reach it.
     pub(crate) fn api(
-        doing: impl Into<String>,
+        action: impl Into<String>,
         url: &str,
         error: &pacemaker_client::Error,
     ) -> Self {
         if let Some(problem) = error.problem()
             && problem.code == ROUTER_ANSWERED
         {
-            let why = format!("{url} is a router, not the API");
-            return Self::new(ROUTER_ANSWERED, doing, why)
+            let reason = format!("{url} is a router, not the API");
+            return Self::new(ROUTER_ANSWERED, action, reason)
                 .next("use the port of the API, which is 4250 by default");
         }
         if let Some(problem) = error.problem().filter(|_| error.is_unreachable()) {
             // A pacemaker responded, but cannot do this now.
-            return Self::new(&problem.code, doing, problem.words()).next(
+            return Self::new(&problem.code, action, problem.message()).next(
                 "try again; `pm cluster status` shows what is wrong. Applications keep running in the meantime",
             );
         }
@@ -234,13 +236,13 @@ impl CommandError {
             } else {
                 "start a cluster on this machine with `pm dev`, or choose yours with --url or `pm login URL`".to_owned()
             };
-            let why = format!("could not reach a pacemaker at {url}: {cause}");
-            return Self::new(code::UNREACHABLE, doing, why).next(next);
+            let reason = format!("could not reach a pacemaker at {url}: {cause}");
+            return Self::new(code::UNREACHABLE, action, reason).next(next);
         }
         let Some(problem) = error.problem() else {
-            return Self::new(code::FAILED, doing, error_chain(error));
+            return Self::new(code::FAILED, action, error_chain(error));
         };
-        let mut result = Self::new(&problem.code, doing, problem.words());
+        let mut result = Self::new(&problem.code, action, problem.message());
         result.faults.clone_from(&problem.faults);
         if problem.code == "login_refused" {
             // The message already says what to do.
@@ -262,8 +264,8 @@ impl CommandError {
 
     /// The error as text, for people.
     pub(crate) fn human(&self) -> String {
-        let mut text = format!("error: could not {}\n", printable(&self.doing));
-        for (index, line) in printable(&self.why).lines().enumerate() {
+        let mut text = format!("error: could not {}\n", printable(&self.action));
+        for (index, line) in printable(&self.reason).lines().enumerate() {
             let label = if index == 0 { "why: " } else { "     " };
             text.push_str("  ");
             text.push_str(label);
@@ -316,7 +318,7 @@ impl CommandError {
 
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "could not {}: {}", self.doing, self.why)
+        write!(f, "could not {}: {}", self.action, self.reason)
     }
 }
 
@@ -331,15 +333,15 @@ impl From<service_tools::ToolError> for CommandError {
 }
 
 impl Deref for CommandError {
-    type Target = Facts;
+    type Target = ErrorDetails;
 
-    fn deref(&self) -> &Facts {
+    fn deref(&self) -> &ErrorDetails {
         &self.0
     }
 }
 
 impl DerefMut for CommandError {
-    fn deref_mut(&mut self) -> &mut Facts {
+    fn deref_mut(&mut self) -> &mut ErrorDetails {
         &mut self.0
     }
 }

@@ -40,7 +40,7 @@ fn main() -> ExitCode {
             return match ssh_session::words() {
                 Ok(words) => match Arguments::read(words.clone()) {
                     Ok(arguments) => finish(&words, ssh_session::run(arguments)),
-                    Err(error) => tell_misuse(&words, &error),
+                    Err(error) => report_usage_error(&words, &error),
                 },
                 Err(error) => finish(&[], Err(error)),
             };
@@ -66,17 +66,17 @@ fn parse_and_run(words: &[OsString]) -> ExitCode {
         .then(|| IncompleteLine::new(words))
         .flatten()
     else {
-        return tell_misuse(words, &error);
+        return report_usage_error(words, &error);
     };
     match line.complete().transpose() {
         Some(arguments) => finish(words, arguments.and_then(command_line::run)),
-        None => tell_misuse(words, &line.explain(error)),
+        None => report_usage_error(words, &line.explain(error)),
     }
 }
 
 /// Improves the error of a line such as `pm keep uploads`, where a word was taken for the application.
 fn advise(words: &[OsString], error: CommandError) -> CommandError {
-    let is_unknown = error.why == connection::NO_SUCH_APPLICATION;
+    let is_unknown = error.reason == connection::NO_SUCH_APPLICATION;
     match is_unknown.then(|| IncompleteLine::new(words)?.advice()) {
         Some(Some(advice)) => error.next(advice),
         _ => error,
@@ -88,8 +88,8 @@ fn finish(words: &[OsString], result: Result<(), CommandError>) -> ExitCode {
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };
-    if !error.is_told {
-        let text = if asks_for_json(words) {
+    if !error.is_reported {
+        let text = if wants_json(words) {
             error.json()
         } else {
             error.human()
@@ -104,7 +104,7 @@ fn finish(words: &[OsString], result: Result<(), CommandError>) -> ExitCode {
 }
 
 /// True if the arguments ask for JSON, even if they cannot be parsed.
-fn asks_for_json(words: &[OsString]) -> bool {
+fn wants_json(words: &[OsString]) -> bool {
     if let Ok(arguments) = Arguments::read(words.to_vec()) {
         return arguments.global.format == Format::Json;
     }
@@ -113,13 +113,13 @@ fn asks_for_json(words: &[OsString]) -> bool {
         .any(|pair| pair == ["--format", "json"] || pair[1] == "--format=json")
 }
 
-fn tell_misuse(words: &[OsString], error: &clap::Error) -> ExitCode {
-    if !error.use_stderr() || !asks_for_json(words) {
+fn report_usage_error(words: &[OsString], error: &clap::Error) -> ExitCode {
+    if !error.use_stderr() || !wants_json(words) {
         error.exit();
     }
-    let why = error.render().to_string();
-    let why = why.strip_prefix("error: ").unwrap_or(&why).trim_end();
-    let text = CommandError::new(code::USAGE, "understand the command", why).json();
+    let reason = error.render().to_string();
+    let reason = reason.strip_prefix("error: ").unwrap_or(&reason).trim_end();
+    let text = CommandError::new(code::USAGE, "understand the command", reason).json();
     std::io::stderr()
         .lock()
         .write_all(text.as_bytes())

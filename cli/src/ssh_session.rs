@@ -9,13 +9,13 @@ use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
 use std::path::Path;
 
-use common::api::sessions::WHO;
+use common::api::sessions::WHOAMI;
 use common::api::ssh_keys::SESSION_COMMAND;
 use common::id::ApplicationName;
 use common::rights::UserRole;
 use nix::poll::{PollFd, PollFlags, poll};
 
-use crate::command_line::{self, Arguments, Verb, connected};
+use crate::command_line::{self, Arguments, Verb, with_connection};
 use crate::commands::cluster::ClusterVerb;
 use crate::commands::deploy::DeployArguments;
 use crate::commands::git::GitVerb;
@@ -24,9 +24,9 @@ use crate::error::{CommandError, code};
 use crate::projects::source::is_repository;
 use crate::terminal::value::STANDARD_STREAM;
 
-const DOING: &str = "run the command over SSH";
+const ACTION: &str = "run the command over SSH";
 /// The longest wait for a dying agent to close the rest of its pipes after the first.
-const DEATH_MILLISECONDS: u16 = 100;
+const PIPE_CLOSE_WAIT_MS: u16 = 100;
 
 /// The command line of the session. No shell sees it.
 pub(crate) fn words() -> Result<Vec<OsString>, CommandError> {
@@ -35,13 +35,13 @@ pub(crate) fn words() -> Result<Vec<OsString>, CommandError> {
         .next()
         .is_none_or(|program| program != service::PM)
     {
-        let why = "the node does not isolate applications, so the session would see its files";
-        return Err(CommandError::new(code::FAILED, DOING, why)
+        let reason = "the node does not isolate applications, so the session would see its files";
+        return Err(CommandError::new(code::FAILED, ACTION, reason)
             .next("`pm node show` says what a node lacks"));
     }
     let line = std::env::var(SESSION_COMMAND).unwrap_or_default();
     let words = common::launch::words(&line);
-    let words = words.map_err(|error| CommandError::new(code::USAGE, DOING, error.to_string()))?;
+    let words = words.map_err(|error| CommandError::new(code::USAGE, ACTION, error.to_string()))?;
     let typed: Vec<&str> = words.iter().map(String::as_str).collect();
     let typed = match typed[..] {
         ["git-receive-pack", path] => push(path),
@@ -59,41 +59,41 @@ pub(crate) fn words() -> Result<Vec<OsString>, CommandError> {
 fn push(path: &str) -> Vec<&str> {
     let path = path.trim_matches('/');
     let path = path.strip_suffix(".git").unwrap_or(path);
-    let place = match path.split_once('/') {
+    let app_args = match path.split_once('/') {
         Some((workspace, name)) => vec!["--workspace", workspace, "--", name],
         None => vec!["--", path],
     };
-    [vec!["git", "answer", "--stateful"], place].concat()
+    [vec!["git", "answer", "--stateful"], app_args].concat()
 }
 
 /// Runs the verb, if it can work in a session.
 pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
-    let refuse = |why: &str| CommandError::new(code::USAGE, DOING, why);
+    let refuse = |reason: &str| CommandError::new(code::USAGE, ACTION, reason);
     let global = &arguments.global;
     if global.url != std::env::var("PM_URL").ok() {
         return Err(refuse("--url cannot name another cluster here"));
     }
-    guard_input().map_err(|error| CommandError::file(DOING, &error))?;
+    guard_input().map_err(|error| CommandError::file(ACTION, &error))?;
     match &mut arguments.verb {
         Verb::Deploy(deploy) => {
             read_from_input(deploy)?;
-            connected(global, &(), async |cluster, ()| {
+            with_connection(global, &(), async |cluster, ()| {
                 check_developer(cluster).await
             })?;
         }
         Verb::Git(GitVerb::Answer(_)) => {
-            connected(global, &(), async |cluster, ()| {
+            with_connection(global, &(), async |cluster, ()| {
                 check_developer(cluster).await
             })?;
         }
         Verb::Service(ServiceVerb::Tunnel(tunnel)) => {
-            return connected(global, tunnel, service::explain_forwarding);
+            return with_connection(global, tunnel, service::explain_forwarding);
         }
         Verb::Cluster(ClusterVerb::Backup(backup)) if backup.writes_a_file() => {
             let error = refuse("the file would be deleted at the end of the session");
             return Err(error.next("redirect it: `cluster backup - > cluster.tar`"));
         }
-        Verb::Token(token) if token.data_dir().is_some() => return Err(needs_own_machine()),
+        Verb::Token(token) if token.data_dir().is_some() => return Err(local_only_error()),
         Verb::Dev(_)
         | Verb::Up(_)
         | Verb::Agent(_)
@@ -110,7 +110,7 @@ pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
         | Verb::Service(ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_))
         | Verb::Cluster(ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_)) =>
         {
-            return Err(needs_own_machine());
+            return Err(local_only_error());
         }
         _ => {}
     }
@@ -132,16 +132,16 @@ fn guard_input() -> io::Result<()> {
     std::thread::spawn(move || {
         let (copied, errors) = (io::copy(&mut input, &mut writer), io::stderr());
         let mut watched = [PollFd::new(errors.as_fd(), PollFlags::empty())];
-        if copied.is_err() || poll(&mut watched, DEATH_MILLISECONDS) != Ok(0) {
+        if copied.is_err() || poll(&mut watched, PIPE_CLOSE_WAIT_MS) != Ok(0) {
             std::process::exit(1);
         }
     });
     Ok(())
 }
 
-fn needs_own_machine() -> CommandError {
-    let why = "this verb works with the files of the machine that it runs on, which a session does not have";
-    CommandError::new(code::USAGE, DOING, why).next("run it with a `pm` on that machine")
+fn local_only_error() -> CommandError {
+    let reason = "this verb works with the files of the machine that it runs on, which a session does not have";
+    CommandError::new(code::USAGE, ACTION, reason).next("run it with a `pm` on that machine")
 }
 
 /// Makes `deploy APP` read an archive from standard input. The address of a repository stays as it is.
@@ -156,7 +156,7 @@ fn read_from_input(deploy: &mut DeployArguments) -> Result<(), CommandError> {
     let Some(name) = deploy.name.clone().or(named) else {
         let error = CommandError::new(
             code::USAGE,
-            DOING,
+            ACTION,
             "`deploy` needs the name of the application",
         );
         return Err(error.next("git archive HEAD | ssh … deploy APP"));
@@ -168,14 +168,18 @@ fn read_from_input(deploy: &mut DeployArguments) -> Result<(), CommandError> {
 
 /// Refuses viewers before a deployment fetches or unpacks anything for them.
 async fn check_developer(cluster: &crate::connection::Connection) -> Result<(), CommandError> {
-    let who = cluster.get(&WHO, (), DOING).await?;
-    if who.roles.iter().any(|one| one.role >= UserRole::Developer) {
+    let identity = cluster.get(&WHOAMI, (), ACTION).await?;
+    if identity
+        .roles
+        .iter()
+        .any(|one| one.role >= UserRole::Developer)
+    {
         return Ok(());
     }
-    let why = format!(
+    let reason = format!(
         "deploying needs the role `developer`, which `{}` does not have",
-        who.name
+        identity.name
     );
-    Err(CommandError::new("forbidden", DOING, why)
+    Err(CommandError::new("forbidden", ACTION, reason)
         .next("ask an administrator for a role (`pm user role`)"))
 }

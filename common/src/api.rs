@@ -54,7 +54,7 @@ pub use self::applications::{
     ApplicationFilter, ApplicationView, CopyRequest, DeployRequest, InstanceTypeView, InstanceView,
     JobStarted, ScaleRequest, VersionAction, VersionState, VersionView,
 };
-pub use self::clocks::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClockAnswer, ClockQuestion};
+pub use self::clocks::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClockAnswer, ClockRequest};
 pub use self::cluster::{
     ClusterStatus, ClusterView, CreateJoinToken, JOIN_TOKEN_TTL_MAX, JoinTokenCreated, MemberPart,
     MemberView,
@@ -74,7 +74,7 @@ pub use self::nodes::{
 };
 pub use self::packages::UPLOAD_LENGTH;
 pub use self::problem::{PROBLEM_CONTENT_TYPE, Problem};
-pub use self::why::{Explanation, WhyQuery};
+pub use self::why::{Explanation, ReasonQuery};
 pub use self::workspaces::CreateWorkspace;
 
 /// `Idempotency-Key`: requests with the same key take effect once.

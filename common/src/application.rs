@@ -195,7 +195,7 @@ pub struct InstanceTypeSpec {
     #[serde(default)]
     pub stop: StopSpec,
     /// The resources that an instance may use.
-    #[serde(default, skip_serializing_if = "Limits::are_none")]
+    #[serde(default, skip_serializing_if = "Limits::is_empty")]
     pub limits: Limits,
     /// How long routers wait for an instance.
     #[serde(default, skip_serializing_if = "TimeoutsSpec::is_usual")]
@@ -384,7 +384,7 @@ pub struct Limits {
 impl Limits {
     /// True if nothing is limited. The field is then omitted, so that older programs can read the rest.
     #[must_use]
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 

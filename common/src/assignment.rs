@@ -138,7 +138,7 @@ pub struct AssignedInstance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<AssignedKeep>,
     /// The resources that it may use.
-    #[serde(default, skip_serializing_if = "Limits::are_none")]
+    #[serde(default, skip_serializing_if = "Limits::is_empty")]
     pub limits: Limits,
     /// Its own network, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -251,16 +251,16 @@ pub struct PackageReference {
 impl PackageReference {
     /// The package of an instance that needs no files. Nothing is stored or fetched for it.
     #[must_use]
-    pub fn nothing() -> Self {
+    pub fn empty() -> Self {
         Self {
             digest: Digest::of(&[]),
             size: 0,
         }
     }
 
-    /// True for [`nothing`](Self::nothing).
+    /// True for [`empty`](Self::empty).
     #[must_use]
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.size == 0
     }
 }
@@ -505,7 +505,7 @@ pub enum BuildState {
 }
 
 /// Disk space that packages leave free, in bytes. If the disk with its log has less, a pacemaker accepts no new data.
-pub const DISK_KEPT_BYTES: u64 = 33_000_000;
+pub const DISK_RESERVE_BYTES: u64 = 33_000_000;
 
 /// The resources of a machine, and how much of them is free.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -526,10 +526,10 @@ impl Load {
     /// True if the disk has room for `count` instances of a package of this size, or if that is unknown. A package is
     /// unpacked next to its archive, and each instance needs a copy.
     #[must_use]
-    pub fn has_room_for(&self, package_bytes: u64, count: u64) -> bool {
-        let has_told = self.memory_total > 0;
+    pub fn has_space_for(&self, package_bytes: u64, count: u64) -> bool {
+        let has_reported = self.memory_total > 0;
         let needed = package_bytes.saturating_mul(2).saturating_mul(count);
-        !has_told || self.disk_available >= needed.saturating_add(DISK_KEPT_BYTES)
+        !has_reported || self.disk_available >= needed.saturating_add(DISK_RESERVE_BYTES)
     }
 }
 

@@ -26,7 +26,7 @@ impl VersionSpec {
             return false;
         };
         let commands = prepare.scripts.iter().flat_map(|script| &script.commands);
-        let mut words = commands
+        let mut names = commands
             .flat_map(|command| command.split('$').skip(1))
             .filter_map(|rest| {
                 rest.trim_start_matches('{')
@@ -39,6 +39,6 @@ impl VersionSpec {
         });
         only_serves_files
             || PREFIXES.iter().any(|prefix| variable.starts_with(prefix))
-            || words.any(|word| word == variable)
+            || names.any(|word| word == variable)
     }
 }

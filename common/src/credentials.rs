@@ -15,7 +15,7 @@ use crate::manifest::service::{self, KINDS};
 pub const SEALED: &str = "sealed";
 /// The prefix of a variable made from credentials: `MARK service MARK template`. Variables from manifests cannot
 /// contain it.
-const MARK: char = '\u{1}';
+const MARKER: char = '\u{1}';
 
 /// Adds the variables of services to those of a manifest. They are [filled in](fill) when the secrets have been
 /// opened.
@@ -27,8 +27,9 @@ pub fn add_variables(
     services: &[ServiceSpec],
     credentials: &ServiceCredentials,
 ) {
-    let marked =
-        |service: &ServiceSpec, template: &str| format!("{MARK}{}{MARK}{template}", service.name);
+    let marked = |service: &ServiceSpec, template: &str| {
+        format!("{MARKER}{}{MARKER}{template}", service.name)
+    };
     for service in services {
         let text = |key: &str| {
             let credentials = credentials.get(service.name.as_str())?;
@@ -36,25 +37,25 @@ pub fn add_variables(
         };
         let protocol = text("protocol").and_then(Value::as_str);
         let kind = KINDS.iter().find(|kind| Some(kind.protocol) == protocol);
-        let usual = kind.iter().flat_map(|kind| kind.variables);
-        let usual: Vec<_> = usual.filter(|(_, key)| text(key).is_some()).collect();
-        if usual
+        let defaults = kind.iter().flat_map(|kind| kind.variables);
+        let defaults: Vec<_> = defaults.filter(|(_, key)| text(key).is_some()).collect();
+        if defaults
             .iter()
             .all(|(variable, _)| !env.contains_key(*variable))
         {
-            let usual = usual.iter();
-            env.extend(usual.map(|(variable, key)| {
+            let defaults = defaults.iter();
+            env.extend(defaults.map(|(variable, key)| {
                 let template = format!("{{{key}}}");
                 ((*variable).to_owned(), marked(service, &template))
             }));
         }
-        let own = service.env.iter();
-        env.extend(own.map(|(name, template)| (name.clone(), marked(service, template))));
+        let custom = service.env.iter();
+        env.extend(custom.map(|(name, template)| (name.clone(), marked(service, template))));
     }
 }
 
 /// The variables that programs expect for a kind of service.
-pub fn usual_variables(plugin: &str) -> impl Iterator<Item = &'static str> {
+pub fn default_variables(plugin: &str) -> impl Iterator<Item = &'static str> {
     let kind = service::kind(plugin).into_iter();
     kind.flat_map(|kind| kind.variables).map(|(name, _)| *name)
 }
@@ -62,7 +63,7 @@ pub fn usual_variables(plugin: &str) -> impl Iterator<Item = &'static str> {
 /// The value of a variable that is made from credentials; none for other variables.
 #[must_use]
 pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
-    let (service, template) = value.strip_prefix(MARK)?.split_once(MARK)?;
+    let (service, template) = value.strip_prefix(MARKER)?.split_once(MARKER)?;
     let credentials = credentials.get(service);
     let known = credentials.and_then(|known| known.reveal().as_object());
     let mut filled = template.to_owned();
@@ -108,13 +109,13 @@ pub fn address(credentials: &Map<String, Value>) -> Option<String> {
 /// Marks the variables of a manifest that refer to settings, as templates without a service.
 pub fn mark_templates(env: &mut BTreeMap<String, String>) {
     for value in env.values_mut().filter(|value| value.contains('$')) {
-        *value = format!("{MARK}{MARK}{value}");
+        *value = format!("{MARKER}{MARKER}{value}");
     }
 }
 
 /// Removes the variables that [`mark_templates`] has marked, and returns their templates.
 pub fn take_templates(env: &mut BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let prefix = format!("{MARK}{MARK}");
+    let prefix = format!("{MARKER}{MARKER}");
     let marked = env.extract_if(.., |_, value| value.starts_with(&prefix));
     marked
         .map(|(name, value)| (name, value.replacen(&prefix, "", 1)))
@@ -197,9 +198,9 @@ mod tests {
             ("REPORTS", "db:5432/{unknown}".to_owned()),
         ];
         assert_eq!(filled.collect::<Vec<_>>(), expected);
-        let mut own = BTreeMap::from([("DATABASE_URL".to_owned(), "mine".to_owned())]);
-        add_variables(&mut own, &services[..1], &known);
-        assert_eq!(own.get("DATABASE_URL").map(String::as_str), Some("mine"));
+        let mut custom = BTreeMap::from([("DATABASE_URL".to_owned(), "mine".to_owned())]);
+        add_variables(&mut custom, &services[..1], &known);
+        assert_eq!(custom.get("DATABASE_URL").map(String::as_str), Some("mine"));
         assert_eq!(fill("mine", &known), None);
     }
 }

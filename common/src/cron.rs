@@ -80,7 +80,7 @@ impl Schedule {
         let pattern = self.pattern.as_ref()?;
         let mut minute = zone.first_minute_due_after(after)?;
         // The first match is the result, except for unusual clock changes that have never occurred.
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..CANDIDATES_MAX {
             minute = pattern.next_from(minute)?;
             let slot = zone.due(minute)?;
             if slot > after {
@@ -93,7 +93,7 @@ impl Schedule {
 }
 
 /// How many matching local minutes to examine until one is due after `after`.
-const LOOKS_MAX: u32 = 64;
+const CANDIDATES_MAX: u32 = 64;
 
 /// Writes only the expression.
 impl fmt::Debug for Schedule {

@@ -56,7 +56,7 @@ pub const LANGUAGES: [FetchableLanguage; 3] = [
 impl FetchableLanguage {
     /// The language of a runtime, if this version may exist. Only numbers pass, so it is safe in a command.
     #[must_use]
-    pub fn of(plugin: &str, version: &str) -> Option<&'static Self> {
+    pub fn find(plugin: &str, version: &str) -> Option<&'static Self> {
         let numbers: Vec<u32> = version
             .split('.')
             .map(|part| part.parse().ok())
@@ -72,8 +72,8 @@ impl VersionSpec {
     /// The languages that its build fetches.
     pub fn fetched_languages(&self) -> impl Iterator<Item = &'static FetchableLanguage> {
         LANGUAGES.iter().filter(|language| {
-            let of_types = self.instance_types.iter().map(|one| &one.runtime);
-            let mut all = of_types.chain(self.prepare.iter().flat_map(|prepare| &prepare.runtime));
+            let runtimes = self.instance_types.iter().map(|one| &one.runtime);
+            let mut all = runtimes.chain(self.prepare.iter().flat_map(|prepare| &prepare.runtime));
             all.any(|runtime| {
                 runtime.plugin.as_str() == language.plugin && runtime.version == FETCHED
             })
@@ -88,7 +88,7 @@ impl VersionSpec {
         {
             return;
         }
-        let is_meant = |runtime: &&mut RuntimeSpec| {
+        let is_match = |runtime: &&mut RuntimeSpec| {
             runtime.plugin.as_str() == language.plugin && runtime.version == version
         };
         let mut is_needed_later = false;
@@ -96,7 +96,7 @@ impl VersionSpec {
             .instance_types
             .iter_mut()
             .map(|one| &mut one.runtime)
-            .filter(is_meant)
+            .filter(is_match)
         {
             FETCHED.clone_into(&mut runtime.version);
             // Compiled programs run without the 250 MB of Go.
@@ -104,7 +104,7 @@ impl VersionSpec {
                 || matches!(&runtime.program, Program::Command { launch_command } if launch_command.contains("go run"));
         }
         let prepare = self.prepare.get_or_insert_with(PrepareSpec::default);
-        if let Some(runtime) = prepare.runtime.as_mut().filter(is_meant) {
+        if let Some(runtime) = prepare.runtime.as_mut().filter(is_match) {
             FETCHED.clone_into(&mut runtime.version);
         }
         let script = |command: String| ShellScript {

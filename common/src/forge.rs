@@ -60,7 +60,7 @@ pub struct PullRequest {
     /// True if it was merged or closed.
     pub is_closed: bool,
     /// True if its branch is in a fork.
-    pub is_foreign: bool,
+    pub is_from_fork: bool,
 }
 
 /// The progress of a commit's deployment.
@@ -86,7 +86,7 @@ pub struct Status<'a> {
     /// The URL of the deployed application.
     pub url: Option<&'a str>,
     /// The application and its workspace, which distinguish several statuses of one commit.
-    pub place: &'a str,
+    pub context: &'a str,
 }
 
 /// A request to a forge.
@@ -114,7 +114,7 @@ impl Forge {
     /// The forge that sends webhooks with these headers, and its name for the event.
     ///
     /// Gitea also sends the headers of other forges, for compatibility, so it is checked first.
-    pub fn of_headers<'a>(header: impl Fn(&str) -> Option<&'a str>) -> Option<(Self, &'a str)> {
+    pub fn from_headers<'a>(header: impl Fn(&str) -> Option<&'a str>) -> Option<(Self, &'a str)> {
         let known = [
             (Self::Gitea, "x-gitea-event"),
             (Self::Gitea, "x-forgejo-event"),
@@ -174,7 +174,7 @@ impl Forge {
             .chars()
             .take(DESCRIPTION_MAX_CHARACTERS)
             .collect();
-        let name = format!("{STATUS_NAME}: {}", status.place);
+        let name = format!("{STATUS_NAME}: {}", status.context);
         let (url, authorization, names) = match self {
             Self::GitHub if host.eq_ignore_ascii_case("github.com") => (
                 format!("https://api.github.com/repos/{path}/statuses/{commit}"),
@@ -201,9 +201,9 @@ impl Forge {
                 ["running", "success", "failed"],
             ),
         };
-        let [begun, deployed, failed] = names;
+        let [started, deployed, failed] = names;
         let state = match status.progress {
-            Progress::Begun => begun,
+            Progress::Begun => started,
             Progress::Deployed => deployed,
             Progress::Failed => failed,
         };
@@ -231,13 +231,13 @@ fn pull_request(payload: &Value) -> Option<Event> {
         "closed" => true,
         _ => return None,
     };
-    let own = text("/pull_request/base/repo/full_name");
+    let base_repo = text("/pull_request/base/repo/full_name");
     Some(Event::PullRequest(PullRequest {
         number: payload.pointer("/pull_request/number")?.as_u64()?,
         branch: text("/pull_request/head/ref")?.to_owned(),
         is_closed,
         // A deleted repository has no owner.
-        is_foreign: own.is_none() || text("/pull_request/head/repo/full_name") != own,
+        is_from_fork: base_repo.is_none() || text("/pull_request/head/repo/full_name") != base_repo,
     }))
 }
 
@@ -249,12 +249,12 @@ fn merge_request(payload: &Value) -> Option<Event> {
         "close" | "merge" => true,
         _ => return None,
     };
-    let own = request.get("target_project_id");
+    let base_repo = request.get("target_project_id");
     Some(Event::PullRequest(PullRequest {
         number: request.get("iid")?.as_u64()?,
         branch: request.get("source_branch")?.as_str()?.to_owned(),
         is_closed,
-        is_foreign: own.is_none() || request.get("source_project_id") != own,
+        is_from_fork: base_repo.is_none() || request.get("source_project_id") != base_repo,
     }))
 }
 

@@ -1,7 +1,7 @@
 //! Frames, which combine several streams into one. Each has a kind and a length.
 
 /// The bytes before the content: the kind, and the length in big-endian order.
-const HEAD_BYTES: usize = 5;
+const HEADER_BYTES: usize = 5;
 /// The longest content. The first frame is the largest, because it has all variables of an application.
 const CONTENT_MAX_BYTES: usize = 4 * 1024 * 1024;
 
@@ -37,7 +37,7 @@ const KINDS: [FrameKind; 7] = [
 /// The received data does not consist of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the received data is not a valid frame")]
-pub struct NoFrame;
+pub struct InvalidFrame;
 
 /// Encodes a frame.
 #[must_use]
@@ -52,41 +52,44 @@ pub fn frame(kind: FrameKind, content: &[u8]) -> Vec<u8> {
 /// Decodes frames from a stream that arrives in pieces.
 #[derive(Debug, Default)]
 pub struct Frames {
-    held: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl Frames {
     /// Adds the next piece of the stream.
     pub fn push(&mut self, bytes: &[u8]) {
-        self.held.extend_from_slice(bytes);
+        self.buffer.extend_from_slice(bytes);
     }
 
     /// The next complete frame.
     ///
     /// # Errors
     /// If the data does not consist of frames.
-    pub fn next_frame(&mut self) -> Result<Option<(FrameKind, Vec<u8>)>, NoFrame> {
-        let Some((&[number, a, b, c, d], rest)) = self.held.split_first_chunk::<HEAD_BYTES>()
+    pub fn next_frame(&mut self) -> Result<Option<(FrameKind, Vec<u8>)>, InvalidFrame> {
+        let Some((&[number, a, b, c, d], rest)) = self.buffer.split_first_chunk::<HEADER_BYTES>()
         else {
             return Ok(None);
         };
-        let kind = KINDS.get(usize::from(number)).copied().ok_or(NoFrame)?;
-        let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).map_err(|_| NoFrame)?;
+        let kind = KINDS
+            .get(usize::from(number))
+            .copied()
+            .ok_or(InvalidFrame)?;
+        let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).map_err(|_| InvalidFrame)?;
         if length > CONTENT_MAX_BYTES {
-            return Err(NoFrame);
+            return Err(InvalidFrame);
         }
         let Some((content, _)) = rest.split_at_checked(length) else {
             return Ok(None);
         };
         let content = content.to_vec();
-        self.held.drain(..length.saturating_add(HEAD_BYTES));
+        self.buffer.drain(..length.saturating_add(HEADER_BYTES));
         Ok(Some((kind, content)))
     }
 
     /// The received part of the following frames.
     #[must_use]
     pub fn into_rest(self) -> Vec<u8> {
-        self.held
+        self.buffer
     }
 }
 
@@ -116,10 +119,10 @@ mod tests {
 
     #[test]
     fn anything_else_is_refused() {
-        for wrong in [&b"GET / HTTP/1.1"[..], &[1, 255, 255, 255, 255]] {
+        for invalid in [&b"GET / HTTP/1.1"[..], &[1, 255, 255, 255, 255]] {
             let mut frames = Frames::default();
-            frames.push(wrong);
-            assert_eq!(frames.next_frame(), Err(NoFrame));
+            frames.push(invalid);
+            assert_eq!(frames.next_frame(), Err(InvalidFrame));
         }
     }
 }

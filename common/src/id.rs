@@ -47,8 +47,8 @@ pub struct NumberError {
 
 /// True if both cluster IDs are known (not empty) and differ.
 #[must_use]
-pub fn is_other_cluster(own: &str, found: &str) -> bool {
-    !own.is_empty() && !found.is_empty() && own != found
+pub fn is_other_cluster(expected: &str, found: &str) -> bool {
+    !expected.is_empty() && !found.is_empty() && expected != found
 }
 
 numeric_id!(

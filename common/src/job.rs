@@ -156,8 +156,8 @@ impl Job {
 
     /// What remains of a job that was not completed, in words.
     #[must_use]
-    pub fn aftermath(&self) -> &'static str {
-        let has_begun = |name: StepName| {
+    pub fn describe_leftovers(&self) -> &'static str {
+        let has_started = |name: StepName| {
             let mut steps = self.steps.iter();
             steps.any(|step| step.name == name && step.started.is_some())
         };
@@ -167,7 +167,7 @@ impl Job {
             "the service keeps the data that it had"
         } else if self.kind == JobKind::Delete {
             "nothing was deleted"
-        } else if has_begun(StepName::Release) {
+        } else if has_started(StepName::Release) {
             "what the job had started has been stopped, but the changes made by its release commands remain"
         } else {
             "what the job had started has been undone"

@@ -83,8 +83,8 @@ pub fn quoted(text: &str) -> String {
 
 /// We do not use the `shlex` crate, because it silently drops everything after a `#`.
 fn split(command: &str) -> Result<Vec<String>, LaunchError> {
-    let words = written(command)?;
-    Ok(words.iter().map(|word| word.as_read(|_| true)).collect())
+    let words = tokenize(command)?;
+    Ok(words.iter().map(|word| word.masked(|_| true)).collect())
 }
 
 /// A word of a command, with how each character was written.
@@ -108,7 +108,7 @@ impl Word {
     }
 
     /// The word, with all unwanted characters replaced by NUL.
-    pub(crate) fn as_read(&self, is_wanted: impl Fn(Quoting) -> bool) -> String {
+    pub(crate) fn masked(&self, is_wanted: impl Fn(Quoting) -> bool) -> String {
         let characters = self.0.iter();
         characters
             .map(|(character, written)| {
@@ -123,7 +123,7 @@ impl Word {
 }
 
 /// Splits a command into words, and keeps how each character was written.
-pub(crate) fn written(command: &str) -> Result<Vec<Word>, LaunchError> {
+pub(crate) fn tokenize(command: &str) -> Result<Vec<Word>, LaunchError> {
     let mut words = Vec::new();
     let mut word: Option<Word> = None;
     let mut characters = command.chars();

@@ -39,11 +39,11 @@ impl LineSplitter {
             }
         }
         if self.waiting() > LINE_MAX_BYTES {
-            let whole = whole_characters(&self.partial.bytes);
+            let length = complete_utf8_len(&self.partial.bytes);
             let rest = RawLine {
-                offset: self.partial.offset.saturating_add(whole as u64),
+                offset: self.partial.offset.saturating_add(length as u64),
                 time: self.partial.time,
-                bytes: self.partial.bytes.split_off(whole),
+                bytes: self.partial.bytes.split_off(length),
             };
             lines.push(std::mem::replace(&mut self.partial, rest));
         }
@@ -63,7 +63,7 @@ impl LineSplitter {
 }
 
 /// The length of the text without an incomplete character at its end.
-fn whole_characters(text: &[u8]) -> usize {
+fn complete_utf8_len(text: &[u8]) -> usize {
     match std::str::from_utf8(text) {
         Err(error) if error.error_len().is_none() => error.valid_up_to(),
         Ok(_) | Err(_) => text.len(),

@@ -43,7 +43,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::application::VersionSpec;
 use crate::id::InstanceTypeName;
-use crate::text::NotText;
+use crate::text::EncodingError;
 
 pub use check::{is_reserved_variable, variable_name};
 pub use render::render_faults;
@@ -61,7 +61,7 @@ pub const MANIFEST_MAX_BYTES: usize = 256 * 1024;
 
 /// A manifest that passed every check.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Checked {
+pub struct CheckedManifest {
     /// The specification of the version.
     pub spec: VersionSpec,
     /// Notices, for example about parts that have no effect yet.
@@ -98,7 +98,7 @@ pub struct Notice {
 ///
 /// # Errors
 /// All faults, in the order of their positions; never an empty list. Text that is not YAML has one fault.
-pub fn parse(text: &str) -> Result<Checked, Vec<Fault>> {
+pub fn parse(text: &str) -> Result<CheckedManifest, Vec<Fault>> {
     let mut faults = Faults::default();
     if text.len() > MANIFEST_MAX_BYTES {
         let message = format!(
@@ -117,14 +117,14 @@ pub fn parse(text: &str) -> Result<Checked, Vec<Fault>> {
     };
     if let Some(entry) = root.entry("applications") {
         let message = "this is a Cloud Foundry manifest: rename it, and `pm deploy` uses the project's other files; `pm init` writes a Paasmaker manifest.yml, to which you can copy `env` and `instances`";
-        faults.push(entry.place, &Path::root().key("applications"), message);
+        faults.push(entry.position, &Path::root().key("applications"), message);
         return refused(faults);
     }
     check::check(&root, &format::ROOT, &mut faults);
     cross_checks::check(&root, &mut faults);
     let notices = faults.into_result()?;
     match read::read(&root) {
-        Ok(spec) => Ok(Checked {
+        Ok(spec) => Ok(CheckedManifest {
             scaled: read::scaled(&root),
             spec,
             notices,
@@ -132,7 +132,7 @@ pub fn parse(text: &str) -> Result<Checked, Vec<Fault>> {
         Err(misread) => {
             let mut faults = Faults::default();
             faults.push(
-                misread.place,
+                misread.position,
                 &Path::root(),
                 format!("expected {}", misread.expected),
             );
@@ -160,10 +160,10 @@ pub fn is_manifest(bytes: &[u8]) -> bool {
 /// A manifest with another name of its application, and all else as it was written. None if it has no name.
 #[must_use]
 pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> {
-    let (root, _) = foreign(text).ok()?;
+    let (root, _) = parse_foreign(text).ok()?;
     let node = root.get("application")?.get("name")?;
-    let [line, column] =
-        [node.place.line, node.place.column].map(|from_one| from_one.saturating_sub(1) as usize);
+    let [line, column] = [node.position.line, node.position.column]
+        .map(|from_one| from_one.saturating_sub(1) as usize);
     let line_start: usize = text.split_inclusive('\n').take(line).map(str::len).sum();
     let (offset, _) = text.get(line_start..)?.char_indices().nth(column)?;
     let (before, rest) = text.split_at_checked(line_start.checked_add(offset)?)?;
@@ -177,7 +177,7 @@ pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> 
 ///
 /// # Errors
 /// Why the text cannot be read.
-pub fn foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> {
+pub fn parse_foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> {
     let mut faults = Faults::default();
     let root = tree::build(text, &mut faults);
     let mut faults = faults.into_result().err().unwrap_or_default();
@@ -193,7 +193,7 @@ pub fn foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> {
     }
 }
 
-fn refused(faults: Faults) -> Result<Checked, Vec<Fault>> {
+fn refused(faults: Faults) -> Result<CheckedManifest, Vec<Fault>> {
     match faults.into_result() {
         Err(faults) => Err(faults),
         Ok(_) => Err(vec![Fault {
@@ -205,8 +205,8 @@ fn refused(faults: Faults) -> Result<Checked, Vec<Fault>> {
     }
 }
 
-impl From<NotText> for Fault {
-    fn from(fault: NotText) -> Self {
+impl From<EncodingError> for Fault {
+    fn from(fault: EncodingError) -> Self {
         Self {
             line: fault.line,
             column: fault.column,

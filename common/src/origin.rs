@@ -60,7 +60,7 @@ impl Origin {
 /// `github.com/acme/shop/apps/backend`, or `/home/alice/backend`.
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (place, directory) = match self {
+        let (location, directory) = match self {
             Self::Remote { address, directory } => (address.clone(), directory),
             Self::FirstCommit { commit, directory } => {
                 let short: String = commit.chars().take(7).collect();
@@ -72,8 +72,8 @@ impl fmt::Display for Origin {
             Self::Path { user, path } => return write!(f, "{path} of {user}"),
         };
         match directory.trim_end_matches('/') {
-            "" => f.write_str(&place),
-            directory => write!(f, "{place}, directory {directory}"),
+            "" => f.write_str(&location),
+            directory => write!(f, "{location}, directory {directory}"),
         }
     }
 }

@@ -30,7 +30,7 @@ impl ProtocolVersion {
     /// Adds jobs for backups, restores and moves, sets of backups, archives that outlive a failover, and the heartbeat.
     pub const FOURTH: Self = Self(4);
     /// The version of this program.
-    pub const THIS: Self = Self::FOURTH;
+    pub const CURRENT: Self = Self::FOURTH;
 
     /// True for the first version. It is omitted in messages, so that older programs can read them.
     #[must_use]
@@ -40,7 +40,7 @@ impl ProtocolVersion {
 
     /// Parses the header [`RELEASE`](crate::api::RELEASE), which the first release does not send.
     #[must_use]
-    pub fn of_header(value: Option<&str>) -> Self {
+    pub fn from_header(value: Option<&str>) -> Self {
         let number = value.and_then(|text| text.parse().ok());
         number.map_or(Self::FIRST, Self)
     }
@@ -64,15 +64,15 @@ mod tests {
 
     #[test]
     fn program_that_says_no_release_has_the_first() {
-        assert_eq!(ProtocolVersion::of_header(None), ProtocolVersion::FIRST);
+        assert_eq!(ProtocolVersion::from_header(None), ProtocolVersion::FIRST);
         assert_eq!(
-            ProtocolVersion::of_header(Some("two")),
+            ProtocolVersion::from_header(Some("two")),
             ProtocolVersion::FIRST
         );
-        let said = ProtocolVersion::THIS.to_string();
+        let header = ProtocolVersion::CURRENT.to_string();
         assert_eq!(
-            ProtocolVersion::of_header(Some(&said)),
-            ProtocolVersion::THIS
+            ProtocolVersion::from_header(Some(&header)),
+            ProtocolVersion::CURRENT
         );
     }
 }

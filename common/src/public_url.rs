@@ -25,10 +25,10 @@ impl RouterPorts {
         Self { http, https: None }
     }
 
-    /// The URL of a hostname. `is_certified` is true if browsers trust its certificate.
+    /// The URL of a hostname. `has_certificate` is true if browsers trust its certificate.
     #[must_use]
-    pub fn url(self, hostname: &str, is_certified: bool) -> String {
-        match self.https.filter(|_| is_certified) {
+    pub fn url(self, hostname: &str, has_certificate: bool) -> String {
+        match self.https.filter(|_| has_certificate) {
             Some(HTTPS) => format!("https://{hostname}/"),
             Some(port) => format!("https://{hostname}:{port}/"),
             None if self.http == HTTP => format!("http://{hostname}/"),
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn a_url_has_the_port_that_a_browser_does_not_know() {
-        let usual = RouterPorts {
+        let defaults = RouterPorts {
             http: 80,
             https: Some(443),
         };
@@ -52,8 +52,8 @@ mod tests {
             https: Some(4254),
         };
 
-        assert_eq!(usual.url("a.test", false), "http://a.test/");
-        assert_eq!(usual.url("a.test", true), "https://a.test/");
+        assert_eq!(defaults.url("a.test", false), "http://a.test/");
+        assert_eq!(defaults.url("a.test", true), "https://a.test/");
         assert_eq!(others.url("a.test", false), "http://a.test:4253/");
         assert_eq!(others.url("a.test", true), "https://a.test:4254/");
         assert_eq!(RouterPorts::plain(80).url("a.test", true), "http://a.test/");

@@ -18,9 +18,9 @@ use crate::time::Span;
 pub const CREDENTIAL: &str = "standby";
 
 /// The variable that is set for all servers of a database that has several. None of them creates an empty database.
-pub const PLACE: &str = "SERVER_PLACE";
+pub const SLOT_VARIABLE: &str = "SERVER_PLACE";
 /// Its value on the other nodes than the primary's.
-pub const SECOND_PLACE: &str = "standby";
+pub const STANDBY_SLOT: &str = "standby";
 
 /// The prefix of the pseudo-version with which a node names the ICU library of its PostgreSQL.
 pub const ICU_PREFIX: &str = "icu-";

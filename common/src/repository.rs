@@ -57,7 +57,7 @@ impl ProjectFolder {
 
 /// A task: fetch a commit and deploy it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FetchOrder {
+pub struct FetchTask {
     /// The URL of the repository.
     pub url: String,
     /// The branch; the repository's main branch if omitted.

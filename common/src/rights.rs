@@ -47,14 +47,14 @@ impl fmt::Display for UserRole {
 /// The text is not a role.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the roles are `viewer`, `developer`, `operator` and `admin`")]
-pub struct NoUserRole;
+pub struct UserRoleError;
 
 impl FromStr for UserRole {
-    type Err = NoUserRole;
+    type Err = UserRoleError;
 
-    fn from_str(text: &str) -> Result<Self, NoUserRole> {
+    fn from_str(text: &str) -> Result<Self, UserRoleError> {
         let mut all = Self::ALL.into_iter();
         all.find(|role| role.as_str().eq_ignore_ascii_case(text))
-            .ok_or(NoUserRole)
+            .ok_or(UserRoleError)
     }
 }

@@ -192,10 +192,10 @@ pub struct Restrictions {
 impl Restrictions {
     /// Adds the conditions of another route.
     pub fn add(&mut self, other: &Self) {
-        fn add_new<T: Clone + PartialEq>(own: &mut Vec<T>, others: &[T]) {
+        fn add_new<T: Clone + PartialEq>(items: &mut Vec<T>, others: &[T]) {
             for other in others {
-                if !own.contains(other) {
-                    own.push(other.clone());
+                if !items.contains(other) {
+                    items.push(other.clone());
                 }
             }
         }

@@ -7,7 +7,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::masking::{names_a_secret, texts_to_mask};
+pub use self::masking::{is_secret_name, texts_to_mask};
 
 /// The text that replaces a secret in output.
 pub const MASK: &str = "•••";

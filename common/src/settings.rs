@@ -100,7 +100,7 @@ impl<T> Default for Settings<T> {
 impl<T> Settings<T> {
     /// True if there are no settings. The field is then omitted, so that older programs can read the rest.
     #[must_use]
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.all.is_empty() && self.types.is_empty()
     }
 

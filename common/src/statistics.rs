@@ -7,7 +7,7 @@
 //!                  cut into the steps of a Window ─► Record ─► pacemaker: the sum over all nodes
 //! ```
 //! A [`Moment`] contains the metrics of everything that was active. Two amounts can be combined in two ways: they
-//! belong to the same time ([`Amount::beside`]), or one is later ([`Amount::then`]).
+//! belong to the same time ([`PeriodMetrics::beside`]), or one is later ([`PeriodMetrics::then`]).
 
 mod amount;
 mod codec;
@@ -15,7 +15,7 @@ mod latency;
 mod moment;
 mod window;
 
-pub use amount::{Amount, Machine};
+pub use amount::{Machine, PeriodMetrics};
 pub use codec::{DecodeError, FORMAT};
 pub use latency::{BUCKETS, Latency, bucket};
 pub use moment::{Moment, Record, Subject};

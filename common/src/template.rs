@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::manifest::foreign;
+use crate::manifest::parse_foreign;
 
 /// The file of a template with its questions.
 pub const QUESTIONS_FILE: &str = "template.yml";
@@ -29,7 +29,7 @@ pub struct Question {
 /// # Errors
 /// The line, and what is wrong there.
 pub fn questions(text: &str) -> Result<Vec<Question>, String> {
-    let (root, _) = foreign(text)
+    let (root, _) = parse_foreign(text)
         .map_err(|fault| format!("{QUESTIONS_FILE}:{}: {}", fault.line, fault.message))?;
     let expected = |line| {
         format!(
@@ -39,10 +39,10 @@ pub fn questions(text: &str) -> Result<Vec<Question>, String> {
     let list = root
         .get("questions")
         .filter(|list| !list.items().is_empty())
-        .ok_or_else(|| expected(root.place.line))?;
+        .ok_or_else(|| expected(root.position.line))?;
     let read = list.items().iter().map(|node| {
         let text = |key| node.get(key)?.text().map(str::to_owned);
-        let name = text("name").ok_or_else(|| expected(node.place.line))?;
+        let name = text("name").ok_or_else(|| expected(node.position.line))?;
         Ok(Question {
             prompt: text("prompt").unwrap_or_else(|| name.clone()),
             default: text("default"),

@@ -9,7 +9,7 @@ use std::str::from_utf8;
 /// The bytes are not text. Includes the position to correct.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct NotText {
+pub struct EncodingError {
     /// The line, from 1.
     pub line: u32,
     /// The column in characters, from 1.
@@ -21,7 +21,7 @@ pub struct NotText {
 }
 
 /// The byte-order mark, which is not part of the text.
-const MARK: char = '\u{feff}';
+const BOM: char = '\u{feff}';
 
 const CODE_PAGE: &str = "this line has a character that is not valid UTF-8, probably from an older code page (Latin-1, Windows-1252); save the file as UTF-8";
 const ZERO_BYTE: &str = "this is not text: it has a zero byte; save the file as UTF-8";
@@ -32,7 +32,7 @@ const BROKEN_UTF_16: &str =
 ///
 /// # Errors
 /// The first line that cannot be decoded.
-pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes)?,
@@ -44,7 +44,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
             Err(error) => {
                 let (before, _) = bytes.split_at(error.valid_up_to());
                 let readable = String::from_utf8_lossy(bytes);
-                return Err(not_text(
+                return Err(encoding_error(
                     &String::from_utf8_lossy(before),
                     CODE_PAGE,
                     &readable,
@@ -52,14 +52,14 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
             }
         },
     };
-    let text = unix_lines(text.trim_start_matches(MARK));
+    let text = unix_lines(text.trim_start_matches(BOM));
     match text.split_once('\0') {
-        Some((before, _)) => Err(not_text(before, ZERO_BYTE, &text)),
+        Some((before, _)) => Err(encoding_error(before, ZERO_BYTE, &text)),
         None => Ok(text),
     }
 }
 
-fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, rest) = bytes.as_chunks();
     let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
     if let Ok(text) = String::from_utf16(&units)
@@ -67,25 +67,25 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     {
         return Ok(text);
     }
-    let whole = char::decode_utf16(units.iter().copied()).map_while(Result::ok);
+    let valid = char::decode_utf16(units.iter().copied()).map_while(Result::ok);
     let readable = String::from_utf16_lossy(&units);
-    Err(not_text(
-        &whole.collect::<String>(),
+    Err(encoding_error(
+        &valid.collect::<String>(),
         BROKEN_UTF_16,
         &readable,
     ))
 }
 
 /// The fault at the end of the text `before`.
-fn not_text(before: &str, message: &str, readable: &str) -> NotText {
-    let before = unix_lines(before.trim_start_matches(MARK));
+fn encoding_error(before: &str, message: &str, readable: &str) -> EncodingError {
+    let before = unix_lines(before.trim_start_matches(BOM));
     let last = before.rsplit('\n').next().unwrap_or_default();
-    let place = |count: usize| u32::try_from(count.saturating_add(1)).unwrap_or(u32::MAX);
-    NotText {
-        line: place(before.matches('\n').count()),
-        column: place(last.chars().count()),
+    let position = |count: usize| u32::try_from(count.saturating_add(1)).unwrap_or(u32::MAX);
+    EncodingError {
+        line: position(before.matches('\n').count()),
+        column: position(last.chars().count()),
         message: message.to_owned(),
-        readable: unix_lines(readable.trim_start_matches(MARK)),
+        readable: unix_lines(readable.trim_start_matches(BOM)),
     }
 }
 
@@ -105,14 +105,14 @@ mod tests {
 
     #[test]
     fn what_editors_save_is_the_same_text() {
-        let marked = format!("\u{feff}{TEXT}");
+        let with_bom = format!("\u{feff}{TEXT}");
         for (kind, bytes) in [
             ("UTF-8", TEXT.as_bytes().to_vec()),
-            ("UTF-8 with a mark", marked.as_bytes().to_vec()),
+            ("UTF-8 with a mark", with_bom.as_bytes().to_vec()),
             ("CRLF", TEXT.replace('\n', "\r\n").into_bytes()),
             ("CR", TEXT.replace('\n', "\r").into_bytes()),
-            ("UTF-16LE with a mark", units(&marked, u16::to_le_bytes)),
-            ("UTF-16BE with a mark", units(&marked, u16::to_be_bytes)),
+            ("UTF-16LE with a mark", units(&with_bom, u16::to_le_bytes)),
+            ("UTF-16BE with a mark", units(&with_bom, u16::to_be_bytes)),
             ("UTF-16LE", units(TEXT, u16::to_le_bytes)),
             ("UTF-16BE", units(TEXT, u16::to_be_bytes)),
         ] {
@@ -138,15 +138,15 @@ mod tests {
 
     #[test]
     fn what_is_no_text_is_named_with_its_place() {
-        let place = |bytes: &[u8]| {
+        let position = |bytes: &[u8]| {
             let fault = decode(bytes).unwrap_err();
             (fault.line, fault.column, fault.message)
         };
-        assert_eq!(place(b"PK\n\0\0"), (2, 1, ZERO_BYTE.to_owned()));
+        assert_eq!(position(b"PK\n\0\0"), (2, 1, ZERO_BYTE.to_owned()));
         assert_eq!(
-            place(b"\xff\xfea\0\n\0b\0\0\xd8"),
+            position(b"\xff\xfea\0\n\0b\0\0\xd8"),
             (2, 2, BROKEN_UTF_16.to_owned())
         );
-        assert_eq!(place(b"\xff\xfea\0b"), (1, 2, BROKEN_UTF_16.to_owned()));
+        assert_eq!(position(b"\xff\xfea\0b"), (1, 2, BROKEN_UTF_16.to_owned()));
     }
 }

@@ -16,7 +16,8 @@ const CHARACTERS_MAX: usize = 128;
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(try_from = "String", into = "String")]
-pub struct PersonName(String);
+#[schemars(rename = "PersonName")]
+pub struct UserName(String);
 
 /// The text is not a valid user name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,9 +25,9 @@ pub struct PersonName(String);
     "a user name is an e-mail address such as ada@example.com or a word such as ada: letters, digits and `.@+_-`, \
      {CHARACTERS_MAX} at most"
 )]
-pub struct PersonNameError;
+pub struct UserNameError;
 
-impl PersonName {
+impl UserName {
     /// The name as displayed.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -34,36 +35,36 @@ impl PersonName {
     }
 }
 
-impl FromStr for PersonName {
-    type Err = PersonNameError;
+impl FromStr for UserName {
+    type Err = UserNameError;
 
-    fn from_str(text: &str) -> Result<Self, PersonNameError> {
+    fn from_str(text: &str) -> Result<Self, UserNameError> {
         let text = text.trim();
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".@+_-".contains(&byte);
-        let begins_well = text.starts_with(|first: char| first.is_ascii_alphanumeric());
-        if begins_well && text.len() <= CHARACTERS_MAX && text.bytes().all(is_allowed) {
+        let has_valid_start = text.starts_with(|first: char| first.is_ascii_alphanumeric());
+        if has_valid_start && text.len() <= CHARACTERS_MAX && text.bytes().all(is_allowed) {
             Ok(Self(text.to_ascii_lowercase()))
         } else {
-            Err(PersonNameError)
+            Err(UserNameError)
         }
     }
 }
 
-impl TryFrom<String> for PersonName {
-    type Error = PersonNameError;
+impl TryFrom<String> for UserName {
+    type Error = UserNameError;
 
-    fn try_from(text: String) -> Result<Self, PersonNameError> {
+    fn try_from(text: String) -> Result<Self, UserNameError> {
         text.parse()
     }
 }
 
-impl From<PersonName> for String {
-    fn from(name: PersonName) -> Self {
+impl From<UserName> for String {
+    fn from(name: UserName) -> Self {
         name.0
     }
 }
 
-impl fmt::Display for PersonName {
+impl fmt::Display for UserName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
     }
@@ -75,12 +76,12 @@ mod tests {
 
     #[test]
     fn name_is_the_same_however_it_is_typed() {
-        let name: PersonName = " Ada@Example.COM\n".parse().unwrap();
+        let name: UserName = " Ada@Example.COM\n".parse().unwrap();
         assert_eq!(name.as_str(), "ada@example.com");
 
         let long = "a".repeat(129);
-        for wrong in ["", " ", "ada lovelace", "-ada", "@ada", "a/b", "ädä", &long] {
-            assert_eq!(PersonName::from_str(wrong), Err(PersonNameError), "{wrong}");
+        for invalid in ["", " ", "ada lovelace", "-ada", "@ada", "a/b", "ädä", &long] {
+            assert_eq!(UserName::from_str(invalid), Err(UserNameError), "{invalid}");
         }
     }
 }

@@ -32,13 +32,13 @@ pub struct Workspace {
     #[serde(default)]
     pub tags: BTreeMap<String, Value>,
     /// The limits on what its applications use together.
-    #[serde(default, skip_serializing_if = "WorkspaceLimits::are_none")]
+    #[serde(default, skip_serializing_if = "WorkspaceLimits::is_empty")]
     pub limits: WorkspaceLimits,
     /// Variables for all its applications. They replace those of manifests, and settings replace them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub variables: BTreeMap<VariableName, String>,
     /// The rules for its applications.
-    #[serde(default, skip_serializing_if = "WorkspacePolicy::is_usual")]
+    #[serde(default, skip_serializing_if = "WorkspacePolicy::is_default")]
     pub policy: WorkspacePolicy,
 }
 
@@ -62,7 +62,7 @@ pub struct WorkspacePolicy {
 impl WorkspacePolicy {
     /// True if there is no rule. The field is then omitted, so that older programs can read the rest.
     #[must_use]
-    pub fn is_usual(&self) -> bool {
+    pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -85,7 +85,7 @@ pub struct WorkspaceLimits {
 impl WorkspaceLimits {
     /// True if nothing is limited. The field is then omitted, so that older programs can read the rest.
     #[must_use]
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }

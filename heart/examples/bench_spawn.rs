@@ -121,7 +121,7 @@ impl std::ops::Add for Times {
 
 struct Bench {
     spawner: Spawner,
-    place: PathBuf,
+    directory: PathBuf,
     sandbox: Sandbox,
     image: Option<Sandbox>,
 }
@@ -162,17 +162,23 @@ fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn 
 impl Bench {
     fn new() -> Result<Self, Box<dyn Error>> {
         let program = std::env::current_exe()?.with_file_name("shim");
-        let place = std::env::temp_dir().join(format!("bench-spawn-{}", std::process::id()));
-        fs::create_dir_all(&place)?;
+        let directory = std::env::temp_dir().join(format!("bench-spawn-{}", std::process::id()));
+        fs::create_dir_all(&directory)?;
         let spawner = Spawner::new(program.clone(), vec!["shim".into()]);
         let client = Client::new(&["http://127.0.0.1:1".to_owned()], "unused")?;
-        let config =
-            |name| Config::new(NodeId(1), place.join(name), program.clone(), client.clone());
+        let config = |name| {
+            Config::new(
+                NodeId(1),
+                directory.join(name),
+                program.clone(),
+                client.clone(),
+            )
+        };
         Ok(Self {
             sandbox: heart::instances::sandbox_planner::sample(&config("ordinary"), &spawner)?,
             image: image(&config("image"), &spawner)?,
             spawner,
-            place,
+            directory,
         })
     }
 
@@ -250,18 +256,18 @@ impl Bench {
     }
 
     fn managed_start(&self, sandbox: Option<&Sandbox>) -> Result<Times, Box<dyn Error>> {
-        let run = self.place.join("run");
+        let run = self.directory.join("run");
         let mut specification = self.specification(&[PROGRAM]);
         if let Some(sandbox) = sandbox {
             specification.directory.clone_from(&sandbox.home);
         }
         specification.sandbox = sandbox.cloned();
-        let order = specification.write(&run)?;
-        let begin = Instant::now();
-        let record = running(self.spawner.spawn(&order)?)?;
-        let to_start = begin.elapsed();
+        let request = specification.write(&run)?;
+        let started = Instant::now();
+        let record = running(self.spawner.spawn(&request)?)?;
+        let to_start = started.elapsed();
         wait_end(&record.application)?;
-        let to_end = begin.elapsed();
+        let to_end = started.elapsed();
         wait_end(&record.shim)?;
         Ok(Times { to_start, to_end })
     }
@@ -271,12 +277,12 @@ impl Bench {
             instance: InstanceId(1),
             arguments: arguments.iter().map(|&word| word.to_owned()).collect(),
             environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
-            directory: self.place.clone(),
+            directory: self.directory.clone(),
             secrets: Secrets::default(),
             streams: None,
             stop_signal: StopSignal::Term,
             grace: Span::seconds(1),
-            log_directory: self.place.join("log"),
+            log_directory: self.directory.join("log"),
             log_limits: LogLimits::default(),
             lease: None,
             sandbox: None,
@@ -287,11 +293,11 @@ impl Bench {
     fn memory(&self, out: &mut impl std::io::Write) -> Result<(), Box<dyn Error>> {
         let mut shims = Vec::new();
         for number in 0..20 {
-            let run = self.place.join(format!("memory-{number}"));
+            let run = self.directory.join(format!("memory-{number}"));
             let mut specification = self.specification(&["sleep", "1000"]);
             specification.log_directory = run.join("log");
-            let order = specification.write(&run)?;
-            shims.push((running(self.spawner.spawn(&order)?)?.shim, run));
+            let request = specification.write(&run)?;
+            shims.push((running(self.spawner.spawn(&request)?)?.shim, run));
         }
         let (mut private, mut proportional) = (0, 0);
         for (shim, _) in &shims {
@@ -324,7 +330,7 @@ impl Bench {
 impl Drop for Bench {
     fn drop(&mut self) {
         // If this fails, files remain in the temporary directory, which does no harm.
-        fs::remove_dir_all(&self.place).ok();
+        fs::remove_dir_all(&self.directory).ok();
     }
 }
 
@@ -336,7 +342,7 @@ fn running(started: Started) -> Result<ProcessRecord, Box<dyn Error>> {
 }
 
 fn plain_start(command: &mut Command) -> Result<Times, Box<dyn Error>> {
-    let begin = Instant::now();
+    let started = Instant::now();
     let mut child = command
         .env_clear()
         .env("PATH", "/usr/bin:/bin")
@@ -344,9 +350,9 @@ fn plain_start(command: &mut Command) -> Result<Times, Box<dyn Error>> {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()?;
-    let to_start = begin.elapsed();
+    let to_start = started.elapsed();
     child.wait()?;
-    let to_end = begin.elapsed();
+    let to_end = started.elapsed();
     Ok(Times { to_start, to_end })
 }
 

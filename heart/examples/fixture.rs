@@ -50,16 +50,21 @@ fn run_heart(file: &Path) -> Result<(), Box<dyn Error>> {
         .with_env_filter("warn,heart=debug")
         .with_writer(std::io::stderr)
         .init();
-    let told: Options = serde_json::from_slice(&std::fs::read(file)?)?;
-    let client = Client::new(&[told.pacemaker], "token")?;
-    let mut config = Config::new(NodeId(told.node), told.data_dir, told.shim_program, client);
+    let options: Options = serde_json::from_slice(&std::fs::read(file)?)?;
+    let client = Client::new(&[options.pacemaker], "token")?;
+    let mut config = Config::new(
+        NodeId(options.node),
+        options.data_dir,
+        options.shim_program,
+        client,
+    );
     config.node_tags = BTreeMap::new();
-    config.ports = told.ports.0..=told.ports.1;
-    config.fence_exclusive = told.fence_exclusive;
-    config.node_ttl = Span(told.node_ttl_ms);
+    config.ports = options.ports.0..=options.ports.1;
+    config.fence_exclusive = options.fence_exclusive;
+    config.node_ttl = Span(options.node_ttl_ms);
     config.crash_at = crash_point::ALL
         .into_iter()
-        .find(|point| told.crash_at == Some(format!("{point:?}")));
+        .find(|point| options.crash_at == Some(format!("{point:?}")));
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;

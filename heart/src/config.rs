@@ -100,7 +100,7 @@ pub struct Config {
     /// The node's tags, which applications see in `PM_METADATA`.
     pub node_tags: BTreeMap<String, Value>,
     /// The number of builds at once.
-    pub builds_at_once: u16,
+    pub max_builds: u16,
     /// The address at which routers and crons reach this node's instances, so they must listen there.
     pub instance_address: IpAddr,
     /// The ports for instances, assigned least recently used first.
@@ -158,7 +158,7 @@ impl Config {
             cluster: String::new(),
             data_dir,
             node_tags: BTreeMap::new(),
-            builds_at_once: common::node::BuildCapacity::default().at_once,
+            max_builds: common::node::BuildCapacity::default().at_once,
             instance_address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             ports: DEFAULT_PORTS,
             shim_program,

@@ -32,7 +32,7 @@ use crate::instances::sync::WakeRequest;
 #[derive(Debug)]
 struct Runs {
     executor: Executor,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The places for SSH sessions, which must not keep backups and deployments from running.
     sessions: Arc<Semaphore>,
 }
@@ -43,11 +43,11 @@ pub(crate) fn routes(
     token_hashes: Vec<String>,
 ) -> (Router, mpsc::Receiver<WakeRequest>) {
     let gate = Gate::new(token_hashes);
-    let (waking, requests) = wake::routes(gate.clone());
+    let (wake_routes, requests) = wake::routes(gate.clone());
     let runs = Runs {
         executor: executor.clone(),
-        places: one_off::places(),
-        sessions: one_off::places(),
+        permits: one_off::permits(),
+        sessions: one_off::permits(),
     };
     let routes = Router::new()
         .route(HEART_RUN.path, post(run))
@@ -55,7 +55,7 @@ pub(crate) fn routes(
         .with_state(Arc::new(runs))
         .merge(instance_logs::routes(executor.directories.clone()))
         .route_layer(from_fn_with_state(gate, authorize));
-    (routes.merge(waking), requests)
+    (routes.merge(wake_routes), requests)
 }
 
 async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Response {
@@ -75,16 +75,16 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
 
 /// Runs a one-off command, which the first frame describes.
 async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
-    let pieces = body
+    let chunks = body
         .into_data_stream()
-        .take_while(|piece| ready(piece.is_ok()));
-    let mut pieces = pieces.filter_map(|piece| ready(piece.ok())).boxed();
+        .take_while(|chunk| ready(chunk.is_ok()));
+    let mut chunks = chunks.filter_map(|chunk| ready(chunk.ok())).boxed();
     let mut frames = Frames::default();
     let begin: Option<HeartRun> = loop {
         match frames.next_frame() {
             Ok(Some((FrameKind::Begin, content))) => break serde_json::from_slice(&content).ok(),
-            Ok(None) => match pieces.next().await {
-                Some(piece) => frames.push(&piece),
+            Ok(None) => match chunks.next().await {
+                Some(chunk) => frames.push(&chunk),
                 None => break None,
             },
             Ok(Some(_)) | Err(_) => break None,
@@ -99,12 +99,12 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
         );
     };
     let is_session = begin.is_delegated && begin.command.iter().any(|word| word == SESSION_VERB);
-    let places = if is_session {
+    let permits = if is_session {
         &runs.sessions
     } else {
-        &runs.places
+        &runs.permits
     };
-    let Ok(permit) = Arc::clone(places).try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
         return problem(
             StatusCode::TOO_MANY_REQUESTS,
             "too_many_runs",
@@ -115,7 +115,7 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
             ),
         );
     };
-    let rest = stream::iter([Bytes::from(frames.into_rest())]).chain(pieces);
+    let rest = stream::iter([Bytes::from(frames.into_rest())]).chain(chunks);
     let answer = one_off::begin(&runs.executor, begin, rest, permit);
     Body::from_stream(answer.into_stream()).into_response()
 }

@@ -41,7 +41,7 @@ pub(crate) struct Metrics {
     spawns: Histogram,
     report_failures: Counter,
     actions: Counter,
-    silence: Gauge<f64, AtomicU64>,
+    since_contact: Gauge<f64, AtomicU64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -59,11 +59,11 @@ impl Metrics {
         let spawns = Histogram::new(exponential_buckets(0.0005, 2.0, 12));
         let report_failures = Counter::default();
         let actions = Counter::default();
-        let silence = Gauge::<f64, AtomicU64>::default();
+        let since_contact = Gauge::<f64, AtomicU64>::default();
         registry.register(
             "silence_seconds",
             "Time since the last acknowledged report was sent",
-            silence.clone(),
+            since_contact.clone(),
         );
         registry.register("instances", "Instances by state", Family::clone(&instances));
         registry.register("builds", "Builds on this node", builds.clone());
@@ -91,23 +91,23 @@ impl Metrics {
             spawns,
             report_failures,
             actions,
-            silence,
+            since_contact,
         })
     }
 
-    pub(crate) fn note_spawn(&self, elapsed: Duration) {
+    pub(crate) fn record_spawn(&self, elapsed: Duration) {
         self.spawns.observe(elapsed.as_secs_f64());
     }
 
-    pub(crate) fn note_restart(&self) {
+    pub(crate) fn record_restart(&self) {
         self.restarts.inc();
     }
 
-    pub(crate) fn note_report_failure(&self) {
+    pub(crate) fn record_report_failure(&self) {
         self.report_failures.inc();
     }
 
-    pub(crate) fn note_action(&self) {
+    pub(crate) fn record_action(&self) {
         self.actions.inc();
     }
 
@@ -116,9 +116,10 @@ impl Metrics {
         &self,
         snapshot: &watch::Receiver<Snapshot>,
         used: &UsageCollector<'_>,
-        silence: Span,
+        since_contact: Span,
     ) -> String {
-        self.silence.set(silence.duration().as_secs_f64());
+        self.since_contact
+            .set(since_contact.duration().as_secs_f64());
         {
             let snapshot = snapshot.borrow();
             for (state, name) in STATES {
@@ -153,7 +154,7 @@ mod tests {
     fn the_text_has_every_state_and_no_end() {
         let (_sender, snapshot) = watch::channel(Snapshot::default());
         let metrics = Metrics::new();
-        metrics.note_restart();
+        metrics.record_restart();
 
         let used = UsageCollector {
             assignment: None,

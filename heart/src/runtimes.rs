@@ -195,7 +195,7 @@ impl NodeRuntime {
             }
             let root = format!("{home}/{}/{}", fetched_language::DIRECTORY, fetched.name);
             let path = environment.entry("PATH".to_owned()).or_default();
-            *path = format!("{home}/{}:{root}/bin:{path}", language.own);
+            *path = format!("{home}/{}:{root}/bin:{path}", language.local_bin);
             if fetched.plugin == NODE {
                 // Native modules need the headers of this version.
                 environment
@@ -204,7 +204,7 @@ impl NodeRuntime {
             }
         }
         let Some((language, installed)) = self.language else {
-            return add_usual_names(environment, directory, has_sandbox);
+            return add_python_alias(environment, directory, has_sandbox);
         };
         let path = environment.entry("PATH".to_owned()).or_default();
         *path = language
@@ -219,7 +219,7 @@ impl NodeRuntime {
                 failure(FailureCode::Disk, text)
             })?;
         // Programs that the application has installed itself take precedence.
-        *path = format!("{home}/{}:{path}", language.own);
+        *path = format!("{home}/{}:{path}", language.local_bin);
         Ok(())
     }
 
@@ -232,13 +232,13 @@ impl NodeRuntime {
 
 /// Adds a command `python` if the machine has only `python3`, because many programs still use the old name. It comes
 /// last in the `PATH`.
-pub(crate) fn add_usual_names(
+pub(crate) fn add_python_alias(
     environment: &mut BTreeMap<String, String>,
     directory: &WorkDirectory,
     has_sandbox: bool,
 ) -> Result<(), Failure> {
     let path = environment.entry("PATH".to_owned()).or_default();
-    let has = |name| std::env::split_paths(&*path).any(|place| place.join(name).exists());
+    let has = |name| std::env::split_paths(&*path).any(|location| location.join(name).exists());
     if has("python") || !has("python3") {
         return Ok(());
     }
@@ -311,7 +311,7 @@ pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
 }
 
 /// All runtimes of this release, with their version unless it depends on the node.
-pub fn of_this_release() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
+pub fn built_in() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
     runtimes().map(|runtime| match runtime.versions() {
         Versions::Own(version) => (runtime.name(), Some(version)),
         Versions::Installed(_) => (runtime.name(), None),

@@ -147,15 +147,15 @@ fn subject() -> Subject {
 }
 
 /// An instance that has nothing on disk yet.
-pub(crate) fn held(assigned: &AssignedInstance) -> LocalInstance {
+pub(crate) fn local_instance(assigned: &AssignedInstance) -> LocalInstance {
     LocalInstance::idle(Entry::new(assigned, "boot"))
 }
 
 /// An instance that is laid out.
 pub(crate) fn laid_out(assigned: &AssignedInstance) -> LocalInstance {
-    let mut held = held(assigned);
-    held.entry.is_laid_out = true;
-    held
+    let mut local = local_instance(assigned);
+    local.entry.is_laid_out = true;
+    local
 }
 
 /// A process of this boot.
@@ -169,18 +169,18 @@ pub(crate) fn process(pid: u32) -> ProcessRecord {
     serde_json::from_value(text).unwrap()
 }
 
-/// An executor without a pacemaker and a shim program, with its data in `place`.
-pub(crate) fn executor(place: &Path) -> (Executor, mpsc::Receiver<Event>) {
+/// An executor without a pacemaker and a shim program, with its data in `data_dir`.
+pub(crate) fn executor(data_dir: &Path) -> (Executor, mpsc::Receiver<Event>) {
     let client = Client::new(&["http://127.0.0.1:1".to_owned()], "token").unwrap();
     let packages = Packages::new(
-        Directories::new(place.to_owned()),
+        Directories::new(data_dir.to_owned()),
         client.clone(),
         Crash(None),
         "boot".to_owned(),
         CancellationToken::new(),
     );
     let absent = PathBuf::from("/absent");
-    let config = Config::new(NodeId(1), place.to_owned(), absent, client);
+    let config = Config::new(NodeId(1), data_dir.to_owned(), absent, client);
     let runs = Runs::new(config.shim_program.clone(), Crash(None));
     let planner = Arc::new(SandboxPlanner::idle(&config));
     let shutdown = CancellationToken::new();

@@ -50,7 +50,7 @@ pub(crate) use image::name_of;
 pub use image::{ImageRoot, VolumeMount};
 pub use kept::KeptMounts;
 pub(crate) use kept::open_below;
-pub(crate) use owner::own_all;
+pub(crate) use owner::chown_all;
 pub(crate) use priority::Priority;
 pub use users::UserRange;
 pub(crate) use users::{FIRST_OFFSET, owners};
@@ -143,7 +143,7 @@ pub struct Mount {
 
 impl Mount {
     /// A read-only mount at the same path as on the node.
-    pub(crate) fn as_it_is(path: impl Into<PathBuf>) -> Self {
+    pub(crate) fn at_same_path(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         Self::read(path.clone(), path)
     }
@@ -187,8 +187,8 @@ impl Sandbox {
 
     /// The user on the node as whom the processes start; none if the heart cannot change users.
     pub(crate) fn process_user(&self) -> Option<u32> {
-        let of_range = self.users.as_ref().and_then(UserRange::user_on_node);
-        of_range.or(self.user)
+        let range_user = self.users.as_ref().and_then(UserRange::host_user);
+        range_user.or(self.user)
     }
 
     /// True if the program is process 1 of its PID namespace.
@@ -202,10 +202,10 @@ impl Sandbox {
             return Ok(());
         }
         let group = self.group.as_ref();
-        let limited = group.map_or(Ok(()), |group| group.make(&self.limits));
+        let limited = group.map_or(Ok(()), |group| group.create(&self.limits));
         limited
-            .and_then(|()| quota::hold(&self.heart, &self.quota, self.limits.disk))
-            .map_err(said("could not set its limits"))
+            .and_then(|()| quota::apply_limit(&self.heart, &self.quota, self.limits.disk))
+            .map_err(with_context("could not set its limits"))
     }
 
     /// How often the limits stopped these processes.
@@ -214,7 +214,7 @@ impl Sandbox {
     }
 
     /// Removes what remains after the last process. If that fails, the heart's housekeeping removes it later.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn clean_up(&self) {
         if let (Some(group), None) = (&self.group, &self.beside) {
             group.remove().ok();
         }
@@ -226,76 +226,77 @@ impl Sandbox {
     /// # Errors
     /// Says which part could not be set up.
     pub(crate) fn enter(&self, users: Option<&fs::File>) -> io::Result<()> {
-        self.settle(users)
-            .map_err(said("could not build its sandbox"))
+        self.set_up(users)
+            .map_err(with_context("could not build its sandbox"))
     }
 
-    fn settle(&self, users: Option<&fs::File>) -> io::Result<()> {
+    fn set_up(&self, users: Option<&fs::File>) -> io::Result<()> {
         // The umask of a system service may exclude all other users.
         rustix::process::umask(Mode::from_raw_mode(0o022));
         if let Some(group) = &self.group {
-            group.join().map_err(said("its control group"))?;
+            group.join().map_err(with_context("its control group"))?;
         }
         if self.beside.is_some() {
             self.join_sandbox()?;
         } else {
-            let apart =
+            let namespaces =
                 CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWCGROUP;
-            unshare(apart).map_err(said("namespaces"))?;
+            unshare(namespaces).map_err(with_context("namespaces"))?;
             self.build(users)?;
         }
         if let Some(range) = &self.users {
             return range
                 .enter(users)
-                .map_err(said("the users of its namespace"));
+                .map_err(with_context("the users of its namespace"));
         }
         let Some(user) = self.user else {
             return Ok(());
         };
         let group = Gid::from_raw(user);
         // Programs open `/dev/stdout` by name.
-        fchown(rustix::stdio::stdout(), Some(user), Some(user)).map_err(said("its output"))?;
+        fchown(rustix::stdio::stdout(), Some(user), Some(user))
+            .map_err(with_context("its output"))?;
         nix::unistd::setgroups(&[])
             .and_then(|()| nix::unistd::setresgid(group, group, group))
             .and_then(|()| {
                 let user = Uid::from_raw(user);
                 nix::unistd::setresuid(user, user, user)
             })
-            .map_err(said("the application's user"))
+            .map_err(with_context("the application's user"))
     }
 
     /// The path on the node of what a process sees at `path`, with links resolved.
-    pub(crate) fn outside(&self, path: &Path) -> PathBuf {
+    pub(crate) fn host_path(&self, path: &Path) -> PathBuf {
         let mut seen = path.to_owned();
         for _ in 0..LINKS_MAX {
-            let place = self.place(&seen);
-            let Ok(target) = fs::read_link(&place) else {
-                return place;
+            let mapped = self.map_to_host(&seen);
+            let Ok(target) = fs::read_link(&mapped) else {
+                return mapped;
             };
             // A relative target replaces the last component, an absolute one the whole path.
             seen.pop();
             seen.push(target);
         }
-        self.place(path)
+        self.map_to_host(path)
     }
 
-    fn place(&self, path: &Path) -> PathBuf {
-        if let Ok(below) = path.strip_prefix(&self.home) {
+    fn map_to_host(&self, path: &Path) -> PathBuf {
+        if let Ok(relative) = path.strip_prefix(&self.home) {
             return match &self.files {
-                Files::Own(directory) => self.heart.join(directory).join(below),
+                Files::Own(directory) => self.heart.join(directory).join(relative),
                 Files::Layered { tree, layer } => {
-                    let changed = self.heart.join(layer).join(LAYER_FILES).join(below);
+                    let changed = self.heart.join(layer).join(LAYER_FILES).join(relative);
                     match changed.symlink_metadata() {
                         Ok(_) => changed,
-                        Err(_) => self.heart.join(tree).join(below),
+                        Err(_) => self.heart.join(tree).join(relative),
                     }
                 }
             };
         }
         let mut seen = self.mounts.iter().rev();
         let found = seen.find_map(|one| {
-            let below = path.strip_prefix(&one.inside).ok()?;
-            Some(one.outside.join(below))
+            let relative = path.strip_prefix(&one.inside).ok()?;
+            Some(one.outside.join(relative))
         });
         found.unwrap_or_else(|| path.to_owned())
     }
@@ -305,10 +306,10 @@ impl Sandbox {
 pub(crate) const LAYER_WORK: &str = "work";
 
 /// Adds what failed to an error.
-fn said<E: Into<io::Error>>(what: &str) -> impl FnOnce(E) -> io::Error + use<'_, E> {
+fn with_context<E: Into<io::Error>>(action: &str) -> impl FnOnce(E) -> io::Error + use<'_, E> {
     move |error| {
         let error = error.into();
-        io::Error::new(error.kind(), format!("{what}: {error}"))
+        io::Error::new(error.kind(), format!("{action}: {error}"))
     }
 }
 

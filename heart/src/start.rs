@@ -31,10 +31,10 @@ use crate::instances::execute::{Executor, Stage, Supervision};
 use crate::instances::keep_lease::LeaseKeeper;
 use crate::instances::local::journal::{self, Journal};
 use crate::instances::local::{Condition, Local};
-use crate::instances::sandbox_planner::{SandboxPlanner, Survey};
+use crate::instances::sandbox_planner::{NodeProbe, SandboxPlanner};
 use crate::instances::snapshot::Snapshot;
 use crate::instances::snapshot::Usages;
-use crate::instances::sync::Sync;
+use crate::instances::sync::MainLoop;
 use crate::instances::usage::UsageMonitor;
 use crate::machine::clock::Clock;
 use crate::machine::directories::{Directories, WorkDirectory};
@@ -52,7 +52,7 @@ pub struct Running {
     /// The heart's routes in the node's API, without a fallback.
     pub routes: axum::Router,
     /// The metrics in Prometheus's text format, without the final line. [`Names`] says whether they name applications.
-    pub metrics: Arc<dyn Fn(Names) -> String + Send + std::marker::Sync>,
+    pub metrics: Arc<dyn Fn(Names) -> String + Send + Sync>,
     /// What instances use, for the node's statistics.
     pub counters: Counters,
     /// The address at which routers and crons reach this node's instances. Send the new one if it changes.
@@ -127,47 +127,51 @@ struct StoredState {
 pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Running, Error> {
     config.check().map_err(Error::Config)?;
     // Ends all tasks of this heart, even if one of them panics.
-    let ending = shutdown.child_token();
-    let found = find(config.clone(), ending.clone()).await?;
+    let stopping = shutdown.child_token();
+    let stored_state = find(config.clone(), stopping.clone()).await?;
     let (clock, metrics) = (Clock::start(), Metrics::new());
-    let contact = Arc::new(contact(clock, &found, config.node_ttl));
+    let contact = Arc::new(contact(clock, &stored_state, config.node_ttl));
     let (executor, events) = Executor::new(
         &config,
-        found.packages,
-        found.runs,
-        Arc::clone(&found.planner),
+        stored_state.packages,
+        stored_state.runs,
+        Arc::clone(&stored_state.planner),
         Arc::clone(&metrics),
-        ending.clone(),
+        stopping.clone(),
     );
     // The first report must be complete, because an empty one would mean that all instances are gone.
-    let (publish, snapshot) = watch::channel(Snapshot::of(found.assignment.as_ref(), &found.local));
-    let (newest, assignments) = watch::channel(found.assignment.map(Arc::new));
-    supervise_adopted(&executor, &found.local, &assignments);
-    let talking = talking(&config, clock, &contact, &ending);
+    let (publish, snapshot) = watch::channel(Snapshot::of(
+        stored_state.assignment.as_ref(),
+        &stored_state.local,
+    ));
+    let (newest, assignments) = watch::channel(stored_state.assignment.map(Arc::new));
+    supervise_adopted(&executor, &stored_state.local, &assignments);
+    let context = pacemaker_context(&config, clock, &contact, &stopping);
     let follower = Follower {
-        talking: talking.clone(),
+        context: context.clone(),
         newest,
-        key: found.key,
+        key: stored_state.key,
     };
-    let (watched, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
-    let told = Observations {
+    let (monitor, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
+    let observations = Observations {
         metrics,
         snapshot,
         usages,
         assignments: assignments.clone(),
-        silence: Arc::clone(&contact),
+        contact: Arc::clone(&contact),
         clock,
     };
-    let counters = told.counters();
-    let reporter = told.reporter(talking, &config, found.lease, &found.planner);
+    let counters = observations.counters();
+    let reporter =
+        observations.reporter(context, &config, stored_state.lease, &stored_state.planner);
     let (routes, wake_requests) = http::routes(&executor, config.token_hashes);
-    let sync = Sync {
+    let main_loop = MainLoop {
         wake_requests,
 
-        local: found.local,
-        journal: found.journal,
+        local: stored_state.local,
+        journal: stored_state.journal,
         executor: executor.clone(),
-        boot_id: found.boot_id,
+        boot_id: stored_state.boot_id,
         clock,
         contact,
         fence: FenceRule::new(config.fence_exclusive),
@@ -182,16 +186,16 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let instance_address = executor.address.clone();
     let tasks = Tasks {
         follower,
-        watched,
+        monitor,
         reporter,
-        sync,
+        main_loop,
         executor,
-        ending,
-        lock: found.lock,
+        stopping,
+        lock: stored_state.lock,
     };
     Ok(Running {
         routes,
-        metrics: Arc::new(move |names| told.text(names)),
+        metrics: Arc::new(move |names| observations.text(names)),
         counters,
         instance_address,
         finished: tokio::spawn(tasks.run()),
@@ -199,8 +203,8 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 }
 
 /// Reads the state on a thread that may block.
-async fn find(config: Config, ending: CancellationToken) -> Result<StoredState, Error> {
-    tokio::task::spawn_blocking(move || look(&config, ending))
+async fn find(config: Config, stopping: CancellationToken) -> Result<StoredState, Error> {
+    tokio::task::spawn_blocking(move || load_state(&config, stopping))
         .await
         .map_err(Error::Task)?
 }
@@ -211,20 +215,20 @@ struct Observations {
     snapshot: watch::Receiver<Snapshot>,
     usages: watch::Receiver<Arc<Usages>>,
     assignments: Assignments,
-    silence: Arc<Contact>,
+    contact: Arc<Contact>,
     clock: Clock,
 }
 
 impl Observations {
     fn reporter(
         &self,
-        talking: PacemakerContext,
+        context: PacemakerContext,
         config: &Config,
         lease: Option<LeaseFile>,
         planner: &SandboxPlanner,
     ) -> Reporter {
         Reporter {
-            talking,
+            context,
             metrics: Arc::clone(&self.metrics),
             snapshot: self.snapshot.clone(),
             node_ttl: config.node_ttl,
@@ -253,31 +257,31 @@ impl Observations {
             usages: &usages,
             names,
         };
-        let silence = self.silence.silence(self.clock.now());
-        self.metrics.text(&self.snapshot, &used, silence)
+        let since_contact = self.contact.since_contact(self.clock.now());
+        self.metrics.text(&self.snapshot, &used, since_contact)
     }
 }
 
 /// The contact of an earlier heart. If it is unknown, the adopted instances have one TTL until a pacemaker must
 /// respond.
-fn contact(clock: Clock, found: &StoredState, told: Span) -> Contact {
-    let said = found
+fn contact(clock: Clock, stored_state: &StoredState, configured: Span) -> Contact {
+    let cluster_ttl = stored_state
         .assignment
         .as_ref()
-        .map_or(Span(0), |held| held.node_ttl);
-    let longest = clock.now().after(node_ttl(said, told));
-    let lease = found.lease.as_ref();
+        .map_or(Span(0), |stored| stored.node_ttl);
+    let longest = clock.now().after(node_ttl(cluster_ttl, configured));
+    let lease = stored_state.lease.as_ref();
     let known = lease
         .map(LeaseFile::until)
         .filter(|until| *until > BootTime(0));
     Contact::new(known.map_or(longest, |until| clock.moment(until).min(longest)))
 }
 
-fn talking(
+fn pacemaker_context(
     config: &Config,
     clock: Clock,
     contact: &Arc<Contact>,
-    ending: &CancellationToken,
+    stopping: &CancellationToken,
 ) -> PacemakerContext {
     PacemakerContext {
         node: config.node,
@@ -287,18 +291,18 @@ fn talking(
         contact: Arc::clone(contact),
         clock,
         crash: Crash(config.crash_at),
-        shutdown: ending.clone(),
+        shutdown: stopping.clone(),
     }
 }
 
 /// The tasks that run until the heart ends.
 struct Tasks {
     follower: Follower,
-    watched: UsageMonitor,
+    monitor: UsageMonitor,
     reporter: Reporter,
-    sync: Sync,
+    main_loop: MainLoop,
     executor: Executor,
-    ending: CancellationToken,
+    stopping: CancellationToken,
     lock: File,
 }
 
@@ -308,26 +312,26 @@ impl Tasks {
         let mut tasks = JoinSet::new();
         let log_drains = LogDrains::new(
             self.executor.directories.clone(),
-            self.sync.assignments.clone(),
+            self.main_loop.assignments.clone(),
             self.reporter.log_drains.clone(),
         );
-        tasks.spawn(log_drains.run(self.ending.clone()));
+        tasks.spawn(log_drains.run(self.stopping.clone()));
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
-        tasks.spawn(self.watched.run());
+        tasks.spawn(self.monitor.run());
         tasks.spawn(crate::output::instance_logs::enforce_limits(
             self.executor.directories.clone(),
-            self.sync.assignments.clone(),
-            self.ending.clone(),
+            self.main_loop.assignments.clone(),
+            self.stopping.clone(),
         ));
         tasks.spawn(crate::instances::network::follow(
             self.executor.directories.clone(),
-            self.sync.assignments.clone(),
-            self.ending.clone(),
+            self.main_loop.assignments.clone(),
+            self.stopping.clone(),
         ));
-        tasks.spawn(self.sync.run());
+        tasks.spawn(self.main_loop.run());
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
-        self.ending.cancel();
+        self.stopping.cancel();
         self.executor.finish().await;
         while let Some(ended) = tasks.join_next().await {
             outcome = outcome.and(ended);
@@ -355,7 +359,7 @@ pub async fn run(
 }
 
 /// Reads everything from disk. Blocks.
-fn look(config: &Config, ending: CancellationToken) -> Result<StoredState, Error> {
+fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredState, Error> {
     let directories = Directories::new(config.data_dir.clone());
     let prepare = |path: PathBuf| move |source| Error::Directory { path, source };
     fs::create_dir_all(directories.root()).map_err(prepare(directories.root().to_owned()))?;
@@ -375,7 +379,7 @@ fn look(config: &Config, ending: CancellationToken) -> Result<StoredState, Error
         config.client.clone(),
         Crash(config.crash_at),
         boot_id.clone(),
-        ending,
+        stopping,
     );
     packages
         .clean_up()
@@ -396,13 +400,13 @@ fn look(config: &Config, ending: CancellationToken) -> Result<StoredState, Error
     Trees::new(directories.clone())
         .clean_up()
         .map_err(prepare(directories.trees()))?;
-    let taken: Vec<u16> = instances
+    let used_ports: Vec<u16> = instances
         .values()
-        .filter_map(|held| held.entry.port)
+        .filter_map(|stored| stored.entry.port)
         .collect();
     let local = Local {
         instances,
-        ports: Ports::new(&config.ports, &taken),
+        ports: Ports::new(&config.ports, &used_ports),
         ..Local::default()
     };
     Ok(StoredState {
@@ -421,15 +425,15 @@ fn look(config: &Config, ending: CancellationToken) -> Result<StoredState, Error
 
 /// Creates the planner of sandboxes, and logs which features this node lacks.
 fn planner(config: &Config, runs: &Runs) -> Result<SandboxPlanner, Error> {
-    let survey = Survey {
+    let probe = NodeProbe {
         config,
         spawner: runs.spawner(),
     };
-    let planner = survey.planner().map_err(Error::Isolation)?;
+    let planner = probe.planner().map_err(Error::Isolation)?;
     let isolation = planner.isolation();
     if !isolation.lacks.is_empty() {
-        let lacks = isolation.lacks.join("; ");
-        tracing::warn!(lacks, "applications are not fully isolated");
+        let limitations = isolation.lacks.join("; ");
+        tracing::warn!(limitations, "applications are not fully isolated");
     }
     Ok(planner)
 }
@@ -450,12 +454,12 @@ fn is_ours(assignment: &Assignment, config: &Config) -> bool {
 
 /// Supervises the adopted processes.
 fn supervise_adopted(executor: &Executor, local: &Local, assignments: &Assignments) {
-    for (id, held) in &local.instances {
-        let Some(process) = held.condition.process() else {
+    for (id, stored) in &local.instances {
+        let Some(process) = stored.condition.process() else {
             continue;
         };
-        let entry = &held.entry;
-        let is_starting = matches!(held.condition, Condition::Starting(_));
+        let entry = &stored.entry;
+        let is_starting = matches!(stored.condition, Condition::Starting(_));
         let stage = match is_starting {
             true => Stage::Starting {
                 has_served: entry.has_served,
@@ -466,13 +470,13 @@ fn supervise_adopted(executor: &Executor, local: &Local, assignments: &Assignmen
         };
         let supervision = Supervision {
             instance: *id,
-            run: held.entry.runs,
+            run: stored.entry.runs,
             process: process.clone(),
-            port: held.entry.port,
+            port: stored.entry.port,
             check: None,
             stage,
         };
-        match &held.condition {
+        match &stored.condition {
             Condition::Starting(_) | Condition::Running { .. } => {
                 executor.supervise_once_assigned(supervision, assignments.clone());
             }

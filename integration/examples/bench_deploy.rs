@@ -27,7 +27,7 @@ const ROUNDS: usize = 40;
 /// Rounds before them.
 const WARM_UP: usize = 3;
 /// Time between two looks for an answer.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest that an answer is waited for.
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -42,80 +42,83 @@ async fn main() -> Result<()> {
         .context("the first argument is the number of rounds")?;
     let site = TestApp::site("bench", "ready")?;
     let dev = DevProcess::start().await?;
-    let mut own = Vec::new();
+    let mut baselines = Vec::new();
     let mut first = Vec::new();
-    let mut whole = Vec::new();
+    let mut totals = Vec::new();
     let mut added = Vec::new();
     for round in 0..rounds + WARM_UP {
-        let alone = own_start(&site.path().join("site")).await?;
+        let baseline = time_bare_start(&site.path().join("site")).await?;
         let (answered, ended) = deploy(&dev, &site, round + 1).await?;
         if round >= WARM_UP {
-            own.push(alone);
+            baselines.push(baseline);
             first.push(answered);
-            whole.push(ended);
-            added.push(answered - alone);
+            totals.push(ended);
+            added.push(answered - baseline);
         }
     }
     let instances = dev.instances("bench").await?;
     println!("{:<58}{:>9}{:>9}", "milliseconds", "p50", "p99");
-    row("the application's own start, to its first 200", &mut own);
+    row(
+        "the application's own start, to its first 200",
+        &mut baselines,
+    );
     row("pm deploy, to the new version's first 200", &mut first);
-    row("pm deploy, to its end (promoted, drained)", &mut whole);
+    row("pm deploy, to its end (promoted, drained)", &mut totals);
     row("what the platform adds to the first 200", &mut added);
     let pid = instances[0].pid.context("the instance has a process")?;
     memory(&dev, pid).await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 /// The same program without the platform.
-async fn own_start(root: &Path) -> Result<f64> {
+async fn time_bare_start(root: &Path) -> Result<f64> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     drop(listener);
-    let began = Instant::now();
+    let started = Instant::now();
     let mut child = Command::new(pm_program()?)
         .args(["static", "--root"])
         .arg(root)
         .env("PM_PORT", address.port().to_string())
         .stdout(Stdio::null())
         .spawn()?;
-    until_answered(address, "localhost").await?;
-    let took = began.elapsed();
+    wait_for_response(address, "localhost").await?;
+    let elapsed = started.elapsed();
     child.kill().await?;
-    Ok(milliseconds(took))
+    Ok(milliseconds(elapsed))
 }
 
 /// One deployment: time to the first routed answer, and to the end of the command.
 async fn deploy(dev: &DevProcess, site: &TestApp, version: usize) -> Result<(f64, f64)> {
     let host = format!("{version}.{}", DevProcess::host("bench"));
     let router = dev.router()?;
-    let began = Instant::now();
+    let started = Instant::now();
     let command = async {
         dev.pm(&["deploy", site.argument()?]).await?.success()?;
-        anyhow::Ok(began.elapsed())
+        anyhow::Ok(started.elapsed())
     };
     let answer = async {
-        until_answered(router, &host).await?;
-        anyhow::Ok(began.elapsed())
+        wait_for_response(router, &host).await?;
+        anyhow::Ok(started.elapsed())
     };
     let (ended, answered) = tokio::try_join!(command, answer)?;
     Ok((milliseconds(answered), milliseconds(ended)))
 }
 
-async fn until_answered(address: SocketAddr, host: &str) -> Result<()> {
-    let mut interval = tokio::time::interval(LOOK);
-    let began = Instant::now();
+async fn wait_for_response(address: SocketAddr, host: &str) -> Result<()> {
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
+    let started = Instant::now();
     loop {
-        let look = async {
+        let poll = async {
             let mut connection = Connection::open(address).await?;
             connection.get(host, "/").await
         };
-        if look.await.is_ok_and(|answer| answer.status == 200) {
+        if poll.await.is_ok_and(|answer| answer.status == 200) {
             return Ok(());
         }
         ensure!(
-            began.elapsed() < LIMIT,
+            started.elapsed() < LIMIT,
             "no answer from {host} at {address}"
         );
         interval.tick().await;

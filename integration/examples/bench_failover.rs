@@ -18,7 +18,7 @@ const ROUNDS: usize = 30;
 /// Instances of the application.
 const QUANTITY: usize = 6;
 /// Requests that find all instances, very probably, when each chooses one of two at random.
-const SWEEP: usize = QUANTITY * 8;
+const SWEEP_REQUESTS: usize = QUANTITY * 8;
 /// How long one answer is waited for.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 
@@ -33,34 +33,34 @@ async fn main() -> Result<()> {
     application.set("/instances/0/quantity", QUANTITY.into())?;
     cluster.deploy(&application).await?;
 
-    let (mut all, mut leading) = (Vec::new(), Vec::new());
+    let (mut all, mut leader_times) = (Vec::new(), Vec::new());
     for round in 1..=rounds {
         let leader = cluster.leader().await?;
         let dead = if round % 3 == 0 && has_instances(&cluster, leader).await? {
             leader
         } else {
-            fullest(&cluster).await?
+            busiest_machine(&cluster).await?
         };
         let is_leader = leader == dead;
-        let took = cut(&cluster, dead).await?;
+        let elapsed = time_failover(&cluster, dead).await?;
         println!(
             "round {round}: {:.0} ms{}",
-            milliseconds(took),
+            milliseconds(elapsed),
             if is_leader { ", the leader" } else { "" }
         );
-        all.push(took);
+        all.push(elapsed);
         if is_leader {
-            leading.push(took);
+            leader_times.push(elapsed);
         }
-        mend(&cluster, dead).await?;
+        reconnect(&cluster, dead).await?;
     }
     println!(
         "\n{:<44}{:>8}{:>8}{:>8}",
         "milliseconds", "p50", "p99", "rounds"
     );
     row("cable cut to replaced and routed", &mut all);
-    row("  when the machine was the leader's", &mut leading);
-    cluster.passed();
+    row("  when the machine was the leader's", &mut leader_times);
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -71,7 +71,7 @@ async fn has_instances(cluster: &NamespaceCluster, machine: u8) -> Result<bool> 
 }
 
 /// The machine with the most instances.
-async fn fullest(cluster: &NamespaceCluster) -> Result<u8> {
+async fn busiest_machine(cluster: &NamespaceCluster) -> Result<u8> {
     let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
     for instance in cluster.instances("web").await? {
         *counts.entry(instance.node).or_default() += 1;
@@ -84,21 +84,21 @@ async fn fullest(cluster: &NamespaceCluster) -> Result<u8> {
 }
 
 /// Cuts the cable and waits until all is well without the machine.
-async fn cut(cluster: &NamespaceCluster, dead: u8) -> Result<Duration> {
-    let alive = cluster.pacemakers_but(&[dead]);
-    let gone = cluster.node(dead)?;
+async fn time_failover(cluster: &NamespaceCluster, dead: u8) -> Result<Duration> {
+    let alive = cluster.pacemakers_except(&[dead]);
+    let dead_node = cluster.node(dead)?;
     let before: BTreeSet<u64> = cluster
         .instances("web")
         .await?
         .iter()
-        .filter(|instance| instance.node == gone)
+        .filter(|instance| instance.node == dead_node)
         .map(|instance| instance.id.0)
         .collect();
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.network.unplug(dead)?;
     eventually("as many instances answer as are wanted", || async {
         let mut seen = BTreeSet::new();
-        for _ in 0..SWEEP {
+        for _ in 0..SWEEP_REQUESTS {
             let answer = cluster.get(alive[0], "web", "/instance");
             let answer = tokio::time::timeout(ANSWER_LIMIT, answer)
                 .await
@@ -111,15 +111,15 @@ async fn cut(cluster: &NamespaceCluster, dead: u8) -> Result<Duration> {
         (seen.len() >= QUANTITY && seen.is_disjoint(&before)).then_some(())
     })
     .await?;
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }
 
 /// Puts the cable back and waits until nothing remembers it.
-async fn mend(cluster: &NamespaceCluster, dead: u8) -> Result<()> {
+async fn reconnect(cluster: &NamespaceCluster, dead: u8) -> Result<()> {
     cluster.network.plug(dead)?;
     cluster.has_servers(QUANTITY).await?;
-    cluster.is_heard(dead).await?;
-    cluster.has_caught_up(dead).await
+    cluster.wait_for_contact(dead).await?;
+    cluster.wait_caught_up(dead).await
 }
 
 fn milliseconds(duration: Duration) -> f64 {
@@ -130,8 +130,8 @@ fn row(name: &str, samples: &mut [Duration]) {
     samples.sort_unstable();
     if let Some(last) = samples.len().checked_sub(1) {
         // Rank of the nearest sample: with thirty of them the p99 is the worst.
-        let middle = milliseconds(samples[last / 2]);
+        let median = milliseconds(samples[last / 2]);
         let worst = milliseconds(samples[last * 99 / 100 + usize::from(last * 99 % 100 > 0)]);
-        println!("{name:<44}{middle:>8.0}{worst:>8.0}{:>8}", samples.len());
+        println!("{name:<44}{median:>8.0}{worst:>8.0}{:>8}", samples.len());
     }
 }

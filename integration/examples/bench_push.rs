@@ -37,17 +37,17 @@ async fn main() -> Result<()> {
     }
     let dev = DevProcess::start().await?;
     let rsync = Rsync::start(&dev.directory().join("rsync")).await?;
-    let (mut whole, mut deploys, mut syncs) = (0, Vec::new(), Vec::new());
+    let (mut full_size, mut deploys, mut syncs) = (0, Vec::new(), Vec::new());
     let (mut uploaded, mut synced) = (Vec::new(), Vec::new());
     for round in 0..=rounds {
         let changed = u32::try_from(round)? * 97 % FILES;
         let path = format!("{}/{changed}.txt", changed % DIRECTORIES);
         fs::write(root.join(path), text(changed, 1 + u32::try_from(round)?))?;
         let before = received(&dev).await?;
-        let began = Instant::now();
+        let started = Instant::now();
         let deploy = ["deploy", "--no-promote", "--detach", site.argument()?];
         dev.pm(&deploy).await?.success()?;
-        let took = began.elapsed();
+        let elapsed = started.elapsed();
         let bytes = received(&dev).await? - before;
         // One at a time.
         eventually("the deployment has ended", || async {
@@ -59,18 +59,18 @@ async fn main() -> Result<()> {
                 .then_some(())
         })
         .await?;
-        let began = Instant::now();
+        let started = Instant::now();
         let sent = rsync.send(site.path()).await?;
         if round == 0 {
-            whole = bytes;
+            full_size = bytes;
             continue;
         }
-        syncs.push(milliseconds(began.elapsed()));
+        syncs.push(milliseconds(started.elapsed()));
         synced.push(sent);
-        deploys.push(milliseconds(took));
+        deploys.push(milliseconds(elapsed));
         uploaded.push(bytes);
     }
-    println!("{FILES} files, {whole} bytes as a package; one is changed\n");
+    println!("{FILES} files, {full_size} bytes as a package; one is changed\n");
     println!("{:<40}{:>12}{:>12}", "median of a round", "ms", "bytes");
     for (name, times, bytes) in [
         ("pm deploy, to its answer", &mut deploys, &mut uploaded),
@@ -81,7 +81,7 @@ async fn main() -> Result<()> {
         let middle = times.len() / 2;
         println!("{name:<40}{:>12.0}{:>12}", times[middle], bytes[middle]);
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -111,8 +111,8 @@ struct Rsync {
 }
 
 impl Rsync {
-    async fn start(place: &Path) -> Result<Self> {
-        let target = place.join("target");
+    async fn start(directory: &Path) -> Result<Self> {
+        let target = directory.join("target");
         fs::create_dir_all(&target)?;
         let port = *PortRange::take()?.ports().start();
         let settings = format!(
@@ -120,7 +120,7 @@ impl Rsync {
             target.display(),
             nix::unistd::geteuid()
         );
-        let path = place.join("rsyncd.conf");
+        let path = directory.join("rsyncd.conf");
         fs::write(&path, settings)?;
         let daemon = Command::new("rsync")
             .args(["--daemon", "--no-detach", "--config"])
@@ -148,13 +148,13 @@ impl Rsync {
             .args(["-a", "--stats", "--no-human-readable", &from, &self.url])
             .output()
             .await?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
         ensure!(
             output.status.success(),
             "{}",
             String::from_utf8_lossy(&output.stderr)
         );
-        let line = said
+        let line = text
             .lines()
             .find_map(|line| line.strip_prefix("Total bytes sent: "));
         Ok(line.context("it says how much it sent")?.trim().parse()?)

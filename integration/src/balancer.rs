@@ -27,7 +27,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// How many routers a request is sent to at most.
 const ATTEMPTS: usize = 3;
 /// How many failures are recorded in full.
-const FAILURES_KEPT: usize = 5;
+const MAX_FAILURES: usize = 5;
 
 /// Sends requests until it is dropped.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ struct Shared {
 struct Routers {
     all: Vec<Router>,
     /// Counts requests, to start each with another router.
-    turn: usize,
+    next_index: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +108,7 @@ impl Balancer {
 
     /// The results since the last call.
     #[must_use]
-    pub fn take(&self) -> Requests {
+    pub fn take_requests(&self) -> Requests {
         std::mem::take(&mut locked(&self.shared.requests))
     }
 }
@@ -116,13 +116,13 @@ impl Balancer {
 impl Routers {
     /// The routers for the next request, in order.
     fn next(&mut self) -> Vec<SocketAddr> {
-        self.turn = self.turn.wrapping_add(1);
+        self.next_index = self.next_index.wrapping_add(1);
         let mut found: Vec<_> = self.all.iter().filter(|router| router.is_healthy).collect();
         if found.is_empty() {
             found = self.all.iter().collect();
         }
         if !found.is_empty() {
-            let first = self.turn % found.len();
+            let first = self.next_index % found.len();
             found.rotate_left(first);
         }
         let addresses = found.into_iter().map(|router| router.address);
@@ -147,8 +147,8 @@ async fn check_health(shared: Arc<Shared>) {
         for Router { address, .. } in all {
             checks.spawn(async move {
                 let host = address.to_string();
-                let asked = ask(address, &host, "/healthz");
-                let answer = tokio::time::timeout(HEALTH_INTERVAL, asked).await;
+                let request = send_get(address, &host, "/healthz");
+                let answer = tokio::time::timeout(HEALTH_INTERVAL, request).await;
                 let is_healthy = matches!(answer, Ok(Ok(answer)) if answer.status == 200);
                 (address, is_healthy)
             });
@@ -162,38 +162,38 @@ async fn check_health(shared: Arc<Shared>) {
 async fn send_requests(shared: Arc<Shared>) {
     let mut interval = tokio::time::interval(REQUEST_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     loop {
         interval.tick().await;
-        under_way.spawn(send(shared.clone()));
-        while under_way.try_join_next().is_some() {}
+        in_flight.spawn(send(shared.clone()));
+        while in_flight.try_join_next().is_some() {}
     }
 }
 
 /// Sends a request, and records its result.
 async fn send(shared: Arc<Shared>) {
-    let began = Instant::now();
-    let failure = match through_one(&shared).await {
+    let started = Instant::now();
+    let failure = match try_routers(&shared).await {
         Ok(answer) if answer.status == 200 => None,
         Ok(answer) => Some(format!("{} {}", answer.status, answer.text())),
         Err(error) => Some(format!("{error:#}")),
     };
     let mut requests = locked(&shared.requests);
     requests.sent += 1;
-    requests.slowest = requests.slowest.max(began.elapsed());
+    requests.slowest = requests.slowest.max(started.elapsed());
     if let Some(failure) = failure {
         requests.failed += 1;
-        if requests.failures.len() < FAILURES_KEPT {
+        if requests.failures.len() < MAX_FAILURES {
             requests.failures.push(failure);
         }
     }
 }
 
-async fn through_one(shared: &Shared) -> Result<HttpResponse> {
+async fn try_routers(shared: &Shared) -> Result<HttpResponse> {
     let routers = locked(&shared.routers).next();
     let mut failures = Vec::new();
     for router in routers {
-        match ask(router, &shared.host, "/").await {
+        match send_get(router, &shared.host, "/").await {
             Ok(answer) => return Ok(answer),
             Err(error) => failures.push(format!("{error:#}")),
         }
@@ -203,7 +203,7 @@ async fn through_one(shared: &Shared) -> Result<HttpResponse> {
     bail!("no router answers: {}", failures.join("; "))
 }
 
-async fn ask(router: SocketAddr, host: &str, path: &str) -> Result<HttpResponse> {
+async fn send_get(router: SocketAddr, host: &str, path: &str) -> Result<HttpResponse> {
     let mut connection = tokio::time::timeout(CONNECTION_LIMIT, Connection::open(router))
         .await
         .with_context(|| format!("{router} accepts no connection"))??;
@@ -228,7 +228,7 @@ mod tests {
         });
         Routers {
             all: all.collect(),
-            turn: 0,
+            next_index: 0,
         }
     }
 

@@ -123,7 +123,7 @@ impl Cluster {
             routers: RouterPorts::plain(self.router.port()),
             administrator_token: ADMINISTRATOR_TOKEN.to_owned(),
             node_token: NODE_TOKEN.to_owned(),
-            ..pacemaker::Config::alone(self.data("pacemaker"), self.api)
+            ..pacemaker::Config::standalone(self.data("pacemaker"), self.api)
         };
         let listener = TcpListener::bind(self.api)
             .await

@@ -166,7 +166,7 @@ impl DevProcess {
     }
 
     /// Marks the test as passed and deletes its files. Otherwise, the logs are kept.
-    pub fn passed(mut self) {
+    pub fn mark_passed(mut self) {
         self.has_passed = true;
     }
 
@@ -239,7 +239,7 @@ impl DevProcess {
     /// If it is not running, or does not exit.
     pub async fn ended(&mut self) -> Result<Option<i32>> {
         let mut child = self.child.take().context("pm dev runs")?;
-        let status = tokio::time::timeout(crate::patience(), child.wait())
+        let status = tokio::time::timeout(crate::default_timeout(), child.wait())
             .await
             .context("pm dev does not end")?
             .context("waiting for pm dev")?;
@@ -322,7 +322,7 @@ impl DevProcess {
     /// # Errors
     /// When it cannot be run.
     pub async fn pm(&self, arguments: &[&str]) -> Result<PmOutput> {
-        PmOutput::by(&self.options.program()?, &self.config_home(), arguments).await
+        PmOutput::run_program(&self.options.program()?, &self.config_home(), arguments).await
     }
 
     /// An API client with the user's login.

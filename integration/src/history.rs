@@ -23,7 +23,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// The time between two attempts of a write.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// A cluster keeps 1,000 workspaces, and the test needs some of them.
-const MOST: usize = 900;
+const MAX_WRITES: usize = 900;
 
 /// The parameters of a history.
 #[derive(Clone, Debug)]
@@ -33,9 +33,9 @@ pub struct HistoryOptions {
     /// The number of concurrent writers.
     pub writers: usize,
     /// How long each of them waits between two writes.
-    pub pause: Duration,
+    pub delay: Duration,
     /// The maximum number of writes; a cluster keeps 1,000 workspaces.
-    pub most: usize,
+    pub max_writes: usize,
 }
 
 impl HistoryOptions {
@@ -45,19 +45,19 @@ impl HistoryOptions {
         Self {
             name: name.to_owned(),
             writers: 8,
-            pause: Duration::from_millis(400),
-            most: MOST,
+            delay: Duration::from_millis(400),
+            max_writes: MAX_WRITES,
         }
     }
 
     /// This many writes, fifty at a time, as fast as they are acknowledged.
     #[must_use]
-    pub fn burst(name: &str, most: usize) -> Self {
+    pub fn burst(name: &str, max_writes: usize) -> Self {
         Self {
             name: name.to_owned(),
             writers: 50,
-            pause: Duration::ZERO,
-            most,
+            delay: Duration::ZERO,
+            max_writes,
         }
     }
 
@@ -77,14 +77,14 @@ pub struct History {
 #[derive(Debug)]
 struct Shared {
     record: Mutex<Record>,
-    writing: HistoryOptions,
+    options: HistoryOptions,
     stop: CancellationToken,
 }
 
 /// The results of the writes.
 #[derive(Clone, Debug)]
 pub struct Record {
-    writing: HistoryOptions,
+    options: HistoryOptions,
     /// The number of writes that were started.
     attempted: usize,
     /// The start and end of each acknowledged write, and its number.
@@ -96,7 +96,7 @@ pub struct Record {
 #[derive(Clone, Copy, Debug)]
 struct AcknowledgedWrite {
     number: usize,
-    began: Instant,
+    started: Instant,
     ended: Instant,
 }
 
@@ -106,14 +106,14 @@ impl History {
     pub fn start(clients: &[Client], writing: &HistoryOptions) -> Self {
         let stop = CancellationToken::new();
         let record = Record {
-            writing: writing.clone(),
+            options: writing.clone(),
             attempted: 0,
             acknowledged: Vec::new(),
             contradictions: Vec::new(),
         };
         let shared = Arc::new(Shared {
             record: Mutex::new(record),
-            writing: writing.clone(),
+            options: writing.clone(),
             stop: stop.clone(),
         });
         let mut tasks = JoinSet::new();
@@ -121,7 +121,7 @@ impl History {
             let mut clients = clients.to_vec();
             let count = clients.len().max(1);
             clients.rotate_left(writer % count);
-            tasks.spawn(write_on(clients, shared.clone()));
+            tasks.spawn(write_loop(clients, shared.clone()));
         }
         Self {
             shared,
@@ -147,13 +147,13 @@ impl History {
             let found = record
                 .acknowledged
                 .iter()
-                .filter(|write| write.began >= from);
+                .filter(|write| write.started >= from);
             if found.count() >= more {
                 return Some(Ok(()));
             }
-            let is_over = record.attempted >= record.writing.most
+            let is_done = record.attempted >= record.options.max_writes
                 && record.acknowledged.len() == record.attempted;
-            is_over.then(|| Err(anyhow!("all {} writes are done", record.attempted)))
+            is_done.then(|| Err(anyhow!("all {} writes are done", record.attempted)))
         })
         .await?
     }
@@ -162,13 +162,13 @@ impl History {
     ///
     /// # Errors
     /// If that takes too long.
-    pub async fn done(&self) -> Result<()> {
-        let most = self.shared.writing.most;
+    pub async fn wait_done(&self) -> Result<()> {
+        let max_writes = self.shared.options.max_writes;
         eventually("all writes are acknowledged", || async {
-            (self.acknowledged() >= most).then_some(())
+            (self.acknowledged() >= max_writes).then_some(())
         })
         .await
-        .with_context(|| format!("{} of {most} are", self.acknowledged()))
+        .with_context(|| format!("{} of {max_writes} are", self.acknowledged()))
     }
 
     /// Stops the writers, and drops writes in progress.
@@ -185,30 +185,30 @@ impl Shared {
     }
 
     /// The number of the next write.
-    fn begin(&self) -> Option<usize> {
+    fn next_number(&self) -> Option<usize> {
         let mut record = self.record();
         let number = record.attempted;
-        (number < self.writing.most).then(|| {
+        (number < self.options.max_writes).then(|| {
             record.attempted += 1;
             number
         })
     }
 }
 
-async fn write_on(clients: Vec<Client>, shared: Arc<Shared>) {
+async fn write_loop(clients: Vec<Client>, shared: Arc<Shared>) {
     let writing = async {
         let mut interval =
-            tokio::time::interval(shared.writing.pause.max(Duration::from_millis(1)));
-        while let Some(number) = shared.begin() {
-            let began = Instant::now();
-            if let Err(contradiction) = write(&clients, shared.writing.stub(number)).await {
+            tokio::time::interval(shared.options.delay.max(Duration::from_millis(1)));
+        while let Some(number) = shared.next_number() {
+            let started = Instant::now();
+            if let Err(contradiction) = write(&clients, shared.options.stub(number)).await {
                 let mut record = shared.record();
                 record.contradictions.push(format!("{contradiction:#}"));
                 continue;
             }
             shared.record().acknowledged.push(AcknowledgedWrite {
                 number,
-                began,
+                started,
                 ended: Instant::now(),
             });
             interval.tick().await;
@@ -250,7 +250,7 @@ impl Record {
     pub fn first_after(&self, from: Instant) -> Option<Duration> {
         self.acknowledged
             .iter()
-            .filter(|write| write.began >= from)
+            .filter(|write| write.started >= from)
             .map(|write| write.ended.duration_since(from))
             .min()
     }
@@ -260,8 +260,8 @@ impl Record {
     pub fn slowest(&self, from: Instant, to: Instant) -> Option<Duration> {
         self.acknowledged
             .iter()
-            .filter(|write| (from..to).contains(&write.began))
-            .map(|write| write.ended.duration_since(write.began))
+            .filter(|write| (from..to).contains(&write.started))
+            .map(|write| write.ended.duration_since(write.started))
             .max()
     }
 
@@ -274,14 +274,14 @@ impl Record {
     /// The given percentile of the duration of the writes that started between the two times.
     #[must_use]
     pub fn quantile(&self, from: Instant, to: Instant, of_hundred: usize) -> Option<Duration> {
-        let mut taken: Vec<Duration> = self
+        let mut latencies: Vec<Duration> = self
             .acknowledged
             .iter()
-            .filter(|write| (from..to).contains(&write.began))
-            .map(|write| write.ended.duration_since(write.began))
+            .filter(|write| (from..to).contains(&write.started))
+            .map(|write| write.ended.duration_since(write.started))
             .collect();
-        taken.sort_unstable();
-        taken.get(taken.len() * of_hundred / 100).copied()
+        latencies.sort_unstable();
+        latencies.get(latencies.len() * of_hundred / 100).copied()
     }
 
     /// Reads all writes back through each of these pacemakers.
@@ -303,18 +303,18 @@ impl Record {
             let found: Vec<String> = found
                 .iter()
                 .map(|workspace| workspace.stub.to_string())
-                .filter(|stub| stub.starts_with(&format!("{}-", self.writing.name)))
+                .filter(|stub| stub.starts_with(&format!("{}-", self.options.name)))
                 .collect();
-            let once: BTreeSet<&str> = found.iter().map(String::as_str).collect();
+            let unique: BTreeSet<&str> = found.iter().map(String::as_str).collect();
             ensure!(
-                once.len() == found.len(),
+                unique.len() == found.len(),
                 "a write is there twice: {found:?}"
             );
             let lost: Vec<String> = self
                 .acknowledged
                 .iter()
-                .map(|write| self.writing.stub(write.number))
-                .filter(|name| !once.contains(name.as_str()))
+                .map(|write| self.options.stub(write.number))
+                .filter(|name| !unique.contains(name.as_str()))
                 .collect();
             ensure!(
                 lost.is_empty(),
@@ -323,9 +323,9 @@ impl Record {
                 self.count()
             );
             let written: BTreeSet<String> = (0..self.attempted)
-                .map(|number| self.writing.stub(number))
+                .map(|number| self.options.stub(number))
                 .collect();
-            let invented: Vec<&&str> = once
+            let invented: Vec<&&str> = unique
                 .iter()
                 .filter(|name| !written.contains(**name))
                 .collect();

@@ -34,4 +34,4 @@ pub use receiver::{CREDENTIALS, Call, Receiver};
 pub use slot::Slot;
 pub use testing::PortRange;
 pub use testing::Released;
-pub use waiting::{PATIENCE_VARIABLE, eventually, lasts, patience};
+pub use waiting::{TIMEOUT_VARIABLE, default_timeout, eventually, lasts};

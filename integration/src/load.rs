@@ -19,7 +19,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// The time between two requests of a load. Unpaced, it would starve the failure detectors of other tests.
 const INTERVAL: Duration = Duration::from_millis(10);
 /// How many failures are recorded in full.
-const FAILURES_KEPT: usize = 20;
+const MAX_FAILURES: usize = 20;
 
 /// Requests that are sent until they are stopped.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl Load {
         for index in 0..connections {
             let mut pace = interval_at(Instant::now() + INTERVAL * index, INTERVAL * connections);
             pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            tasks.spawn(one(router, host.to_owned(), shared.clone(), pace));
+            tasks.spawn(run_client(router, host.to_owned(), shared.clone(), pace));
         }
         Self {
             shared,
@@ -141,7 +141,7 @@ impl Tally {
     }
 }
 
-async fn one(router: SocketAddr, host: String, shared: Arc<Shared>, mut pace: Interval) {
+async fn run_client(router: SocketAddr, host: String, shared: Arc<Shared>, mut pace: Interval) {
     let mut connection: Option<Connection> = None;
     while !shared.stop.is_cancelled() {
         if !shared.is_unpaced {
@@ -176,7 +176,7 @@ async fn one(router: SocketAddr, host: String, shared: Arc<Shared>, mut pace: In
         };
         let mut tally = shared.tally.lock().unwrap_or_else(PoisonError::into_inner);
         tally.failed += 1;
-        if tally.failures.len() < FAILURES_KEPT {
+        if tally.failures.len() < MAX_FAILURES {
             tally.failures.push(failure);
         }
     }

@@ -73,7 +73,7 @@ enum Hardware {
     Plain,
     /// A clock that can be set.
     Clock,
-    /// See [`NamespaceCluster::start_lifelike`].
+    /// See [`NamespaceCluster::start_realistic`].
     Lifelike {
         mebibytes: u64,
     },
@@ -84,7 +84,7 @@ impl Hardware {
         match self {
             Self::Plain => Ok(()),
             Self::Clock => machine.set_fault(Fault::Clock, 0),
-            Self::Lifelike { mebibytes } => machine.furnish(mebibytes),
+            Self::Lifelike { mebibytes } => machine.make_realistic(mebibytes),
         }
     }
 }
@@ -109,20 +109,20 @@ impl NamespaceCluster {
     /// # Errors
     /// If something does not start; the error contains the output of the agents.
     pub async fn start(roles: &[&str]) -> Result<Self> {
-        Self::start_with_room(roles, 0).await
+        Self::start_with_spares(roles, 0).await
     }
 
     /// Like [`start`](Self::start), with room for this many machines that [`join`](Self::join) later.
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub async fn start_with_room(roles: &[&str], room: u8) -> Result<Self> {
-        Self::begin(roles, room, Hardware::Plain).await
+    pub async fn start_with_spares(roles: &[&str], spares: u8) -> Result<Self> {
+        Self::launch(roles, spares, Hardware::Plain).await
     }
 
-    async fn begin(roles: &[&str], room: u8, hardware: Hardware) -> Result<Self> {
+    async fn launch(roles: &[&str], spares: u8, hardware: Hardware) -> Result<Self> {
         let count = u8::try_from(roles.len()).context("a cluster has few machines")?;
-        let network = Network::build(count + room)?;
+        let network = Network::build(count + spares)?;
         let mut cluster = Self {
             network,
             directory: Some(
@@ -141,7 +141,7 @@ impl NamespaceCluster {
             hardware,
         };
         let first_token = cluster
-            .found(roles.first().context("a cluster has a machine")?)
+            .bootstrap(roles.first().context("a cluster has a machine")?)
             .await?;
         let mut token = Some(first_token);
         for (machine, roles) in (1_u8..).zip(roles).skip(1) {
@@ -151,16 +151,16 @@ impl NamespaceCluster {
             };
             cluster.join(machine, roles, &token)?;
         }
-        cluster.all_take_part().await?;
+        cluster.wait_all_joined().await?;
         Ok(cluster)
     }
 
     /// Creates the cluster on machine 1, and returns a token for the next one.
-    async fn found(&mut self, roles: &str) -> Result<String> {
+    async fn bootstrap(&mut self, roles: &str) -> Result<String> {
         let machine = Machine::set_up(self.directory(), 1, roles)?;
         self.machines.insert(1, machine);
-        let said = self.initialise(1, "config").await?;
-        self.administrator_token = said.administrator_token;
+        let output = self.initialise(1, "config").await?;
+        self.administrator_token = output.administrator_token;
         self.authority = std::fs::read_to_string(self.data(1).join("tls/ca.pem"))
             .context("reading the authority's certificate")?;
         self.hardware.install(self.machine_mut(1)?)?;
@@ -175,14 +175,14 @@ impl NamespaceCluster {
         })
         .await?;
         self.hostname = view.hostname;
-        Ok(said.token)
+        Ok(output.token)
     }
 
     /// Creates another cluster in the empty data directory of a machine.
     ///
     /// # Errors
     /// When `pm` refuses.
-    pub async fn found_another(&self, machine: u8) -> Result<()> {
+    pub async fn bootstrap_another(&self, machine: u8) -> Result<()> {
         self.initialise(machine, "config-of-another")
             .await
             .map(drop)
@@ -213,14 +213,14 @@ impl NamespaceCluster {
     /// # Errors
     /// When the cluster refuses.
     pub async fn make_token(&self, roles: &str) -> Result<String> {
-        let said: TokenOutput = self
+        let output: TokenOutput = self
             .pm(&[
                 "cluster", "token", "--roles", roles, "--ttl", "1h", "--format", "json",
             ])
             .await?
             .success()?
             .json()?;
-        Ok(said.token)
+        Ok(output.token)
     }
 
     /// Sets up a new machine, and starts its agent, which joins.
@@ -256,7 +256,7 @@ impl NamespaceCluster {
     }
 
     /// Marks the test as passed and deletes its files. Otherwise, the logs are kept.
-    pub fn passed(mut self) {
+    pub fn mark_passed(mut self) {
         self.has_passed = true;
     }
 
@@ -282,7 +282,7 @@ impl NamespaceCluster {
 
     /// The data directory as the machine's agent sees it, which may be on a separate disk.
     #[must_use]
-    pub fn data_as_seen(&self, machine: u8) -> PathBuf {
+    pub fn agent_data_dir(&self, machine: u8) -> PathBuf {
         let data = self.data(machine);
         let process = self.agent_pid(machine);
         process.map_or_else(|_| data.clone(), |process| seen_by(process, &data))
@@ -381,19 +381,19 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// When an agent ends, or it takes too long.
-    pub async fn all_take_part(&mut self) -> Result<()> {
-        self.all_nodes_are_active().await?;
+    pub async fn wait_all_joined(&mut self) -> Result<()> {
+        self.wait_nodes_active().await?;
         self.all_pacemakers_vote().await?;
-        self.all_know_another_pacemaker().await
+        self.wait_pacemakers_known().await
     }
 
     /// A new machine first knows only the pacemaker that it joined through, and soon the others.
-    async fn all_know_another_pacemaker(&self) -> Result<()> {
+    async fn wait_pacemakers_known(&self) -> Result<()> {
         let wanted = self.with_role("pacemaker").len().min(2);
         eventually("every machine knows more than one pacemaker", || async {
             self.machines()
                 .all(|machine| {
-                    let known = self.data_as_seen(machine).join("pacemakers.json");
+                    let known = self.agent_data_dir(machine).join("pacemakers.json");
                     let known = std::fs::read_to_string(known).unwrap_or_default();
                     known.matches("https://").count() >= wanted
                 })
@@ -406,7 +406,7 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// When it takes too long.
-    pub async fn all_nodes_are_active(&mut self) -> Result<()> {
+    pub async fn wait_nodes_active(&mut self) -> Result<()> {
         let client = self.client()?;
         let wanted: BTreeMap<String, u8> = self
             .machines
@@ -429,14 +429,14 @@ impl NamespaceCluster {
     async fn all_pacemakers_vote(&self) -> Result<()> {
         let count = self.with_role("pacemaker").len();
         let is_even = count.is_multiple_of(2);
-        self.all_voters_are(count - usize::from(is_even)).await
+        self.wait_for_voters(count - usize::from(is_even)).await
     }
 
     /// Waits until exactly this many pacemakers vote.
     ///
     /// # Errors
     /// When there are more or fewer for longer than the patience.
-    pub async fn all_voters_are(&self, count: usize) -> Result<()> {
+    pub async fn wait_for_voters(&self, count: usize) -> Result<()> {
         let client = self.client()?;
         eventually("so many pacemakers vote", || async {
             let status = client.cluster_status().await.ok()?;
@@ -503,8 +503,8 @@ impl Drop for NamespaceCluster {
 fn show(directory: &Path, machines: &[u8]) {
     for machine in machines {
         let log = std::fs::read_to_string(machine::log(directory, *machine)).unwrap_or_default();
-        let is_telling = |line: &&str| !NOISE.iter().any(|noise| line.contains(noise));
-        let lines: Vec<&str> = log.lines().filter(is_telling).collect();
+        let is_relevant = |line: &&str| !NOISE.iter().any(|noise| line.contains(noise));
+        let lines: Vec<&str> = log.lines().filter(is_relevant).collect();
         let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
         eprintln!(
             "--- the end of machine {machine}'s log\n{}",

@@ -89,18 +89,18 @@ impl Network {
             "{machines} machines"
         );
         leftovers::remove()?;
-        let (number, lock) = take_number()?;
+        let (number, lock) = reserve_number()?;
         let network = Self {
             number,
             machines,
             moved: BTreeMap::new(),
             _lock: lock,
         };
-        network.lay_cables()?;
+        network.create_links()?;
         Ok(network)
     }
 
-    fn lay_cables(&self) -> Result<()> {
+    fn create_links(&self) -> Result<()> {
         let (number, switch) = (self.number, self.switch());
         let mut lines = vec![format!("netns add {switch}")];
         lines.extend(
@@ -212,7 +212,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn isolate(&self, machine: u8) -> Result<()> {
-        self.deafen(machine)?;
+        self.drop_inbound(machine)?;
         self.mute(machine)
     }
 
@@ -220,7 +220,7 @@ impl Network {
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn deafen(&self, machine: u8) -> Result<()> {
+    pub fn drop_inbound(&self, machine: u8) -> Result<()> {
         let rule = format!(
             "add rule inet faults hears iifname {CABLE} ip saddr != {} drop",
             self.observer()
@@ -244,7 +244,7 @@ impl Network {
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn close_instances(&self, machine: u8) -> Result<()> {
+    pub fn block_instances(&self, machine: u8) -> Result<()> {
         let rule =
             format!("add rule inet faults hears iifname {CABLE} tcp dport {INSTANCE_PORTS} drop");
         nft(&self.namespace(machine), &rule)
@@ -254,7 +254,7 @@ impl Network {
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn close_api(&self, machine: u8) -> Result<()> {
+    pub fn block_api(&self, machine: u8) -> Result<()> {
         let observer = self.observer();
         let rule = format!(
             "add rule inet faults hears iifname {CABLE} ip saddr != {observer} tcp dport 4250 drop"
@@ -279,12 +279,12 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn part(&self, one: u8, other: u8) -> Result<()> {
-        for (here, there) in [(one, other), (other, one)] {
+        for (local, remote) in [(one, other), (other, one)] {
             let rule = format!(
                 "add rule inet faults hears ip saddr {} drop",
-                self.address(there)
+                self.address(remote)
             );
-            nft(&self.namespace(here), &rule)?;
+            nft(&self.namespace(local), &rule)?;
         }
         Ok(())
     }
@@ -293,7 +293,7 @@ impl Network {
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn clog(&self, links: &[(u8, u8)]) -> Result<()> {
+    pub fn block_links(&self, links: &[(u8, u8)]) -> Result<()> {
         for machine in 1..=self.machines {
             let rules: String = links
                 .iter()
@@ -325,7 +325,7 @@ impl Network {
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn narrow(&self, machine: u8, rate: &str) -> Result<()> {
+    pub fn throttle(&self, machine: u8, rate: &str) -> Result<()> {
         let switch = self.switch();
         let port = format!("port{machine}");
         run(
@@ -337,11 +337,11 @@ impl Network {
         )
     }
 
-    /// Reverts [`narrow`](Self::narrow).
+    /// Reverts [`throttle`](Self::throttle).
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn widen(&self, machine: u8) -> Result<()> {
+    pub fn unthrottle(&self, machine: u8) -> Result<()> {
         let switch = self.switch();
         let port = format!("port{machine}");
         run("tc", &["-n", &switch, "qdisc", "del", "dev", &port, "root"])
@@ -362,12 +362,12 @@ impl Network {
         let nothing = Path::new("");
         let (image, directory) = disk.map_or((nothing, nothing), Disk::mount);
         // This mount identifies a process of the machine that has entered a network of its own.
-        let mark = format!("mount -t tmpfs {} {LOCKS}", self.namespace(machine));
+        let marker = format!("mount -t tmpfs {} {LOCKS}", self.namespace(machine));
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net={NAMESPACES}/{}", self.namespace(machine)))
             .args(["unshare", "--mount", "--propagation", "private"])
-            .args(["sh", "-c", &format!("{mark} || exit\n{WITH_BOOT_ID}")])
+            .args(["sh", "-c", &format!("{marker} || exit\n{WITH_BOOT_ID}")])
             .args([boot_id, image, directory, program]);
         command
     }
@@ -377,7 +377,7 @@ impl Network {
     /// # Errors
     /// If the machine does not exist.
     pub fn processes(&self, machine: u8) -> Result<Vec<ProcessHandle>> {
-        processes::of(&self.namespace(machine))
+        processes::in_namespace(&self.namespace(machine))
     }
 
     /// Cuts the power of these machines: kills every process at once, including applications.
@@ -402,11 +402,11 @@ impl Drop for Network {
 }
 
 /// Reserves a free number.
-fn take_number() -> Result<(u8, File)> {
+fn reserve_number() -> Result<(u8, File)> {
     // Start at a number that depends on the process, so that addresses are not reused immediately.
-    let begin = u8::try_from(std::process::id() % u32::from(COUNT)).unwrap_or_default();
+    let start = u8::try_from(std::process::id() % u32::from(COUNT)).unwrap_or_default();
     for step in 0..COUNT {
-        let number = u8::try_from((u16::from(begin) + u16::from(step)) % u16::from(COUNT))
+        let number = u8::try_from((u16::from(start) + u16::from(step)) % u16::from(COUNT))
             .context("a number of a network is small")?;
         if let Some(lock) = lock(number)? {
             return Ok((number, lock));

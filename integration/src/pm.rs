@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::waiting::patience;
+use crate::waiting::default_timeout;
 
 /// The `pm` that was built with the tests, in the parent of the test executable's directory.
 ///
@@ -56,7 +56,7 @@ impl PmOutput {
     /// # Errors
     /// When it cannot be run, or does not end within the patience.
     pub async fn of(config_home: &Path, arguments: &[&str]) -> Result<Self> {
-        Self::by(&pm_program()?, config_home, arguments).await
+        Self::run_program(&pm_program()?, config_home, arguments).await
     }
 
     /// The same with standard input, such as a password.
@@ -80,7 +80,7 @@ impl PmOutput {
         // A command that refuses does not read it.
         stdin.write_all(input.as_bytes()).await.unwrap_or_default();
         drop(stdin);
-        let output = tokio::time::timeout(patience() * 2, child.wait_with_output())
+        let output = tokio::time::timeout(default_timeout() * 2, child.wait_with_output())
             .await
             .with_context(|| format!("pm {} does not end", arguments.join(" ")))?
             .context("running pm")?;
@@ -91,7 +91,11 @@ impl PmOutput {
     ///
     /// # Errors
     /// As [`of`](Self::of).
-    pub async fn by(program: &Path, config_home: &Path, arguments: &[&str]) -> Result<Self> {
+    pub async fn run_program(
+        program: &Path,
+        config_home: &Path,
+        arguments: &[&str],
+    ) -> Result<Self> {
         Self::run(&mut Command::new(program), config_home, arguments).await
     }
 
@@ -122,7 +126,7 @@ impl PmOutput {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let output = tokio::time::timeout(patience() * 2, output)
+        let output = tokio::time::timeout(default_timeout() * 2, output)
             .await
             .with_context(|| format!("pm {} does not end", arguments.join(" ")))?
             .context("running pm")?;
@@ -148,7 +152,7 @@ impl PmOutput {
     ///
     /// # Errors
     /// If it did not complete; the error contains its output.
-    pub fn answered(self) -> Result<Self> {
+    pub fn completed(self) -> Result<Self> {
         if self.code == Some(3) {
             return Ok(self);
         }

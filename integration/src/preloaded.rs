@@ -23,15 +23,15 @@ pub(crate) enum Fault {
 
 /// The library of one machine.
 #[derive(Debug)]
-pub(crate) struct Preloaded {
+pub(crate) struct FaultLibrary {
     library: PathBuf,
     /// The file with the seconds of each fault.
     faults: PathBuf,
 }
 
-impl Preloaded {
+impl FaultLibrary {
     /// Builds the library, without any fault.
-    pub(crate) fn make(directory: &Path) -> Result<Self> {
+    pub(crate) fn build(directory: &Path) -> Result<Self> {
         let (source, library) = (
             directory.join("preloaded.c"),
             directory.join("preloaded.so"),
@@ -42,8 +42,8 @@ impl Preloaded {
             .args([&library, &source])
             .output()
             .context("building a library")?;
-        let said = String::from_utf8_lossy(&built.stderr);
-        ensure!(built.status.success(), "building a library: {said}");
+        let output = String::from_utf8_lossy(&built.stderr);
+        ensure!(built.status.success(), "building a library: {output}");
         let faults = directory.join("faults");
         // Processes of an earlier start may have mapped the old file, so it must not be truncated.
         host::remove_if_present(&faults)?;

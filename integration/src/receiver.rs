@@ -50,7 +50,7 @@ pub struct Call {
     /// The instance that answered.
     pub instance: u64,
     /// When it arrived, in milliseconds since 1970.
-    pub began: u64,
+    pub started: u64,
     /// The status of the answer; none while the request is in progress.
     pub status: Option<u16>,
 }
@@ -135,7 +135,7 @@ impl Receiver {
         &mut self.application
     }
 
-    /// Adds a cron; `more` has additional keys for the manifest.
+    /// Adds a cron; `extra` has additional keys for the manifest.
     ///
     /// # Errors
     /// If the manifest cannot be written.
@@ -144,11 +144,11 @@ impl Receiver {
         name: &str,
         runspec: &str,
         uri: &str,
-        more: &Value,
+        extra: &Value,
     ) -> Result<&mut Self> {
         let mut cron = json!({ "name": name, "runspec": runspec, "uri": uri });
         let keys = cron.as_object_mut().context("a cron is a mapping")?;
-        keys.extend(more.as_object().cloned().unwrap_or_default());
+        keys.extend(extra.as_object().cloned().unwrap_or_default());
         self.crons.push(cron);
         self.application
             .set("/instances/0/crons", Value::Array(self.crons.clone()))?;
@@ -160,7 +160,7 @@ impl Receiver {
     /// # Errors
     /// If the mark cannot be written.
     pub fn hold(&self) -> Result<()> {
-        std::fs::write(self.held(), "").context("holding requests")
+        std::fs::write(self.hold_file(), "").context("holding requests")
     }
 
     /// Answers requests for `/hold` again, including those that are waiting.
@@ -168,10 +168,10 @@ impl Receiver {
     /// # Errors
     /// If the mark cannot be removed.
     pub fn release(&self) -> Result<()> {
-        std::fs::remove_file(self.held()).context("releasing requests")
+        std::fs::remove_file(self.hold_file()).context("releasing requests")
     }
 
-    fn held(&self) -> PathBuf {
+    fn hold_file(&self) -> PathBuf {
         self.directory.path().join("hold")
     }
 
@@ -187,11 +187,11 @@ impl Receiver {
         };
         let mut calls: Vec<Call> = Vec::new();
         // The last line may be incomplete.
-        let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-        for line in whole.lines() {
+        let complete = text.rfind('\n').map_or("", |end| &text[..end]);
+        for line in complete.lines() {
             let line: Line = serde_json::from_str(line)
                 .with_context(|| format!("reading the receiver's record: {line}"))?;
-            note(&mut calls, line)?;
+            record_line(&mut calls, line)?;
         }
         Ok(calls)
     }
@@ -207,7 +207,7 @@ impl Receiver {
     }
 }
 
-fn note(calls: &mut Vec<Call>, line: Line) -> Result<()> {
+fn record_line(calls: &mut Vec<Call>, line: Line) -> Result<()> {
     match line {
         Line::Begin {
             run,
@@ -234,7 +234,7 @@ fn note(calls: &mut Vec<Call>, line: Line) -> Result<()> {
             credentials,
             version,
             instance,
-            began: at,
+            started: at,
             status: None,
         }),
         Line::End {

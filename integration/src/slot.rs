@@ -8,8 +8,8 @@ use common::time::Timestamp;
 use crate::waiting::lasts;
 
 const MINUTE_MS: u64 = 60_000;
-const MINUTES_OF_AN_HOUR: u64 = 60;
-const HOURS_OF_A_DAY: u64 = 24;
+const MINUTES_PER_HOUR: u64 = 60;
+const HOURS_PER_DAY: u64 = 24;
 
 /// The start of a minute in UTC. Crons that name it start then, and in no other minute of the test, however slow the
 /// machine is.
@@ -56,11 +56,11 @@ impl Slot {
     #[must_use]
     pub fn runspec(self) -> String {
         let minutes = self.time.0 / MINUTE_MS;
-        let hours = minutes / MINUTES_OF_AN_HOUR;
+        let hours = minutes / MINUTES_PER_HOUR;
         format!(
             "{} {} * * *",
-            minutes % MINUTES_OF_AN_HOUR,
-            hours % HOURS_OF_A_DAY
+            minutes % MINUTES_PER_HOUR,
+            hours % HOURS_PER_DAY
         )
     }
 
@@ -68,12 +68,12 @@ impl Slot {
     ///
     /// # Errors
     /// When that has passed: what a test does before its slot took too long.
-    pub async fn comes(self, lead: Duration) -> Result<()> {
+    pub async fn wait_before(self, lead: Duration) -> Result<()> {
         let moment = self.real_ms() - u64::try_from(lead.as_millis())?;
-        let left = moment
+        let remaining = moment
             .checked_sub(now_ms()?)
             .context("the test was too slow to be ready for its slot")?;
-        lasts(Duration::from_millis(left)).await;
+        lasts(Duration::from_millis(remaining)).await;
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Slot {
     ///
     /// # Errors
     /// When the clock stands before 1970.
-    pub async fn has_passed(self, lag: Duration) -> Result<()> {
+    pub async fn wait_past(self, lag: Duration) -> Result<()> {
         let moment = self.real_ms() + u64::try_from(lag.as_millis())?;
         lasts(Duration::from_millis(moment.saturating_sub(now_ms()?))).await;
         ensure!(now_ms()? >= self.real_ms(), "the clock was set back");

@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 /// The variable with the number of seconds that tests wait before they give up, for slow machines.
-pub const PATIENCE_VARIABLE: &str = "PM_TEST_PATIENCE";
+pub const TIMEOUT_VARIABLE: &str = "PM_TEST_PATIENCE";
 
 /// The default, which is far longer than anything should take on two busy cores.
-const DEFAULT_PATIENCE: Duration = Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest delay between two checks.
 const DELAY_MIN: Duration = Duration::from_millis(10);
 /// The longest. Many checks run `pm`, and would take a whole core without a delay.
@@ -16,11 +16,11 @@ const DELAY_MAX: Duration = Duration::from_millis(400);
 
 /// How long tests wait.
 #[must_use]
-pub fn patience() -> Duration {
-    std::env::var(PATIENCE_VARIABLE)
+pub fn default_timeout() -> Duration {
+    std::env::var(TIMEOUT_VARIABLE)
         .ok()
         .and_then(|text| text.parse().ok())
-        .map_or(DEFAULT_PATIENCE, Duration::from_secs)
+        .map_or(DEFAULT_TIMEOUT, Duration::from_secs)
 }
 
 /// Waits for a fixed time that is part of the test: the length of a fault, or the pace of a user who retries.
@@ -30,22 +30,22 @@ pub async fn lasts(time: Duration) {
         .ok();
 }
 
-/// Calls `look` until it returns something, and returns that.
+/// Calls `poll` until it returns something, and returns that.
 ///
 /// # Errors
 /// When it has not within the patience: names `level`.
 pub async fn eventually<T, Looking: Future<Output = Option<T>>>(
     level: &str,
-    mut look: impl FnMut() -> Looking,
+    mut poll: impl FnMut() -> Looking,
 ) -> Result<T> {
     let start = tokio::time::Instant::now();
     loop {
         let check = tokio::time::Instant::now();
-        if let Some(seen) = look().await {
+        if let Some(seen) = poll().await {
             return Ok(seen);
         }
-        if start.elapsed() > patience() {
-            bail!("not within {} s: {level}", patience().as_secs());
+        if start.elapsed() > default_timeout() {
+            bail!("not within {} s: {level}", default_timeout().as_secs());
         }
         // Expensive checks become rare in a long wait, which makes it at most a fifth longer.
         let delay = (check.elapsed() * 10).min(start.elapsed() / 5);

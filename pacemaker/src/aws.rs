@@ -18,7 +18,7 @@ pub(crate) struct AwsRequest<'a> {
     pub(crate) url: String,
     pub(crate) body: String,
     /// The error code that means that nothing needs to be done.
-    pub(crate) fine: &'a str,
+    pub(crate) ignored_code: &'a str,
 }
 
 impl AwsRequest<'_> {
@@ -54,16 +54,16 @@ impl AwsRequest<'_> {
             |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
         let answer = request.body(self.body).send().await.map_err(failed)?;
         let status = answer.status();
-        let said = answer.text().await.map_err(failed)?;
+        let response_text = answer.text().await.map_err(failed)?;
         if status.is_success() {
-            return Ok(said);
+            return Ok(response_text);
         }
-        let text = |element| texts(&said, element).pop().unwrap_or_default();
-        let (code, why) = (text("Code"), text("Message"));
+        let text = |element| texts(&response_text, element).pop().unwrap_or_default();
+        let (code, reason) = (text("Code"), text("Message"));
         match code.as_str() {
             "" => Err(io::Error::other(format!("the server answered {status}"))),
-            code if code == self.fine => Ok(String::new()),
-            code => Err(io::Error::other(format!("{code}: {why}"))),
+            code if code == self.ignored_code => Ok(String::new()),
+            code => Err(io::Error::other(format!("{code}: {reason}"))),
         }
     }
 }

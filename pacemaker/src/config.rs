@@ -113,7 +113,7 @@ impl Config {
     /// The defaults for a pacemaker that is alone in its cluster and has no certificate, as in `pm dev`. Its key and
     /// its tokens must still be set.
     #[must_use]
-    pub fn alone(data_dir: PathBuf, api: SocketAddr) -> Self {
+    pub fn standalone(data_dir: PathBuf, api: SocketAddr) -> Self {
         Self {
             member: 1,
             founder: true,
@@ -219,7 +219,7 @@ mod tests {
             node_key: "key".to_owned(),
             administrator_token: "a".repeat(32),
             node_token: "b".repeat(32),
-            ..Config::alone(PathBuf::from("data"), api)
+            ..Config::standalone(PathBuf::from("data"), api)
         };
         assert_eq!(good.validate(), Ok(()));
 
@@ -251,9 +251,9 @@ mod tests {
         }
     }
 
-    fn check(good: &Config, field: &str, spoil: impl FnOnce(&mut Config)) {
+    fn check(good: &Config, field: &str, mutate: impl FnOnce(&mut Config)) {
         let mut config = good.clone();
-        spoil(&mut config);
+        mutate(&mut config);
         assert_eq!(config.validate().unwrap_err().field, field);
     }
 }

@@ -14,12 +14,12 @@ use tokio::process::Command;
 /// The longest answer in bytes: credentials have a few lines.
 const ANSWER_MAX_BYTES: usize = 64 * 1024;
 /// How much of a program's error output appears in an error.
-const WORDS_MAX_CHARACTERS: usize = 500;
+const STDERR_MAX_CHARACTERS: usize = 500;
 
 /// Runs a hook, and returns its output.
-pub(crate) async fn ask(program: &Path, word: &str, question: &Value) -> io::Result<Vec<u8>> {
+pub(crate) async fn call(program: &Path, action: &str, request: &Value) -> io::Result<Vec<u8>> {
     let mut command = Command::new(program);
-    command.arg(word).env_clear().env(
+    command.arg(action).env_clear().env(
         "PATH",
         "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     );
@@ -30,9 +30,9 @@ pub(crate) async fn ask(program: &Path, word: &str, question: &Value) -> io::Res
     let mut child = command
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| absent(program, &error))?;
+        .map_err(|error| spawn_error(program, &error))?;
     if let Some(mut input) = child.stdin.take() {
-        let written = input.write_all(question.to_string().as_bytes()).await;
+        let written = input.write_all(request.to_string().as_bytes()).await;
         // The program may not need its input.
         written.or_else(|error| match error.kind() {
             io::ErrorKind::BrokenPipe => Ok(()),
@@ -45,25 +45,25 @@ pub(crate) async fn ask(program: &Path, word: &str, question: &Value) -> io::Res
     let answer = async {
         let (answer, _) = read_start(output).await?;
         if answer.len() > ANSWER_MAX_BYTES {
-            let why = format!("`{name} {word}` printed more than {ANSWER_MAX_BYTES} bytes");
-            return Err(io::Error::other(why));
+            let reason = format!("`{name} {action}` printed more than {ANSWER_MAX_BYTES} bytes");
+            return Err(io::Error::other(reason));
         }
         Ok(answer)
     };
-    let said = async {
-        let (said, rest) = read_start(errors).await?;
+    let stderr = async {
+        let (stderr, rest) = read_start(errors).await?;
         // A verbose program must not block on a full pipe.
         if let Some(mut rest) = rest {
             tokio::io::copy(&mut rest, &mut tokio::io::sink()).await?;
         }
-        Ok(said)
+        Ok(stderr)
     };
-    let (answer, said, status) = tokio::try_join!(answer, said, child.wait())?;
+    let (answer, stderr, status) = tokio::try_join!(answer, stderr, child.wait())?;
     if !status.success() {
-        let said = String::from_utf8_lossy(&said);
-        let said: String = said.trim().chars().take(WORDS_MAX_CHARACTERS).collect();
-        let why = format!("`{name} {word}` failed with {status}: {said}");
-        return Err(io::Error::other(why));
+        let stderr = String::from_utf8_lossy(&stderr);
+        let stderr: String = stderr.trim().chars().take(STDERR_MAX_CHARACTERS).collect();
+        let reason = format!("`{name} {action}` failed with {status}: {stderr}");
+        return Err(io::Error::other(reason));
     }
     Ok(answer)
 }
@@ -79,12 +79,12 @@ async fn read_start<R: AsyncRead + Unpin>(mut pipe: Option<R>) -> io::Result<(Ve
 }
 
 /// The program could not be started.
-pub(crate) fn absent(program: &Path, error: &io::Error) -> io::Error {
-    let why = format!(
+pub(crate) fn spawn_error(program: &Path, error: &io::Error) -> io::Error {
+    let reason = format!(
         "could not start {}: {error}; it must be on every machine with a pacemaker",
         program.display()
     );
-    io::Error::new(error.kind(), why)
+    io::Error::new(error.kind(), reason)
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
     async fn run(script: &str) -> io::Result<Vec<u8>> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, script).unwrap();
-        ask(Path::new("sh"), file.path().to_str().unwrap(), &Value::Null).await
+        call(Path::new("sh"), file.path().to_str().unwrap(), &Value::Null).await
     }
 
     #[tokio::test]

@@ -105,8 +105,8 @@ use crate::consensus::peer_requests::Pacemakers;
 use crate::consensus::replica::Replica;
 use crate::context::ClusterContext;
 use crate::duties::notifications::Sender;
-use crate::http::authentication::{Gate, Guesses};
-use crate::storage::backups::BackupKeeper;
+use crate::http::authentication::{Gate, LoginThrottle};
+use crate::storage::backups::BackupRunner;
 use crate::storage::blobs::{CronLogs, JobLogs, Packages};
 use crate::storage::cluster_backup::BackupWriter;
 
@@ -125,9 +125,9 @@ use crate::storage::instance_logs::InstanceLogs;
 use crate::wall_clock::WallClock;
 
 /// How long open connections may take to finish when the server stops.
-const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for the leader, so that it sees what was created a moment ago.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Identifies a request in logs, here and at the client.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -162,7 +162,7 @@ pub(crate) struct Api {
     /// Signs certificates; none in clusters without certificates.
     pub(crate) authority: Option<Arc<Authority>>,
     /// Records which tokens are used.
-    pub(crate) uses: TokenUses,
+    pub(crate) token_uses: TokenUses,
     /// Limits attempts with wrong tokens.
     pub(crate) attempts: Attempts,
     /// What the login endpoints need.
@@ -185,14 +185,14 @@ pub(crate) struct Api {
     pub(crate) shutdown: CancellationToken,
     /// Canceled after `shutdown`, when this pacemaker stops answering its peers. Until another one leads, they must be
     /// able to reach it, because they consider a pacemaker dead when its connections close.
-    pub(crate) parting: CancellationToken,
+    pub(crate) peer_shutdown: CancellationToken,
 }
 
 /// What the login endpoints need.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     /// Slows down guessing of passwords.
-    guesses: Guesses,
+    guesses: LoginThrottle,
     /// Compares passwords.
     passwords: Passwords,
     /// Sign a browser in to the console.
@@ -214,7 +214,7 @@ impl Api {
 
     /// Waits until everything that was acknowledged has been applied here, but only briefly if there is no leader.
     async fn catch_up(&self) {
-        let caught_up = tokio::time::timeout(CATCH_UP_PATIENCE, self.proposer.barrier()).await;
+        let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, self.proposer.barrier()).await;
         if !matches!(caught_up, Ok(Ok(()))) {
             tracing::debug!("no leader answered in time: deciding a request by the local state");
         }
@@ -226,14 +226,14 @@ impl Api {
     }
 
     /// Reads and stores the backups of services.
-    pub(crate) fn backups(&self) -> BackupKeeper {
-        BackupKeeper {
+    pub(crate) fn backups(&self) -> BackupRunner {
+        BackupRunner {
             proposer: self.proposer.clone(),
             leader: self.leader.clone(),
             context: self.context.clone(),
             one_offs: self.one_offs.clone(),
             packages: self.packages.clone(),
-            turns: Arc::default(),
+            permits: Arc::default(),
         }
     }
 
@@ -256,8 +256,8 @@ impl Api {
     }
 
     /// Fails while the leader cannot reach this pacemaker, whose state then stays behind.
-    fn check_reached(&self) -> ApiResult<()> {
-        let Some(leader) = self.members.unheard_leader() else {
+    fn check_reachable(&self) -> ApiResult<()> {
+        let Some(leader) = self.members.cut_off_leader() else {
             return Ok(());
         };
         Err(Failure::unavailable(
@@ -284,11 +284,11 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
                 api: Arc::clone(api),
                 is_watch: declared.is_watch(),
             };
-            handler.layer(from_fn_with_state(fresh, fresh::pass))
+            handler.layer(from_fn_with_state(fresh, fresh::middleware))
         } else {
             handler
         };
-        let guarded = handler.layer(from_fn_with_state(gate, authentication::pass));
+        let guarded = handler.layer(from_fn_with_state(gate, authentication::middleware));
         let merged = match by_path.remove(declared.path) {
             Some(others) => others.merge(guarded),
             None => guarded,
@@ -319,7 +319,7 @@ pub(crate) fn routes(api: &Arc<Api>, manual: pacemaker_console::Manual) -> Route
     let console = pacemaker_console::routes(pacemaker_console::Console {
         api: router.clone(),
         changes: api.replica.changes(),
-        is_led: Box::new(move || proposer.is_led()),
+        has_leader: Box::new(move || proposer.has_leader()),
         manual,
         problems: pacemaker_console::Problems::default(),
         shutdown: api.shutdown.clone(),
@@ -329,7 +329,7 @@ pub(crate) fn routes(api: &Arc<Api>, manual: pacemaker_console::Manual) -> Route
         logins: Semaphore::new(pacemaker_console::LOGINS_MAX),
     });
     // Around both: the console passes the visitor's address on to the API.
-    let visitor = from_fn_with_state(Arc::clone(api), visitor::pass);
+    let visitor = from_fn_with_state(Arc::clone(api), visitor::middleware);
     router.merge(console).layer(visitor)
 }
 
@@ -382,14 +382,14 @@ pub(crate) async fn serve(
     };
     tokio::select! {
         result = serving => result,
-        () = past(shutdown) => Ok(()),
+        () = grace_expired(shutdown) => Ok(()),
     }
 }
 
 /// Resolves when the grace period of a stopping server is over.
-async fn past(shutdown: CancellationToken) {
+async fn grace_expired(shutdown: CancellationToken) {
     shutdown.cancelled().await;
-    tokio::time::sleep_until(tokio::time::Instant::now() + SHUTDOWN_PATIENCE).await;
+    tokio::time::sleep_until(tokio::time::Instant::now() + SHUTDOWN_TIMEOUT).await;
     tracing::warn!("connections were still open when the API stopped");
 }
 
@@ -408,12 +408,12 @@ async fn wrong_method() -> Failure {
     reason = "the layer passes the box by value"
 )]
 fn panicked(cause: Box<dyn Any + Send + 'static>) -> Response {
-    let what = cause
+    let message = cause
         .downcast_ref::<String>()
         .map(String::as_str)
         .or_else(|| cause.downcast_ref::<&str>().copied())
         .unwrap_or("no message");
-    tracing::error!(panic = what, "a request handler panicked");
+    tracing::error!(panic = message, "a request handler panicked");
     Failure::new(
         StatusCode::INTERNAL_SERVER_ERROR,
         "internal",

@@ -3,7 +3,7 @@
 //! ```text
 //! reports ──► Sightings ──plan(state, sightings, now)──► Act ──► the log ──► apply ──► (again)
 //! ```
-//! Owns the [`Sightings`]. It plans when a report says something new, when an applied command has changed the state,
+//! Owns the [`NodeReports`]. It plans when a report says something new, when an applied command has changed the state,
 //! when the planner's deadline passes, and every [`TICK_INTERVAL`]. Several reasons at once cause one pass. While
 //! another pacemaker leads, it only waits.
 //!
@@ -24,7 +24,7 @@ use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
 use pacemaker_core::Planner;
 use pacemaker_core::command::{Act, Command, Outcome};
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ use crate::leader::probe::Prober;
 use crate::leader::reach_checks::ReachChecker;
 use crate::leader::reports::LatestReports;
 use crate::leader::witnesses::{ReceivedReports, Witnesses};
-use crate::monitoring::metrics::{Metrics, SightingLabel};
+use crate::monitoring::metrics::{Metrics, NodeReportLabel};
 use crate::raft::{Proposer, Status};
 
 /// The longest time between two passes of a leader, and so how precisely it notices silent nodes.
@@ -43,7 +43,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// The most reports that wait for the loop: two roles of a thousand nodes. Beyond that, their senders wait.
 const INBOX_LENGTH: usize = 2_048;
 /// The most reports to take before the next pass, so that a flood of them does not delay it.
-const HEARD_AT_ONCE: usize = 256;
+const BATCH_MAX: usize = 256;
 /// How many passes in a row the plan's own effects may cause. A plan that never settles is a bug in the planner.
 /// Beyond this, it costs one pass per [`TICK_INTERVAL`], not a whole core.
 const STREAK_MAX: u32 = 200;
@@ -52,12 +52,12 @@ const STREAK_MAX: u32 = 200;
 /// Otherwise, constant writes that need no planning would make this loop use as much CPU time as the writes do.
 const IDLE_MAX: u32 = 16;
 /// How long that pause is, counted from the last pass.
-const IDLE_PAUSE: Duration = Duration::from_millis(5);
+const IDLE_DELAY: Duration = Duration::from_millis(5);
 
 /// How long a report may look for a leader; the next report comes soon.
-const REPORT_PATIENCE: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the sightings may take, while a person waits.
-const SIGHTINGS_PATIENCE: Duration = Duration::from_secs(2);
+const NODE_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cloneable handle to the leader's loop, which runs here or on the pacemaker that leads.
 #[derive(Clone, Debug)]
@@ -81,26 +81,26 @@ pub(crate) enum ReportError {
 #[derive(Debug)]
 enum Message {
     Report(Box<Report>),
-    Sightings(oneshot::Sender<Sightings>),
+    NodeReports(oneshot::Sender<NodeReports>),
 }
 
 impl Leader {
     /// Delivers a node's report to the leader.
     pub(crate) async fn report(&self, report: Report) -> Result<(), ReportError> {
         if self.proposer.status().is_leader {
-            return self.report_here(report).await;
+            return self.report_locally(report).await;
         }
-        self.received.note(report.node);
+        self.received.record(report.node);
         let request = Request::Report(Box::new(report));
-        match self.ask(&request, REPORT_PATIENCE).await? {
+        match self.call_leader(&request, REPORT_TIMEOUT).await? {
             PeerResponse::Done => Ok(()),
             _ => Err(ReportError::NoLeader),
         }
     }
 
     /// Delivers a node's report to the loop here. It accepts reports only while a majority answers this leader.
-    pub(crate) async fn report_here(&self, report: Report) -> Result<(), ReportError> {
-        if !self.proposer.leads_a_majority() {
+    pub(crate) async fn report_locally(&self, report: Report) -> Result<(), ReportError> {
+        if !self.proposer.has_quorum() {
             return Err(ReportError::NoLeader);
         }
         let message = Message::Report(Box::new(report));
@@ -111,45 +111,48 @@ impl Leader {
     }
 
     /// The time since each node last sent a report to this follower.
-    pub(crate) fn heard(&self) -> BTreeMap<NodeId, Span> {
+    pub(crate) fn report_ages(&self) -> BTreeMap<NodeId, Span> {
         self.received.ages()
     }
 
     /// A copy of the leader's sightings.
-    pub(crate) async fn sightings(&self) -> Result<Sightings, ReportError> {
+    pub(crate) async fn node_reports(&self) -> Result<NodeReports, ReportError> {
         if self.proposer.status().is_leader {
-            return self.sightings_here().await;
+            return self.local_reports().await;
         }
-        match self.ask(&Request::Sightings, SIGHTINGS_PATIENCE).await? {
-            PeerResponse::Sightings(sightings) => Ok(*sightings),
+        match self
+            .call_leader(&Request::Sightings, NODE_REPORTS_TIMEOUT)
+            .await?
+        {
+            PeerResponse::Sightings(reports) => Ok(*reports),
             _ => Err(ReportError::NoLeader),
         }
     }
 
     /// A copy of the sightings here. Fails unless this pacemaker leads.
-    pub(crate) async fn sightings_here(&self) -> Result<Sightings, ReportError> {
+    pub(crate) async fn local_reports(&self) -> Result<NodeReports, ReportError> {
         if !self.proposer.status().is_leader {
             return Err(ReportError::NoLeader);
         }
         let (reply, answer) = oneshot::channel();
         self.inbox
-            .send(Message::Sightings(reply))
+            .send(Message::NodeReports(reply))
             .await
             .map_err(|_| ReportError::Gone)?;
         answer.await.map_err(|_| ReportError::Gone)
     }
 
     /// Asks the leader until one answers or patience runs out. Repeating a request does no harm.
-    async fn ask(
+    async fn call_leader(
         &self,
         request: &Request,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<PeerResponse, ReportError> {
-        let deadline = std::time::Instant::now() + patience;
+        let deadline = std::time::Instant::now() + timeout;
         loop {
             let status = self.proposer.status();
             if let Some(leader) = status.leader.filter(|_| !status.is_leader) {
-                match self.proposer.ask(leader, request, deadline).await {
+                match self.proposer.call(leader, request, deadline).await {
                     Ok(PeerResponse::NotLeader(_)) => {}
                     Ok(answer) => return Ok(answer),
                     Err(error) => tracing::debug!(%error, "the leader did not answer"),
@@ -170,17 +173,17 @@ pub(crate) struct LeaderLoop {
     replica: Arc<Replica>,
     metrics: Metrics,
     inbox: mpsc::Receiver<Message>,
-    heard: LatestReports,
+    reports: LatestReports,
     planner: Planner,
     /// Set while this pacemaker leads and has caught up.
-    leading: Option<Status>,
+    leadership: Option<Status>,
     streak: u32,
     /// Passes in a row that found nothing to do.
     idle: u32,
     /// True if the last plan could not be proposed.
     is_refused: bool,
     prober: Prober,
-    asker: ReachChecker,
+    reach_checker: ReachChecker,
     witnesses: Witnesses,
 }
 
@@ -204,14 +207,14 @@ impl LeaderLoop {
             replica: Arc::clone(replica),
             metrics: metrics.clone(),
             inbox,
-            heard: LatestReports::default(),
+            reports: LatestReports::default(),
             planner: Planner::default(),
-            leading: None,
+            leadership: None,
             streak: 0,
             idle: 0,
             is_refused: false,
             prober: Prober::new(nodes.clone()),
-            asker: ReachChecker::new(nodes.clone()),
+            reach_checker: ReachChecker::new(nodes.clone()),
         };
         (leader, leader_loop)
     }
@@ -221,19 +224,19 @@ impl LeaderLoop {
         let mut changes = self.replica.changes();
         let mut interval = tokio::time::interval(TICK_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut observing = tokio::time::interval(TICK_INTERVAL);
-        observing.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut looking = tokio::time::interval(probe::LOOK_INTERVAL);
-        looking.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut asking = tokio::time::interval(reach_checks::INTERVAL);
-        asking.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut observe_timer = tokio::time::interval(TICK_INTERVAL);
+        observe_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut probe_timer = tokio::time::interval(probe::CHECK_INTERVAL);
+        probe_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut reach_timer = tokio::time::interval(reach_checks::INTERVAL);
+        reach_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut deadline = None;
-        let mut passed = Instant::now();
+        let mut last_pass = Instant::now();
         loop {
             let status = self.proposer.status();
-            let pause = (self.idle >= IDLE_MAX).then_some(passed + IDLE_PAUSE);
+            let resume_at = (self.idle >= IDLE_MAX).then_some(last_pass + IDLE_DELAY);
             let changed = async {
-                if let Some(until) = pause {
+                if let Some(until) = resume_at {
                     tokio::time::sleep_until(until).await;
                 }
                 changes.changed().await
@@ -247,24 +250,24 @@ impl LeaderLoop {
                     true
                 }
                 message = self.inbox.recv() => match message {
-                    Some(message) => self.hear(message),
+                    Some(message) => self.receive(message),
                     None => return,
                 },
-                node = self.prober.answered() => self.note_signs([(node, Span(0))].into()),
-                heard = self.witnesses.answered() => self.note_signs(heard),
-                _ = looking.tick(), if self.leading.is_some() => {
+                node = self.prober.next_response() => self.record_contacts([(node, Span(0))].into()),
+                reports = self.witnesses.next_response() => self.record_contacts(reports),
+                _ = probe_timer.tick(), if self.leadership.is_some() => {
                     let now = self.replica.now();
-                    if self.prober.look(&self.replica, &self.heard.sightings, now) {
-                        self.witnesses.ask();
+                    if self.prober.probe_silent(&self.replica, &self.reports.reports, now) {
+                        self.witnesses.query();
                     }
                     false
                 }
-                _ = asking.tick(), if self.leading.is_some() => {
-                    self.asker.ask(&self.replica, &self.heard.sightings);
+                _ = reach_timer.tick(), if self.leadership.is_some() => {
+                    self.reach_checker.request_checks(&self.replica, &self.reports.reports);
                     false
                 }
                 // This comes before the changes, which never end under load.
-                _ = observing.tick() => {
+                _ = observe_timer.tick() => {
                     self.observe();
                     false
                 }
@@ -282,37 +285,37 @@ impl LeaderLoop {
                 changes.mark_unchanged();
                 self.lead().await;
                 deadline = self.tick().await;
-                passed = Instant::now();
+                last_pass = Instant::now();
             }
         }
     }
 
     /// Records signs of life other than reports, each with its age. Returns false, because no pass is due.
-    fn note_signs(&mut self, ages: BTreeMap<NodeId, Span>) -> bool {
+    fn record_contacts(&mut self, ages: BTreeMap<NodeId, Span>) -> bool {
         let now = self.replica.now();
         for (node, age) in ages {
-            let known = self.heard.sightings.probes.entry(node).or_default();
+            let known = self.reports.reports.probes.entry(node).or_default();
             *known = Timestamp(now.0.saturating_sub(age.0)).max(*known);
         }
         false
     }
 
     /// Takes a message and those that wait behind it. Returns true if a pass is due.
-    fn hear(&mut self, first: Message) -> bool {
+    fn receive(&mut self, first: Message) -> bool {
         let mut is_due = false;
         let mut next = Some(first);
         let mut count = 0;
         while let Some(message) = next {
             match message {
                 Message::Report(report) => {
-                    is_due |= self.heard.take(*report, self.replica.now());
+                    is_due |= self.reports.record(*report, self.replica.now());
                 }
-                Message::Sightings(reply) => {
-                    let sightings = Sightings {
+                Message::NodeReports(reply) => {
+                    let reports = NodeReports {
                         now: self.replica.now(),
-                        ..self.heard.sightings.clone()
+                        ..self.reports.reports.clone()
                     };
-                    if reply.send(sightings).is_err() {
+                    if reply.send(reports).is_err() {
                         tracing::debug!(
                             "dropped a copy of the sightings: the request was cancelled"
                         );
@@ -320,7 +323,7 @@ impl LeaderLoop {
                 }
             }
             count += 1;
-            next = if count < HEARD_AT_ONCE {
+            next = if count < BATCH_MAX {
                 self.inbox.try_recv().ok()
             } else {
                 None
@@ -332,12 +335,12 @@ impl LeaderLoop {
     /// Notices when this pacemaker starts or stops leading.
     async fn lead(&mut self) {
         let status = self.proposer.status();
-        if self.leading == Some(status) {
+        if self.leadership == Some(status) {
             return;
         }
-        self.leading = None;
+        self.leadership = None;
         self.prober.stop();
-        self.asker.stop();
+        self.reach_checker.stop();
         if !status.is_leader {
             return;
         }
@@ -345,10 +348,10 @@ impl LeaderLoop {
         match self.proposer.barrier_as_leader().await {
             Ok(()) => {
                 tracing::info!(term = status.term, "leading the cluster");
-                self.heard.sightings.elected = self.replica.now();
-                self.heard.passed = None;
+                self.reports.reports.elected = self.replica.now();
+                self.reports.last_pass = None;
                 self.planner = Planner::default();
-                self.leading = Some(status);
+                self.leadership = Some(status);
             }
             Err(error) => tracing::debug!(%error, "not leading yet"),
         }
@@ -356,20 +359,20 @@ impl LeaderLoop {
 
     /// Makes one pass. Returns when the next one is due even if nothing happens.
     async fn tick(&mut self) -> Option<Instant> {
-        let term = self.leading?.term;
+        let term = self.leadership?.term;
         self.metrics.ticks.inc();
         let now = self.replica.now();
-        self.heard.begin_pass(now);
+        self.reports.begin_pass(now);
         let computed_at = self.replica.applied();
-        let sightings = &mut self.heard.sightings;
+        let reports = &mut self.reports.reports;
         self.replica
-            .read(|state| sightings.remember_unreachable(state, now));
-        let sightings = &self.heard.sightings;
-        let reported = std::mem::take(&mut self.heard.reported);
+            .read(|state| reports.remember_unreachable(state, now));
+        let reports = &self.reports.reports;
+        let reported = std::mem::take(&mut self.reports.reported);
         let planner = &mut self.planner;
         let actions = self
             .replica
-            .read(|state| planner.plan_after(state, sightings, &reported, now));
+            .read(|state| planner.plan_after(state, reports, &reported, now));
         if actions.is_empty() {
             self.streak = 0;
             self.idle = self.idle.saturating_add(1);
@@ -421,15 +424,15 @@ impl LeaderLoop {
         let now = self.replica.now();
         let age = |role, node: NodeId, at: Timestamp| {
             self.metrics
-                .sighting_age_ms
-                .get_or_create(&SightingLabel { node: node.0, role })
+                .node_report_age_ms
+                .get_or_create(&NodeReportLabel { node: node.0, role })
                 .set(i64::try_from(now.since(at).0).unwrap_or(i64::MAX));
         };
-        for (node, sighting) in &self.heard.sightings.hearts {
-            age("heart", *node, sighting.at);
+        for (node, report) in &self.reports.reports.hearts {
+            age("heart", *node, report.at);
         }
-        for (node, sighting) in &self.heard.sightings.routers {
-            age("router", *node, sighting.at);
+        for (node, report) in &self.reports.reports.routers {
+            age("router", *node, report.at);
         }
     }
 }

@@ -133,12 +133,12 @@ pub(crate) async fn start(
             .await
             .map_err(|error| OpenError::Start(error.into()))??
     };
-    let former = machine.former();
+    let removed_ids = machine.removed();
     let config = config()
         .validate()
         .map_err(|error| OpenError::Start(error.into()))?;
     let member = peers.credentials().member;
-    let room = DiskSpace::of(directory.to_owned(), log.kept_room());
+    let disk_space = DiskSpace::new(directory.to_owned(), log.reserved_bytes());
     let raft = Raft::new(member, Arc::new(config), network, log, machine)
         .await
         .map_err(|error| OpenError::Start(error.into()))?;
@@ -149,19 +149,19 @@ pub(crate) async fn start(
             .elect(false)
             .await
             .map_err(|error| OpenError::Start(error.into()))?;
-    } else if let Some(place) = founder {
-        initialize(&raft, member, place).await?;
+    } else if let Some(address) = founder {
+        initialize(&raft, member, address).await?;
     }
     Ok(Proposer {
         raft,
         replica,
         metrics,
         peers,
-        former,
-        room,
-        working: TaskTracker::new(),
+        former: removed_ids,
+        disk_space,
+        in_flight: TaskTracker::new(),
         removed: Arc::default(),
-        stands_last: Arc::default(),
+        defers_candidacy: Arc::default(),
     })
 }
 
@@ -224,8 +224,8 @@ fn open_log(directory: &Path, metrics: &Metrics) -> Result<LogStore, log_store::
     LogStore::open(&path, metrics)
 }
 
-async fn initialize(raft: &Raft, member: u64, place: PeerAddress) -> Result<(), OpenError> {
-    let members = BTreeMap::from([(member, MemberNode::from(place))]);
+async fn initialize(raft: &Raft, member: u64, address: PeerAddress) -> Result<(), OpenError> {
+    let members = BTreeMap::from([(member, MemberNode::from(address))]);
     match raft.initialize(members).await {
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
         Err(error) => Err(OpenError::Start(error.into())),

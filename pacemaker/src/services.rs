@@ -44,7 +44,7 @@ use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
 use crate::services::servers::ManagedService;
 
-pub(crate) use self::beside::{DataBeside, Swap};
+pub(crate) use self::beside::{SideDatabase, Swap};
 pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::ServiceDuty;
 pub(crate) use self::servers::password;
@@ -62,15 +62,15 @@ const PROVIDERS: &[&dyn Provider] = &[
 ];
 
 /// How long a provider may take for a service before it is asked again.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a server may take to accept a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
 /// The credentials of a created service.
-type Made = io::Result<Map<String, Value>>;
+type CreateResult = io::Result<Map<String, Value>>;
 /// The version of a server that allows what is needed.
-type Checked = io::Result<String>;
+type CheckResult = io::Result<String>;
 
 /// A request to a provider.
 #[derive(Clone, Debug)]
@@ -85,9 +85,9 @@ struct ServiceRequest {
     /// The server: one that an administrator offers, or one that the platform runs for this service.
     offer: Option<Offer>,
     /// True if the platform runs the server, which no other service uses.
-    is_own: bool,
+    is_managed: bool,
     /// The credentials that versions have received, as they are stored.
-    told: Vec<Hidden<Value>>,
+    issued: Vec<Hidden<Value>>,
     /// The directory of an administrator's programs.
     programs: Arc<Path>,
     sealer: Arc<Sealer>,
@@ -96,24 +96,24 @@ struct ServiceRequest {
 impl ServiceRequest {
     fn offer(&self) -> io::Result<&Offer> {
         self.offer.as_ref().ok_or_else(|| {
-            let why = format!("the offer `{}` was removed", self.service.plugin);
-            io::Error::new(io::ErrorKind::NotFound, why)
+            let reason = format!("the offer `{}` was removed", self.service.plugin);
+            io::Error::new(io::ErrorKind::NotFound, reason)
         })
     }
 
     /// The credentials that versions have received.
-    fn told(&self) -> io::Result<Vec<Map<String, Value>>> {
-        let open = |told: &Hidden<Value>| {
-            let mut told =
-                ServiceCredentials::from([(self.service.name.to_string(), told.clone())]);
+    fn issued(&self) -> io::Result<Vec<Map<String, Value>>> {
+        let open = |issued: &Hidden<Value>| {
+            let mut issued =
+                ServiceCredentials::from([(self.service.name.to_string(), issued.clone())]);
             self.sealer
-                .open_services(&mut told, &mut BTreeMap::new(), &mut BTreeSet::new())
+                .open_services(&mut issued, &mut BTreeMap::new(), &mut BTreeSet::new())
                 .map_err(io::Error::other)?;
-            let told = told.into_values().next();
-            let told = told.and_then(|told| told.reveal().as_object().cloned());
-            Ok(told.unwrap_or_default())
+            let issued = issued.into_values().next();
+            let issued = issued.and_then(|issued| issued.reveal().as_object().cloned());
+            Ok(issued.unwrap_or_default())
         };
-        self.told.iter().map(open).collect()
+        self.issued.iter().map(open).collect()
     }
 
     /// The password of the account that creates the others.
@@ -133,7 +133,7 @@ trait Provider: Sync {
 
     /// Creates an application's service, or changes it to match the manifest. Earlier credentials stay valid: the
     /// previous version still uses them, and there may be a rollback to it.
-    async fn make(&self, order: ServiceRequest) -> Made;
+    async fn create(&self, request: ServiceRequest) -> CreateResult;
 
     /// Invalidates all passwords of a service except the one in the request.
     async fn retire(&self, _: ServiceRequest) -> io::Result<()> {
@@ -141,7 +141,7 @@ trait Provider: Sync {
     }
 
     /// Deletes an application's service with its data.
-    async fn remove(&self, order: ServiceRequest) -> io::Result<()>;
+    async fn remove(&self, request: ServiceRequest) -> io::Result<()>;
 
     /// The size of a service in bytes, if its server reports it.
     async fn size(&self, _: ServiceRequest) -> io::Result<Option<u64>> {
@@ -157,14 +157,14 @@ trait Provider: Sync {
     }
 
     /// Reads what the provider copies, from the live data or from other data next to it.
-    async fn export(&self, _: ServiceRequest, _: Option<DataBeside>) -> io::Result<Content> {
+    async fn export(&self, _: ServiceRequest, _: Option<SideDatabase>) -> io::Result<Content> {
         Ok(stream::empty().boxed())
     }
 
     /// Imports an export, if the provider copies everything.
     async fn import(&self, _: ServiceRequest, _: Content, _: ImportTarget) -> io::Result<()> {
-        let why = "its own client must import it";
-        Err(io::Error::new(io::ErrorKind::Unsupported, why))
+        let reason = "its own client must import it";
+        Err(io::Error::new(io::ErrorKind::Unsupported, reason))
     }
 
     /// Creates an empty database next to the live one, for data with this number; none if that was already loaded
@@ -177,47 +177,51 @@ trait Provider: Sync {
     /// repeated with the same numbers, it continues an interrupted swap. After an error of the kind `Interrupted`, it
     /// must be repeated.
     async fn swap(&self, _: ServiceRequest, _: Swap) -> io::Result<Option<u64>> {
-        let why = "its own client must restore it";
-        Err(io::Error::new(io::ErrorKind::Unsupported, why))
+        let reason = "its own client must restore it";
+        Err(io::Error::new(io::ErrorKind::Unsupported, reason))
     }
 
     /// Deletes data next to the live data, if there is any.
-    async fn discard(&self, _: ServiceRequest, _: DataBeside) -> io::Result<()> {
+    async fn discard(&self, _: ServiceRequest, _: SideDatabase) -> io::Result<()> {
         Ok(())
     }
 
     /// Checks whether a server allows what is needed, and returns its version.
-    async fn check(&self, _: ServiceRequest) -> Checked {
+    async fn check(&self, _: ServiceRequest) -> CheckResult {
         Ok(String::new())
     }
 }
 
 /// Waits for a server's greeting, but not for long: a server that hangs accepts connections and says nothing.
-async fn greeted<T>(offer: &Offer, greeting: impl Future<Output = T>) -> io::Result<T> {
-    let late = |_| {
-        let why = format!("{}:{} does not answer", offer.hostname, offer.port);
-        io::Error::new(io::ErrorKind::TimedOut, why)
+async fn await_greeting<T>(offer: &Offer, greeting: impl Future<Output = T>) -> io::Result<T> {
+    let timed_out = |_| {
+        let reason = format!("{}:{} does not answer", offer.hostname, offer.port);
+        io::Error::new(io::ErrorKind::TimedOut, reason)
     };
-    let greeted = tokio::time::timeout(CONNECT_LIMIT, greeting).await;
-    greeted.map_err(late)
+    let result = tokio::time::timeout(CONNECT_LIMIT, greeting).await;
+    result.map_err(timed_out)
 }
 
-fn provider(order: &ServiceRequest) -> io::Result<&'static dyn Provider> {
-    let offered = order.offer.as_ref().map(|offer| &offer.plugin);
-    let plugin = offered.unwrap_or(&order.service.plugin).as_str();
+fn provider(request: &ServiceRequest) -> io::Result<&'static dyn Provider> {
+    let offered = request.offer.as_ref().map(|offer| &offer.plugin);
+    let plugin = offered.unwrap_or(&request.service.plugin).as_str();
     let mut providers = PROVIDERS.iter().copied();
     providers
         .find(|provider| provider.name() == plugin)
         .ok_or_else(|| {
-            let why = format!("there is no provider for `{plugin}`");
-            io::Error::new(io::ErrorKind::Unsupported, why)
+            let reason = format!("there is no provider for `{plugin}`");
+            io::Error::new(io::ErrorKind::Unsupported, reason)
         })
 }
 
 /// Checks whether the server of an offer allows what is needed, and returns its version.
-pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterContext) -> Checked {
+pub(crate) async fn check(
+    name: &PluginName,
+    offer: Offer,
+    context: &ClusterContext,
+) -> CheckResult {
     let invalid = |error: common::id::NameError| io::Error::other(error.to_string());
-    let order = ServiceRequest {
+    let request = ServiceRequest {
         owner: ApplicationId(0),
         name: ApplicationName::parse("check").map_err(invalid)?,
         service: ServiceSpec {
@@ -230,13 +234,13 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterCont
         },
         password: 0,
         offer: Some(offer),
-        is_own: false,
-        told: Vec::new(),
+        is_managed: false,
+        issued: Vec::new(),
         sealer: Arc::clone(&context.sealer),
         programs: Arc::clone(&context.programs),
     };
-    let checking = provider(&order)?.check(order);
-    tokio::time::timeout(PATIENCE / 6, checking)
+    let checking = provider(&request)?.check(request);
+    tokio::time::timeout(TIMEOUT / 6, checking)
         .await
         .map_err(io::Error::from)?
 }
@@ -247,11 +251,11 @@ pub(crate) async fn version(
     service: &ServiceName,
     context: &ClusterContext,
 ) -> io::Result<String> {
-    let order = named(application, service, context)?;
-    let asked = tokio::time::timeout(CONNECT_LIMIT, provider(&order)?.check(order));
-    let said = asked.await.map_err(io::Error::from)??;
-    let mut words = said.split([' ', '-']);
-    let version = words.find(|word| word.starts_with(|first: char| first.is_ascii_digit()));
+    let request = named(application, service, context)?;
+    let query = tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.check(request));
+    let reported = query.await.map_err(io::Error::from)??;
+    let mut parts = reported.split([' ', '-']);
+    let version = parts.find(|word| word.starts_with(|first: char| first.is_ascii_digit()));
     Ok(version.unwrap_or_default().to_owned())
 }
 
@@ -265,11 +269,11 @@ pub(crate) async fn sizes(
         .read(|state| state.applications().get(&application).cloned());
     let services = known.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
-        let order = known.as_ref();
-        let order = order.map(|application| existing(application, service, context));
+        let request = known.as_ref();
+        let request = request.map(|application| request_for(application, service, context));
         let measure = async {
-            let order = order?.ok()?;
-            let measured = provider(&order).ok()?.size(order);
+            let request = request?.ok()?;
+            let measured = provider(&request).ok()?.size(request);
             let measured = tokio::time::timeout(CONNECT_LIMIT, measured).await;
             measured.ok()?.ok()?
         };
@@ -287,8 +291,8 @@ pub(crate) async fn activity(
     service: &ServiceName,
     context: &ClusterContext,
 ) -> io::Result<DatabaseActivity> {
-    let order = named(application, service, context)?;
-    tokio::time::timeout(CONNECT_LIMIT, provider(&order)?.activity(order)).await?
+    let request = named(application, service, context)?;
+    tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.activity(request)).await?
 }
 
 /// A request about the service with this name.
@@ -300,15 +304,17 @@ fn named(
     let known = context
         .replica
         .read(|state| state.applications().get(&application).cloned());
-    let gone = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
-    let known = known.ok_or_else(gone)?;
+    let not_found = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
+    let known = known.ok_or_else(not_found)?;
     let mut services = known.services.iter();
-    let service = services.find(|one| one.name == *service).ok_or_else(gone)?;
-    existing(&known, service, context)
+    let service = services
+        .find(|one| one.name == *service)
+        .ok_or_else(not_found)?;
+    request_for(&known, service, context)
 }
 
 /// A request about an existing service.
-fn existing(
+fn request_for(
     application: &Application,
     service: &ServiceSpec,
     context: &ClusterContext,
@@ -316,18 +322,19 @@ fn existing(
     let ClusterContext {
         replica, sealer, ..
     } = context;
-    let own = ManagedService {
+    let managed = ManagedService {
         replica,
         sealer,
         owner: application.id,
         service,
     };
     let source = replica.read(|state| state.source_of(application.id, service));
-    let is_own = matches!(source, Source::Own(_));
+    let is_managed = matches!(source, Source::Own(_));
     let offer = match source {
         Source::Own(kind) => {
-            let away = |_| io::Error::new(io::ErrorKind::NotConnected, "its server is not running");
-            Some(own.running(kind).map_err(away)?)
+            let unreachable =
+                |_| io::Error::new(io::ErrorKind::NotConnected, "its server is not running");
+            Some(managed.running(kind).map_err(unreachable)?)
         }
         Source::Offered(offer) => Some(offer),
         Source::Free | Source::Borrowed(_) | Source::Gone => None,
@@ -339,8 +346,8 @@ fn existing(
         service: service.clone(),
         password: passwords.get(&service.name).copied().unwrap_or_default(),
         offer,
-        is_own,
-        told: Vec::new(),
+        is_managed,
+        issued: Vec::new(),
         sealer: Arc::clone(sealer),
         programs: Arc::clone(&context.programs),
     })

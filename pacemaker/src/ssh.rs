@@ -16,7 +16,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::user::PersonName;
+use common::user::UserName;
 use russh::server::Config;
 use russh::{MethodKind, MethodSet};
 use tokio::net::TcpListener;
@@ -37,14 +37,14 @@ const COMMANDS_PER_USER_MAX: usize = 10;
 /// The time after which a silent client is asked for a sign of life. It is dropped after three of them.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after a connection could not be accepted, usually for lack of descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 
 /// The state that all connections share.
 struct SshServer {
     config: Arc<Config>,
     context: ClusterContext,
     one_offs: OneOffs,
-    commands: Quota<PersonName>,
+    commands: Quota<UserName>,
 }
 
 /// Serves SSH on `address`, if there is one, until `shutdown`. A failure does not stop the pacemaker.
@@ -87,13 +87,13 @@ async fn listen(address: SocketAddr, context: ClusterContext, one_offs: OneOffs)
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "could not accept an SSH connection");
-                tokio::time::sleep_until(Instant::now() + ACCEPT_PAUSE).await;
+                tokio::time::sleep_until(Instant::now() + ACCEPT_DELAY).await;
                 continue;
             }
         };
         while connections.try_join_next().is_some() {}
-        let share = addresses.take(client.ip());
-        let Some(share) = share.filter(|_| connections.len() < CONNECTIONS_MAX) else {
+        let permit = addresses.acquire(client.ip());
+        let Some(permit) = permit.filter(|_| connections.len() < CONNECTIONS_MAX) else {
             tracing::debug!(%client, "refused an SSH connection: too many are open");
             continue;
         };
@@ -102,7 +102,7 @@ async fn listen(address: SocketAddr, context: ClusterContext, one_offs: OneOffs)
             if let Err(error) = Box::pin(connection::serve(server, stream, client)).await {
                 tracing::debug!(%client, %error, "an SSH connection failed");
             }
-            drop(share);
+            drop(permit);
         });
     }
 }

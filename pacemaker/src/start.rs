@@ -28,15 +28,15 @@ use crate::consensus::thread;
 use crate::context::ClusterContext;
 use crate::crash_point::Crash;
 use crate::duties::autoscaling::Autoscaling;
-use crate::duties::canaries::Trials;
-use crate::duties::certificates::{CertificateKeeper, RenewalInformation};
+use crate::duties::canaries::Canaries;
+use crate::duties::certificates::{CertificateIssuer, RenewalInformation};
 use crate::duties::crons::{self, CronParts};
 use crate::duties::crowded_disks::CrowdedDisks;
 use crate::duties::expiries::Expiries;
-use crate::duties::notifications::{Deliveries, Sources, Watching, WorstCase};
+use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
 use crate::duties::repositories::{AbandonedPreviews, Repositories};
 use crate::duties::runner::DutyLoop;
-use crate::duties::spreading::Spreading;
+use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
 use crate::error::Error;
 use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
@@ -59,7 +59,7 @@ use crate::storage::instance_logs::InstanceLogs;
 
 /// How long handing over the leadership waits for cron requests that are recorded but not sent: an instance accepts
 /// its connection within a few milliseconds.
-const CRONS_PATIENCE: Duration = Duration::from_millis(200);
+const CRONS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A running pacemaker.
 pub struct Running {
@@ -90,10 +90,10 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let metrics = Metrics::new();
     let replica = Arc::new(Replica::default());
     let identity = load_identity(&config).await?;
-    let (peers, noticed) = Peers::new(Credentials {
+    let (peers, peer_events) = Peers::new(Credentials {
         member: identity.member,
         incarnation: identity.incarnation.clone(),
-        protocol: ProtocolVersion::THIS,
+        protocol: ProtocolVersion::CURRENT,
         cluster: config.cluster.as_ref().map(|cluster| cluster.id.clone()),
         tls: config.tls.clone(),
         node_token: config.node_token.clone(),
@@ -114,7 +114,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let running = Arc::new(running);
     let group = GroupParts {
         peers,
-        noticed,
+        peer_events,
         thread,
         running: Arc::clone(&running),
     };
@@ -131,7 +131,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 /// What the tasks of the group need.
 struct GroupParts {
     peers: Peers,
-    noticed: mpsc::UnboundedReceiver<Event>,
+    peer_events: mpsc::UnboundedReceiver<Event>,
     /// The runtime on Raft's thread.
     thread: Handle,
     /// Ends the thread when all clones are dropped.
@@ -146,7 +146,7 @@ impl GroupParts {
         proposer: &Proposer,
         stop: &CancellationToken,
     ) -> Arc<DropGuard> {
-        let watching = proposer.clone().watch_peers(self.noticed, stop.clone());
+        let watching = proposer.clone().watch_peers(self.peer_events, stop.clone());
         tasks.spawn_on(watching, &self.thread);
         self.running
     }
@@ -199,7 +199,7 @@ async fn start_with(
         node_token: config.node_token.clone(),
         tls: config.tls.clone(),
         authority: config.authority.clone(),
-        uses: TokenUses::default(),
+        token_uses: TokenUses::default(),
         attempts: Attempts::default(),
         logins: Logins::default(),
         image_updates: crate::duties::images::ImageUpdates::new(proposer, &context),
@@ -211,7 +211,7 @@ async fn start_with(
         routers: config.routers,
         ready: AtomicBool::new(false),
         shutdown: stop.clone(),
-        parting: CancellationToken::new(),
+        peer_shutdown: CancellationToken::new(),
     });
     let mut tasks = JoinSet::new();
     let crons_sent = start_crons(&mut tasks, &config, &api)?;
@@ -253,7 +253,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         proposer: proposer.clone(),
         replica: Arc::clone(&api.replica),
     }));
-    tasks.spawn(duties.clone().run(Trials {
+    tasks.spawn(duties.clone().run(Canaries {
         proposer: proposer.clone(),
         replica: Arc::clone(&api.replica),
         statistics: Arc::clone(&api.statistics),
@@ -266,20 +266,20 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(repositories.clone()));
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
     start_data_duties(tasks, api, &duties);
-    let worst_case = WorstCase {
+    let outage_monitor = OutageMonitor {
         proposer: proposer.clone(),
         sender: api.sender(),
     };
-    tasks.spawn(worst_case.clone().report_missing_leader(stop.clone()));
-    tasks.spawn(duties.clone().run(worst_case));
-    let spreading = Spreading::new(proposer, &api.leader, &api.replica);
+    tasks.spawn(outage_monitor.clone().report_missing_leader(stop.clone()));
+    tasks.spawn(duties.clone().run(outage_monitor));
+    let spreading = SpreadDuty::new(proposer, &api.leader, &api.replica);
     tasks.spawn(duties.clone().run(spreading));
     tasks.spawn(
         duties
             .clone()
             .run(CrowdedDisks::new(proposer, &api.members, &api.replica)),
     );
-    tasks.spawn(duties.clone().run(Watching {
+    tasks.spawn(duties.clone().run(AlertMonitor {
         proposer: proposer.clone(),
         sources: Sources {
             replica: Arc::clone(&api.replica),
@@ -292,7 +292,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         proposer: proposer.clone(),
         sender: api.sender(),
     }));
-    let certificates = CertificateKeeper::new(proposer, context);
+    let certificates = CertificateIssuer::new(proposer, context);
     tasks.spawn(duties.clone().run(RenewalInformation(certificates.clone())));
     tasks.spawn(duties.run(certificates));
 }
@@ -317,8 +317,8 @@ fn start_data_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
     tasks.spawn(duties.clone().run(Discards(backups.clone())));
     tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
     if let Some(writer) = api.backup_writer() {
-        let keeper = backups.clone();
-        tasks.spawn(duties.clone().run(ScheduledBackups { writer, keeper }));
+        let runner = backups.clone();
+        tasks.spawn(duties.clone().run(ScheduledBackups { writer, runner }));
     }
     tasks.spawn(duties.clone().run(BackupSchedule(backups)));
 }
@@ -398,7 +398,7 @@ async fn open_blobs(
             source,
         })?;
         // Last, because it makes the names of everything that was created in the directory durable.
-        identity.keep(&directory)?;
+        identity.save(&directory)?;
         Ok(blobs)
     })
     .await
@@ -414,7 +414,7 @@ async fn blocking<T: Send + 'static>(
 
 /// Waits until the log has been applied, creates the cluster if this is its founder, and then sets the pacemaker
 /// ready.
-async fn begin(config: Config, api: Arc<Api>, stop: CancellationToken) -> Result<(), Error> {
+async fn become_ready(config: Config, api: Arc<Api>, stop: CancellationToken) -> Result<(), Error> {
     let prepared = prepare_cluster(&config, &api.proposer, &api.replica);
     if let Some(prepared) = stop.run_until_cancelled(prepared).await {
         prepared?;
@@ -442,7 +442,7 @@ async fn supervise(
 ) -> Result<(), Error> {
     let (proposer, stop) = (&api.proposer, &api.shutdown);
     let mut tasks = role.tasks;
-    let mut beginning = tokio::spawn(begin(config, Arc::clone(&api), stop.clone()));
+    let mut startup = tokio::spawn(become_ready(config, Arc::clone(&api), stop.clone()));
     let mut ended = tokio::select! {
         () = stop.cancelled() => Ok(()),
         error = proposer.failed() => {
@@ -450,23 +450,23 @@ async fn supervise(
             Err(Error::Failed(error))
         }
         Some(joined) = tasks.join_next() => joined.map_err(Error::Task),
-        begun = &mut beginning => early(begun),
+        begun = &mut startup => early_exit(begun),
     };
     stop.cancel();
     if ended.is_ok() {
-        let sent = tokio::time::timeout(CRONS_PATIENCE, role.crons_sent.cancelled());
+        let sent = tokio::time::timeout(CRONS_TIMEOUT, role.crons_sent.cancelled());
         if sent.await.is_err() {
             tracing::warn!("the pacemaker is stopping: some recorded cron runs may not be sent");
         }
         proposer.hand_over().await;
     }
-    if !beginning.is_finished() {
-        ended = ended.and(early(beginning.await));
+    if !startup.is_finished() {
+        ended = ended.and(early_exit(startup.await));
     }
     while let Some(joined) = tasks.join_next().await {
         ended = ended.and_then(|()| joined.map_err(Error::Task));
     }
-    api.parting.cancel();
+    api.peer_shutdown.cancel();
     api.connections.close();
     api.connections.wait().await;
     proposer.stop().await;
@@ -476,7 +476,7 @@ async fn supervise(
 }
 
 /// A task that ends on its own has panicked, has failed, or was the first to see the shutdown.
-fn early(joined: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(), Error> {
+fn early_exit(joined: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(), Error> {
     joined.map_err(Error::Task)?
 }
 

@@ -57,8 +57,8 @@ impl WallClock {
             None => real,
             Some(Scale { start, .. }) if real <= start => real,
             Some(Scale { start, rate }) => {
-                let passed = real.since(start).0.saturating_mul(u64::from(rate));
-                start.after(Span(passed))
+                let elapsed = real.since(start).0.saturating_mul(u64::from(rate));
+                start.after(Span(elapsed))
             }
         }
     }
@@ -68,7 +68,7 @@ impl WallClock {
     pub fn until(&self, time: Timestamp) -> Duration {
         let real = match self.scale {
             Some(Scale { start, .. }) if time > start => {
-                start.since(Timestamp(0)).duration() + self.real(time.since(start))
+                start.since(Timestamp(0)).duration() + self.real_duration(time.since(start))
             }
             _ => time.since(Timestamp(0)).duration(),
         };
@@ -78,7 +78,7 @@ impl WallClock {
 
     /// How long `span` of this clock really takes.
     #[must_use]
-    pub fn real(&self, span: Span) -> Duration {
+    pub fn real_duration(&self, span: Span) -> Duration {
         span.duration() / self.rate()
     }
 
@@ -105,7 +105,10 @@ mod tests {
         assert_eq!(clock.at(Timestamp(50_000)), Timestamp(50_000));
         assert_eq!(clock.at(Timestamp(60_000)), Timestamp(60_000));
         assert_eq!(clock.at(Timestamp(61_000)), Timestamp(120_000));
-        assert_eq!(clock.real(Span::seconds(60)), Duration::from_secs(1));
+        assert_eq!(
+            clock.real_duration(Span::seconds(60)),
+            Duration::from_secs(1)
+        );
         assert_eq!(clock.shown(Duration::from_secs(1)), Span::seconds(60));
         assert_eq!(WallClock::system().at(Timestamp(7)), Timestamp(7));
     }

@@ -25,7 +25,7 @@ use crate::statistics::access_log;
 use crate::worker::Shared;
 
 /// The most connections that one request may open; pacemakers ask about fewer instances.
-const LOOKS_MAX: usize = 512;
+const PROBES_MAX: usize = 512;
 
 /// The routing table that this router uses.
 #[derive(Debug, Serialize)]
@@ -44,14 +44,14 @@ struct TableView {
 
 /// The routes, which the agent merges with those of other roles.
 pub(crate) fn routes(shared: Arc<Shared>, data_dir: PathBuf, token_hashes: Vec<String>) -> Router {
-    let requests = move |Json(asked): Json<NodeLogSearch>| async {
+    let requests = move |Json(requested): Json<NodeLogSearch>| async {
         Body::from_stream(logs::json_lines(move || {
-            access_log::search(&data_dir, asked)
+            access_log::search(&data_dir, requested)
         }))
     };
     Router::new()
         .route("/v1/router/table", get(table))
-        .route(instances::ROUTER_LOOKS.path, post(look))
+        .route(instances::ROUTER_PROBES.path, post(probe))
         .route(ROUTER_SEARCH.path, post(requests))
         .route_layer(from_fn_with_state(Gate::new(token_hashes), authorize))
         .with_state(shared)
@@ -87,17 +87,17 @@ async fn table(State(shared): State<Arc<Shared>>) -> Json<TableView> {
 }
 
 /// Checks whether these instances accept connections; the next report contains the results.
-async fn look(
+async fn probe(
     State(shared): State<Arc<Shared>>,
-    Json(asked): Json<BTreeSet<InstanceId>>,
+    Json(requested): Json<BTreeSet<InstanceId>>,
 ) -> StatusCode {
     let table = shared.tables.current.load_full();
     let backends = table
         .backends
         .iter()
-        .filter(|backend| asked.contains(&backend.instance))
-        .take(LOOKS_MAX);
-    join_all(backends.map(|backend| backend.reach.look(backend.address))).await;
+        .filter(|backend| requested.contains(&backend.instance))
+        .take(PROBES_MAX);
+    join_all(backends.map(|backend| backend.reach.probe(backend.address))).await;
     shared.tables.changed.notify_one();
     StatusCode::NO_CONTENT
 }

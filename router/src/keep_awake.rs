@@ -8,14 +8,14 @@ use tokio_util::sync::CancellationToken;
 use crate::table::Tables;
 
 /// The time between two looks for long requests.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Renews the leases of backends with requests in flight, until `shutdown`.
 pub(crate) async fn run(tables: Arc<Tables>, shutdown: CancellationToken) {
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    while shutdown.run_until_cancelled(looks.tick()).await.is_some() {
-        for backend in tables.with_registry(|registry| registry.busy_sleepers()) {
+    let mut ticker = tokio::time::interval(CHECK_INTERVAL);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    while shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
+        for backend in tables.with_registry(|registry| registry.to_keep_awake()) {
             if backend
                 .lease
                 .as_ref()

@@ -29,8 +29,8 @@ impl Random {
     pub(crate) fn request_id(&self) -> HeaderValue {
         let number = u128::from(self.next()) << 64 | u128::from(self.next());
         let mut text = [0_u8; 32];
-        for (place, digit) in text.iter_mut().enumerate() {
-            let nibble = usize::try_from((number >> (124 - 4 * place)) & 15).unwrap_or(0);
+        for (index, digit) in text.iter_mut().enumerate() {
+            let nibble = usize::try_from((number >> (124 - 4 * index)) & 15).unwrap_or(0);
             *digit = b"0123456789abcdef"[nibble];
         }
         HeaderValue::from_bytes(&text).expect("hexadecimal digits are allowed in a header")

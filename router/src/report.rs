@@ -23,7 +23,7 @@ use crate::upstream::backend::Backend;
 /// The timeout for sending a report, after which a newer one is sent. It lets the client try each of five pacemakers
 /// for a second. With a shorter one, the client would always start with the same ones and never reach the one that
 /// responds.
-const POST_LIMIT: Duration = Duration::from_secs(6);
+const POST_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The router's node and ports.
 #[derive(Clone, Copy)]
@@ -41,36 +41,36 @@ pub(crate) async fn run(
 ) {
     let incarnation = random::seed();
     let mut sequence = 0;
-    let mut is_heard = true;
+    let mut is_delivered = true;
     loop {
         sequence += 1;
         let report = Report {
             cluster: tables.cluster(),
             node,
             heart: None,
-            router: Some(observe(&tables, ports, incarnation, sequence)),
+            router: Some(build_report(&tables, ports, incarnation, sequence)),
         };
         let posted = tokio::select! {
-            posted = timeout(POST_LIMIT, client.report(&report)) => posted,
+            posted = timeout(POST_TIMEOUT, client.report(&report)) => posted,
             () = shutdown.cancelled() => return,
         };
-        let was_heard = std::mem::replace(&mut is_heard, matches!(posted, Ok(Ok(_))));
+        let was_delivered = std::mem::replace(&mut is_delivered, matches!(posted, Ok(Ok(_))));
         match posted {
             Ok(Ok(answer)) => tables.drain(answer.is_draining),
-            Ok(Err(error)) if was_heard => {
+            Ok(Err(error)) if was_delivered => {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "could not send a report to the cluster: retrying"
                 );
             }
-            Err(_elapsed) if was_heard => {
+            Err(_elapsed) if was_delivered => {
                 tracing::warn!("sending a report to the cluster timed out: retrying");
             }
             Ok(Err(_)) | Err(_) => {}
         }
         let change = async {
             // After a failure, wait for the full interval.
-            if is_heard {
+            if is_delivered {
                 tables.changed.notified().await;
             } else {
                 std::future::pending::<()>().await;
@@ -83,7 +83,12 @@ pub(crate) async fn run(
     }
 }
 
-fn observe(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence: u64) -> RouterReport {
+fn build_report(
+    tables: &Tables,
+    ports: RouterPorts,
+    incarnation: u64,
+    sequence: u64,
+) -> RouterReport {
     // Read the table first: by then, every request that chose its backend from an older one has been counted.
     let routes = tables.applied();
     let newest = tables.current.load();
@@ -92,19 +97,19 @@ fn observe(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence: u64)
         sequence,
         routes,
         in_flight: tables.with_registry(|registry| registry.draining(routes)),
-        reached: verdicts(&newest.backends),
+        reached: reachability(&newest.backends),
         ports: Some(ports),
         closed_ports: tables
             .tcp_listeners()
             .iter()
             .filter_map(|(port, listener)| listener.is_none().then_some(*port))
             .collect(),
-        protocol: ProtocolVersion::THIS,
+        protocol: ProtocolVersion::CURRENT,
     }
 }
 
 /// Whether backends are reachable, as far as that is worth reporting.
-fn verdicts(backends: &[Arc<Backend>]) -> BTreeMap<InstanceId, bool> {
+fn reachability(backends: &[Arc<Backend>]) -> BTreeMap<InstanceId, bool> {
     let now = Instant::now();
     backends
         .iter()

@@ -24,7 +24,7 @@ use crate::connections::client::Scheme;
 use crate::connections::connection;
 use crate::connections::descriptors;
 use crate::connections::listen::Listeners;
-use crate::http::borrowed::Bodies;
+use crate::http::borrowed::BodyRegistry;
 use crate::tcp::TcpPorts;
 use crate::worker::{Shared, Worker};
 
@@ -35,10 +35,10 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
 /// How long connections stay open at the start of a drain. A busy client learns from its next response that it must
 /// reconnect. If its connection were just closed, a request on its way would be lost.
-const NOTICE: Duration = Duration::from_millis(250);
+const DRAIN_GRACE: Duration = Duration::from_millis(250);
 
 /// How often a new connection above the limit checks for an idle one to replace.
-const PLACE_RETRY: Duration = Duration::from_millis(20);
+const SLOT_RETRY: Duration = Duration::from_millis(20);
 
 /// Runs a worker on the current thread until `shared.stop` is cancelled and the worker has drained.
 pub(crate) fn run(
@@ -54,12 +54,12 @@ pub(crate) fn run(
             http: TcpListener::from_std(listeners.http)?,
             https: listeners.https.map(TcpListener::from_std).transpose()?,
         };
-        let serving = WorkerContext {
+        let context = WorkerContext {
             worker: Worker::new(shared, index),
             bodies: Rc::default(),
             ports: TcpPorts::default(),
         };
-        serving.run(listeners).await;
+        context.run(listeners).await;
         Ok(())
     })
 }
@@ -110,24 +110,24 @@ impl Listeners<TcpListener> {
 /// A worker, and the response bodies that it has lent to hyper.
 struct WorkerContext {
     worker: Rc<Worker>,
-    bodies: Rc<Bodies>,
+    bodies: Rc<BodyRegistry>,
     ports: TcpPorts,
 }
 
 impl WorkerContext {
     async fn run(self, listeners: Listeners<TcpListener>) {
-        self.follow_table();
+        self.update_table();
         // All in one task, so that a panic in any of them ends the worker, and with it the router.
         tokio::select! {
             () = self.accept_and_drain(listeners) => {}
-            () = self.follow() => {}
+            () = self.watch_tables() => {}
             () = self.tick() => {}
         }
     }
 
     async fn accept_and_drain(&self, listeners: Listeners<TcpListener>) {
         self.accept(&listeners).await;
-        self.ports.follow(&self.worker);
+        self.ports.reconcile(&self.worker);
         for accepted in listeners.close() {
             self.serve(accepted);
         }
@@ -151,8 +151,8 @@ impl WorkerContext {
                     self.serve(accepted);
                 }
                 Err(error) => {
-                    if descriptors::ran_out(&error) {
-                        self.make_room();
+                    if descriptors::is_exhausted(&error) {
+                        self.evict_idle();
                     }
                     if !std::mem::replace(&mut is_failing, true) {
                         tracing::warn!(%error, "could not accept a connection: retrying");
@@ -180,9 +180,9 @@ impl WorkerContext {
         let worker = &self.worker;
         let accepted = listeners.accept().await?;
         while worker.connections.len() >= worker.shared.limits.connections {
-            self.make_room();
+            self.evict_idle();
             let ended = worker.connections.ended.notified();
-            if timeout(PLACE_RETRY, ended).await.is_err() {
+            if timeout(SLOT_RETRY, ended).await.is_err() {
                 tracing::debug!(
                     worker = worker.index,
                     "a client is waiting: the limit on connections is reached"
@@ -192,7 +192,7 @@ impl WorkerContext {
         Ok(accepted)
     }
 
-    fn make_room(&self) {
+    fn evict_idle(&self) {
         let worker = &self.worker;
         if worker.connections.close_idlest() {
             worker.statistics().connections_evicted.add(1);
@@ -200,21 +200,21 @@ impl WorkerContext {
     }
 
     /// Switches to newer tables as they arrive, so that an idle worker acknowledges them too.
-    async fn follow(&self) {
+    async fn watch_tables(&self) {
         let worker = &self.worker;
         loop {
-            worker.shared.tables.newer(worker.index).await;
-            self.follow_table();
+            worker.shared.tables.changed(worker.index).await;
+            self.update_table();
         }
     }
 
-    fn follow_table(&self) {
+    fn update_table(&self) {
         let worker = &self.worker;
         let generation = worker.with_table(|table| {
-            worker.pool.follow(table);
+            worker.pool.reconcile(table);
             table.generation
         });
-        self.ports.follow(worker);
+        self.ports.reconcile(worker);
         worker.table_changed.notify_waiters();
         let tables = &worker.shared.tables;
         tables.acknowledge(worker.index, generation);
@@ -231,11 +231,11 @@ impl WorkerContext {
             let timed_out = worker.connections.check(now);
             let statistics = worker.statistics();
             statistics.connections_timed_out.add(timed_out);
-            let limit = worker.shared.limits.silence.write;
-            let taken_back = self.bodies.take_back(now, limit);
-            statistics.responses_stalled.add(taken_back);
+            let limit = worker.shared.limits.timeouts.write;
+            let reclaimed = self.bodies.reclaim(now, limit);
+            statistics.responses_stalled.add(reclaimed);
             worker.pool.sweep(Instant::now());
-            self.ports.follow(worker);
+            self.ports.reconcile(worker);
             if let Some(log) = &worker.log {
                 log.flush(Instant::now());
             }
@@ -252,7 +252,7 @@ impl WorkerContext {
         };
         let limit = worker.shared.limits.drain;
         worker.is_closing.set(true);
-        if timeout(NOTICE, all_ended()).await.is_err() {
+        if timeout(DRAIN_GRACE, all_ended()).await.is_err() {
             worker.connections.finish_all();
         }
         if timeout(limit, all_ended()).await.is_err() {
@@ -262,6 +262,6 @@ impl WorkerContext {
                 "requests were still in flight at the end of the drain"
             );
         }
-        worker.ending.cancel();
+        worker.force_close.cancel();
     }
 }

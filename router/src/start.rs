@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api;
 use crate::config::Config;
-use crate::connections::activity::SilenceLimits;
+use crate::connections::activity::ClientTimeouts;
 use crate::connections::certificate_file::CertificateFile;
 use crate::connections::certificates;
 use crate::connections::descriptors;
@@ -125,8 +125,8 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         source,
     })?;
     let workers = config.worker_count();
-    let (told, counters) = TallySender::pair();
-    let (tables, table_file) = load_table(&config, workers, told);
+    let (tally_sender, counters) = TallySender::pair();
+    let (tables, table_file) = load_table(&config, workers, tally_sender);
     let (tls, certificate_file) = load_certificates(&config);
     let (log, log_writer) = match config.access_log {
         true => AccessLog::open(&config.data_dir).map(|(log, writer)| (Some(log), Some(writer)))?,
@@ -152,7 +152,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         tls,
         stop: CancellationToken::new(),
     });
-    let threads = spawn_workers(&shared, Listeners::of_workers(http, https))?;
+    let threads = spawn_workers(&shared, Listeners::per_worker(http, https))?;
     tracing::info!(%address, https = ?https_address, workers, "the router is listening");
     // A child token, so that a worker's failure stops only this role, and the caller decides about the rest.
     let shutdown = shutdown.child_token();
@@ -165,7 +165,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         http: address.port(),
         https: https_address.map(|address| address.port()),
     };
-    let background = Background {
+    let background = BackgroundTasks {
         tasks: follow_cluster(
             &shared,
             BoundConfig {
@@ -188,9 +188,9 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 }
 
 /// Loads the table that an earlier router saved here, and puts it into use.
-fn load_table(config: &Config, workers: usize, told: TallySender) -> (Tables, TableFile) {
+fn load_table(config: &Config, workers: usize, tally_sender: TallySender) -> (Tables, TableFile) {
     let file = TableFile::in_directory(&config.data_dir);
-    let tables = Tables::new(workers, config.cluster.clone(), told).with_age(file.age());
+    let tables = Tables::new(workers, config.cluster.clone(), tally_sender).with_age(file.age());
     let waker = config.client.waker().inspect_err(|error| {
         tracing::error!(%error, "could not set up connections to hearts: sleeping instances cannot be woken");
     });
@@ -296,7 +296,7 @@ pub async fn run(
 
 /// The limits of each worker.
 fn limits(config: &Config, workers: usize) -> Limits {
-    let connections = descriptors::affordable(config.connections_max).div_ceil(workers);
+    let connections = descriptors::max_connections(config.connections_max).div_ceil(workers);
     Limits {
         connections,
         requests: connections,
@@ -304,7 +304,7 @@ fn limits(config: &Config, workers: usize) -> Limits {
         hold: config.hold_limit,
         connect: config.connect_limit,
         response: config.response_limit,
-        silence: SilenceLimits {
+        timeouts: ClientTimeouts {
             head: whole_seconds(config.head_limit),
             idle: whole_seconds(config.idle_limit),
             write: whole_seconds(config.write_limit),
@@ -320,14 +320,14 @@ fn whole_seconds(limit: Duration) -> u32 {
 }
 
 /// The number of a worker that ended, and its result.
-type Ended = (usize, thread::Result<std::io::Result<()>>);
+type WorkerExit = (usize, thread::Result<std::io::Result<()>>);
 
 struct Workers {
-    ended: mpsc::Receiver<Ended>,
+    ended: mpsc::Receiver<WorkerExit>,
     threads: Vec<thread::JoinHandle<()>>,
 }
 
-struct Background {
+struct BackgroundTasks {
     tasks: [JoinHandle<()>; 4],
     log_writer: Option<thread::JoinHandle<()>>,
 }
@@ -362,7 +362,7 @@ fn spawn_workers(
 async fn supervise(
     shared: Arc<Shared>,
     mut workers: Workers,
-    background: Background,
+    background: BackgroundTasks,
     shutdown: CancellationToken,
 ) -> Result<(), Error> {
     let mut outcome = Ok(());
@@ -401,7 +401,7 @@ async fn supervise(
     outcome
 }
 
-fn failure((worker, result): Ended) -> Error {
+fn failure((worker, result): WorkerExit) -> Error {
     Error::Worker {
         worker,
         source: result.ok().and_then(Result::err),

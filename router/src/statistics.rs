@@ -68,22 +68,22 @@ impl RouteLabels {
 pub(crate) struct RouteStatistics {
     pub(crate) labels: RouteLabels,
     /// Requests for which there was no instance.
-    pub(crate) unplaced: Tallies,
+    pub(crate) no_backend: Tallies,
     /// Created when a worker first counts: most applications of a large cluster get few requests.
     workers: Box<[OnceLock<Box<RouteCounters>>]>,
 }
 
 impl RouteStatistics {
-    pub(crate) fn new(labels: RouteLabels, unplaced: Tallies, workers: usize) -> Self {
+    pub(crate) fn new(labels: RouteLabels, no_backend: Tallies, workers: usize) -> Self {
         Self {
             labels,
-            unplaced,
+            no_backend,
             workers: (0..workers).map(|_| OnceLock::new()).collect(),
         }
     }
 
     /// The copy of one worker.
-    pub(crate) fn of_worker(&self, worker: usize) -> &RouteCounters {
+    pub(crate) fn for_worker(&self, worker: usize) -> &RouteCounters {
         self.workers[worker].get_or_init(Box::default)
     }
 
@@ -97,11 +97,11 @@ impl RouteStatistics {
     }
 
     /// Adds the counts of another copy; no worker may still use either of them.
-    fn absorb(&self, other: &Self) {
-        let sum = self.of_worker(0);
+    fn merge(&self, other: &Self) {
+        let sum = self.for_worker(0);
         for copy in other.workers.iter().filter_map(OnceLock::get) {
-            for (counter, more) in sum.all().zip(copy.all()) {
-                counter.add(more.get());
+            for (counter, source) in sum.all().zip(copy.all()) {
+                counter.add(source.get());
             }
         }
     }
@@ -159,15 +159,15 @@ pub(crate) struct WorkerStatistics {
     pub(crate) connections_closed: Counter,
     pub(crate) connections_timed_out: Counter,
     pub(crate) connections_evicted: Counter,
-    pub(crate) connections_rested: Counter,
-    pub(crate) connections_roused: Counter,
+    pub(crate) connections_parked: Counter,
+    pub(crate) connections_resumed: Counter,
     pub(crate) responses_stalled: Counter,
     pub(crate) handshakes: Counter,
     pub(crate) handshakes_failed: Counter,
     pub(crate) tunnels_opened: Counter,
     pub(crate) tunnels_closed: Counter,
     /// Requests that are waiting for a backend now: a gauge, not a counter.
-    pub(crate) held: AtomicU64,
+    pub(crate) requests_held: AtomicU64,
     pub(crate) backend_connections: Counter,
     pub(crate) retries: Counter,
     pub(crate) ejections: Counter,

@@ -53,7 +53,7 @@ const ROUTES_COMPILED_INLINE: usize = 2_000;
 #[derive(Debug)]
 pub(crate) struct Tables {
     /// The ID of the cluster that the node is configured for; if empty, that of the table.
-    own_cluster: String,
+    cluster_id: String,
     pub(crate) current: Arc<ArcSwap<CompiledTable>>,
     registry: Mutex<Registry>,
     workers: Box<[Signal]>,
@@ -74,17 +74,17 @@ pub(crate) struct Tables {
 /// Tells a worker about newer tables, and records which one it uses.
 #[derive(Debug, Default)]
 struct Signal {
-    newer: Notify,
+    changed: Notify,
     applied: AtomicU64,
 }
 
 impl Tables {
-    pub(crate) fn new(workers: usize, own_cluster: String, told: TallySender) -> Self {
+    pub(crate) fn new(workers: usize, cluster_id: String, tally_sender: TallySender) -> Self {
         let changed = Arc::new(Notify::new());
         Self {
-            own_cluster,
+            cluster_id,
             current: Arc::new(ArcSwap::from_pointee(CompiledTable::default())),
-            registry: Mutex::new(Registry::new(workers, Arc::clone(&changed), told)),
+            registry: Mutex::new(Registry::new(workers, Arc::clone(&changed), tally_sender)),
             workers: (0..workers).map(|_| Signal::default()).collect(),
             changed,
             started: Instant::now(),
@@ -103,10 +103,10 @@ impl Tables {
 
     /// The ID of the cluster that this router belongs to; empty if unknown.
     pub(crate) fn cluster(&self) -> String {
-        if self.own_cluster.is_empty() {
+        if self.cluster_id.is_empty() {
             self.current.load().cluster.to_string()
         } else {
-            self.own_cluster.clone()
+            self.cluster_id.clone()
         }
     }
 
@@ -118,7 +118,7 @@ impl Tables {
     /// True for a newer table. After an upgrade, the same generation may come with the API's hostname, or with rules.
     fn is_news(&self, table: &RoutingTable) -> bool {
         let current = self.current.load();
-        let has_more = (&table.api, &table.former_apis) != (&current.api, &current.former_apis)
+        let has_more = (&table.api, &table.former_apis) != (&current.api, &current.previous_apis)
             || table.has_rules && !current.has_rules;
         table.generation > current.generation || table.generation == current.generation && has_more
     }
@@ -147,14 +147,14 @@ impl Tables {
     }
 
     /// Withdraws the table because the cluster has removed this node; keeps the cluster's ID.
-    fn withdraw(&self) {
-        let nothing = RoutingTable {
+    fn clear(&self) {
+        let empty = RoutingTable {
             cluster: self.cluster(),
             ..RoutingTable::default()
         };
         self.is_removed.store(true, Ordering::SeqCst);
         self.with_registry(|registry| {
-            self.current.store(Arc::new(registry.compile(&nothing)));
+            self.current.store(Arc::new(registry.compile(&empty)));
         });
         self.wake_workers();
     }
@@ -181,13 +181,13 @@ impl Tables {
 
     fn wake_workers(&self) {
         for worker in &self.workers {
-            worker.newer.notify_one();
+            worker.changed.notify_one();
         }
     }
 
     /// Resolves when a worker should check for a newer table.
-    pub(crate) async fn newer(&self, worker: usize) {
-        self.workers[worker].newer.notified().await;
+    pub(crate) async fn changed(&self, worker: usize) {
+        self.workers[worker].changed.notified().await;
     }
 
     /// Records that `worker` uses `generation` for all further requests.
@@ -240,7 +240,7 @@ impl Tables {
         self.contact_ms.load(Ordering::Relaxed) > 0
     }
 
-    fn note_contact(&self) {
+    fn record_contact(&self) {
         let ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.contact_ms
             .store(ms.saturating_add(1), Ordering::Relaxed);
@@ -254,18 +254,18 @@ pub(crate) async fn follow(
     file: TableFile,
     shutdown: CancellationToken,
 ) {
-    let (keep, kept) = watch::channel(None);
-    let keeper = tokio::spawn(keep_on_disk(file.clone(), kept));
-    let following = TableWatcher {
+    let (to_disk, to_save) = watch::channel(None);
+    let saver = tokio::spawn(persist(file.clone(), to_save));
+    let watcher = TableWatcher {
         tables,
         file,
-        keep,
+        to_disk,
         is_confirmed: false,
         is_reachable: true,
         removal: Removal::default(),
     };
-    following.run(&client, &shutdown).await;
-    if let Err(error) = keeper.await {
+    watcher.run(&client, &shutdown).await;
+    if let Err(error) = saver.await {
         tracing::error!(%error, "the task that saves the routing table failed");
     }
 }
@@ -274,7 +274,7 @@ pub(crate) async fn follow(
 struct TableWatcher {
     tables: Arc<Tables>,
     file: TableFile,
-    keep: watch::Sender<Option<Arc<RoutingTable>>>,
+    to_disk: watch::Sender<Option<Arc<RoutingTable>>>,
     /// False until the first response. The first request is not a watch, because its response shows early which
     /// cluster this is.
     is_confirmed: bool,
@@ -286,25 +286,25 @@ impl TableWatcher {
     async fn run(mut self, client: &Client, shutdown: &CancellationToken) {
         let mut backoff = WATCH_BACKOFF;
         loop {
-            let held = self.tables.current.load().generation;
-            let begun = Instant::now();
+            let current = self.tables.current.load().generation;
+            let started = Instant::now();
             let query = match self.is_confirmed {
-                true => WatchQuery::after(held),
+                true => WatchQuery::after(current),
                 false => WatchQuery::at_once(),
             };
             let answer = tokio::select! {
                 answer = client.watch(&TABLE, (), query) => answer,
                 () = shutdown.cancelled() => return,
             };
-            if self.removal.is_believed(&answer, Instant::now()) {
-                self.leave();
-                let pause = tokio::time::timeout(REMOVED_WAIT, shutdown.cancelled());
-                if pause.await.is_ok() {
+            if self.removal.is_confirmed(&answer, Instant::now()) {
+                self.stop_routing();
+                let delay = tokio::time::timeout(REMOVED_WAIT, shutdown.cancelled());
+                if delay.await.is_ok() {
                     return;
                 }
                 continue;
             }
-            if self.take_answer(answer, begun).await {
+            if self.handle_response(answer, started).await {
                 self.is_reachable = true;
                 backoff.reset();
             } else if wait_with_jitter(&mut backoff, shutdown).await.is_break() {
@@ -314,22 +314,22 @@ impl TableWatcher {
     }
 
     /// Stops routing, because the cluster has removed this node.
-    fn leave(&mut self) {
+    fn stop_routing(&mut self) {
         if self.tables.is_removed() {
             return;
         }
         tracing::error!("stopped routing: this node was removed from its cluster");
-        self.keep.send_replace(None);
+        self.to_disk.send_replace(None);
         self.file.discard();
-        self.tables.withdraw();
+        self.tables.clear();
         self.is_confirmed = false;
     }
 
-    /// Handles the response to a request that was sent at `begun`; true if it made progress.
-    async fn take_answer(
+    /// Handles the response to a request that was sent at `started`; true if it made progress.
+    async fn handle_response(
         &mut self,
         answer: Result<Option<RoutingTable>, Error>,
-        begun: Instant,
+        started: Instant,
     ) -> bool {
         let was_reachable = self.is_reachable;
         match answer {
@@ -349,14 +349,16 @@ impl TableWatcher {
                 let is_known = table.is_some() || self.is_confirmed;
                 self.is_confirmed = true;
                 let made_progress = match table {
-                    Some(table) => take(&self.tables, table, &self.file, &self.keep).await,
-                    None => begun.elapsed() > RETRY_MAX,
+                    Some(table) => {
+                        handle_table(&self.tables, table, &self.file, &self.to_disk).await
+                    }
+                    None => started.elapsed() > RETRY_MAX,
                 };
                 // This must come last: after a contact, the router answers 404 for hostnames that are not in its
                 // table.
                 if is_known {
-                    self.tables.note_contact();
-                    self.file.note_contact();
+                    self.tables.record_contact();
+                    self.file.record_contact();
                 }
                 made_progress
             }
@@ -375,13 +377,13 @@ impl TableWatcher {
 }
 
 /// Handles a table of the router's own cluster; true if it made progress.
-async fn take(
+async fn handle_table(
     tables: &Arc<Tables>,
     table: RoutingTable,
     file: &TableFile,
-    keep: &watch::Sender<Option<Arc<RoutingTable>>>,
+    to_disk: &watch::Sender<Option<Arc<RoutingTable>>>,
 ) -> bool {
-    let held = tables.current.load().generation;
+    let current = tables.current.load().generation;
     let table = Arc::new(table);
     if install(tables, &table, file).await {
         tracing::debug!(
@@ -389,32 +391,32 @@ async fn take(
             routes = table.routes.len(),
             "installed a new routing table"
         );
-        keep.send_replace(Some(table));
+        to_disk.send_replace(Some(table));
         return true;
     }
-    if table.generation < held {
+    if table.generation < current {
         tracing::warn!(
             found = table.generation.0,
-            held = held.0,
+            held = current.0,
             "ignored a routing table that is older than the current one"
         );
     }
-    table.generation == held
+    table.generation == current
 }
 
 async fn install(tables: &Arc<Tables>, table: &Arc<RoutingTable>, file: &TableFile) -> bool {
     if table.routes.len() <= ROUTES_COMPILED_INLINE {
-        return keep_and_install(tables, table, file);
+        return save_and_install(tables, table, file);
     }
     let (tables, table, file) = (Arc::clone(tables), Arc::clone(table), file.clone());
-    tokio::task::spawn_blocking(move || keep_and_install(&tables, &table, &file))
+    tokio::task::spawn_blocking(move || save_and_install(&tables, &table, &file))
         .await
         .unwrap_or_default()
 }
 
-fn keep_and_install(tables: &Tables, table: &RoutingTable, file: &TableFile) -> bool {
+fn save_and_install(tables: &Tables, table: &RoutingTable, file: &TableFile) -> bool {
     if tables.is_news(table)
-        && let Err(error) = file.save_early(table)
+        && let Err(error) = file.save_unsynced(table)
     {
         tracing::error!(
             error = &error as &dyn std::error::Error,
@@ -426,11 +428,11 @@ fn keep_and_install(tables: &Tables, table: &RoutingTable, file: &TableFile) -> 
 
 /// Syncs the newest table to disk, [`SYNC_AFTER`] the first unsynced one arrived: a deployment changes the table
 /// several times, and other programs need the disk too.
-async fn keep_on_disk(file: TableFile, mut kept: watch::Receiver<Option<Arc<RoutingTable>>>) {
-    while kept.changed().await.is_ok() {
+async fn persist(file: TableFile, mut to_save: watch::Receiver<Option<Arc<RoutingTable>>>) {
+    while to_save.changed().await.is_ok() {
         let at = tokio::time::Instant::now() + SYNC_AFTER;
-        while let Ok(Ok(())) = tokio::time::timeout_at(at, kept.changed()).await {}
-        let Some(table) = kept.borrow_and_update().clone() else {
+        while let Ok(Ok(())) = tokio::time::timeout_at(at, to_save.changed()).await {}
+        let Some(table) = to_save.borrow_and_update().clone() else {
             continue;
         };
         let file = file.clone();
@@ -453,9 +455,9 @@ pub(crate) async fn wait_with_jitter(
     backoff: &mut Backoff,
     shutdown: &CancellationToken,
 ) -> std::ops::ControlFlow<()> {
-    let share =
+    let fraction =
         f64::from(u32::try_from(random::seed() >> 33).unwrap_or(0)) / f64::from(1_u32 << 31);
-    let wait = backoff.next_wait().mul_f64(0.5 + share / 2.0);
+    let wait = backoff.next_wait().mul_f64(0.5 + fraction / 2.0);
     match tokio::time::timeout(wait, shutdown.cancelled()).await {
         Ok(()) => std::ops::ControlFlow::Break(()),
         Err(_elapsed) => std::ops::ControlFlow::Continue(()),

@@ -32,15 +32,15 @@ pub(crate) struct TcpPorts {
 
 impl TcpPorts {
     /// Closes the ports that the table has dropped, and tries to open the missing ones. Connections continue.
-    pub(crate) fn follow(&self, worker: &Rc<Worker>) {
+    pub(crate) fn reconcile(&self, worker: &Rc<Worker>) {
         let shared = &worker.shared;
-        let (mut own, mut all) = (self.listeners.borrow_mut(), shared.tables.tcp_listeners());
+        let (mut local, mut all) = (self.listeners.borrow_mut(), shared.tables.tcp_listeners());
         let table = worker.with_table(Arc::clone);
         let is_wanted = |port: &u16| table.ports.contains_key(port) && !shared.stop.is_cancelled();
-        own.retain(|port, _| is_wanted(port));
+        local.retain(|port, _| is_wanted(port));
         all.retain(|port, _| is_wanted(port));
         for port in table.ports.keys().copied().filter(is_wanted) {
-            let Entry::Vacant(missing) = own.entry(port) else {
+            let Entry::Vacant(missing) = local.entry(port) else {
                 continue;
             };
             let is_first_attempt = !all.contains_key(&port);
@@ -70,14 +70,14 @@ fn share(open: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::R
     TcpListener::from_std(listener.try_clone()?)
 }
 
-async fn accept(worker: Rc<Worker>, listener: TcpListener, of_all_ports: Rc<()>) {
+async fn accept(worker: Rc<Worker>, listener: TcpListener, total_count: Rc<()>) {
     let tls = Arc::new(worker.shared.tls.config_without_http());
-    let (of_port, limit) = (Rc::new(()), worker.shared.limits.connections);
+    let (port_count, limit) = (Rc::new(()), worker.shared.limits.connections);
     loop {
         // These connections cannot be evicted, so they must leave room for HTTP and for other ports.
-        let has_room =
-            Rc::strong_count(&of_all_ports) <= limit / 2 && Rc::strong_count(&of_port) <= limit / 3;
-        let accepted = if has_room {
+        let has_capacity = Rc::strong_count(&total_count) <= limit / 2
+            && Rc::strong_count(&port_count) <= limit / 3;
+        let accepted = if has_capacity {
             listener.accept().await.ok()
         } else {
             None
@@ -87,19 +87,19 @@ async fn accept(worker: Rc<Worker>, listener: TcpListener, of_all_ports: Rc<()>)
             continue;
         };
         let (worker, tls) = (Rc::clone(&worker), Arc::clone(&tls));
-        let counted = (
-            Rc::clone(&of_all_ports),
-            Rc::clone(&of_port),
+        let guards = (
+            Rc::clone(&total_count),
+            Rc::clone(&port_count),
             worker.connections.register_tunnel(&worker),
         );
         spawn_local(host::bugs::contain(async move {
             let served = worker
-                .ending
+                .force_close
                 .run_until_cancelled(Box::pin(connection::serve(&worker, stream, tls)));
             if let Some(Err(error)) = served.await {
                 tracing::debug!(%remote, %error, "a TCP connection failed");
             }
-            drop(counted);
+            drop(guards);
         }));
     }
 }

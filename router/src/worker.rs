@@ -17,7 +17,7 @@ use rustls::ServerConfig;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::connections::activity::{Clock, SilenceLimits};
+use crate::connections::activity::{ClientTimeouts, Clock};
 use crate::connections::client::{Scheme, WatchedConnection};
 use crate::connections::tls::Tls;
 use crate::random::Random;
@@ -76,7 +76,7 @@ pub(crate) struct Limits {
     pub(crate) hold: Duration,
     pub(crate) connect: Duration,
     pub(crate) response: Duration,
-    pub(crate) silence: SilenceLimits,
+    pub(crate) timeouts: ClientTimeouts,
 }
 
 /// The state of one worker; it never leaves its thread.
@@ -97,7 +97,7 @@ pub(crate) struct Worker {
     /// True during the drain, when every response ends its connection.
     pub(crate) is_closing: Cell<bool>,
     /// Cancelled when the drain has taken too long, so that tunnels end.
-    pub(crate) ending: CancellationToken,
+    pub(crate) force_close: CancellationToken,
 }
 
 impl Worker {
@@ -113,27 +113,27 @@ impl Worker {
             log: shared.log.clone().map(Lines::new),
             table_changed: Notify::new(),
             is_closing: Cell::new(false),
-            ending: CancellationToken::new(),
+            force_close: CancellationToken::new(),
             shared,
         })
     }
 
-    /// Calls `look` with the newest table.
+    /// Calls `read` with the newest table.
     ///
-    /// `look` cannot await, so a request that it counts is counted before this worker acknowledges a newer table.
-    pub(crate) fn with_table<T>(&self, look: impl FnOnce(&Arc<CompiledTable>) -> T) -> T {
-        look(self.table.borrow_mut().load())
+    /// `read` cannot await, so a request that it counts is counted before this worker acknowledges a newer table.
+    pub(crate) fn with_table<T>(&self, read: impl FnOnce(&Arc<CompiledTable>) -> T) -> T {
+        read(self.table.borrow_mut().load())
     }
 
     /// True while load balancers should send requests here: the router knows the cluster's routes, and is not
     /// stopping, draining or removed.
-    pub(crate) fn is_inviting(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         let is_leaving = self.is_removed() || self.shared.tables.is_draining();
-        self.knows_routes() && !is_leaving && !self.shared.stop.is_cancelled()
+        self.has_routes() && !is_leaving && !self.shared.stop.is_cancelled()
     }
 
     /// True once the router has a table, or knows that the cluster has none.
-    pub(crate) fn knows_routes(&self) -> bool {
+    pub(crate) fn has_routes(&self) -> bool {
         self.with_table(|table| self.is_complete(table))
     }
 
@@ -208,12 +208,12 @@ impl Connections {
     /// Closes connections that have timed out; returns their number.
     pub(crate) fn check(&self, now: u32) -> u64 {
         let open = self.open.borrow();
-        let silent = open
+        let timed_out = open
             .values()
             .flatten()
             .filter(|watched| watched.check(now))
             .count();
-        u64::try_from(silent).unwrap_or(0)
+        u64::try_from(timed_out).unwrap_or(0)
     }
 
     /// Closes the connection that has been idle for longest, if there is one. Connections that have started their next

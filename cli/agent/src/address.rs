@@ -2,7 +2,7 @@
 //!
 //! The address that was detected at joining is the machine's home address: a machine with several addresses must not
 //! move just because it asked another pacemaker. If the machine loses that address, a new one is detected
-//! ([`ConfiguredAddresses::moved`]) as at joining: the local address of the route to the cluster. When the machine has its home
+//! ([`ConfiguredAddresses::detect_change`]) as at joining: the local address of the route to the cluster. When the machine has its home
 //! address again, as after a switch has restarted, it returns to it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
@@ -11,7 +11,7 @@ use crate::error::{Error, Reason};
 use crate::settings::{DEFAULT_API_PORT, Endpoint};
 
 /// An address that is reserved for documentation. Looking up the route to it sends nothing.
-const SOMEWHERE: &str = "192.0.2.1:9";
+const PROBE_TARGET: &str = "192.0.2.1:9";
 
 /// The addresses at which others reach a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,21 +32,21 @@ pub(crate) struct ConfiguredAddresses {
 }
 
 impl ConfiguredAddresses {
-    /// Detects the addresses that are not set. `known` is the previous result, and `towards` are the cluster's
+    /// Detects the addresses that are not set. `known` is the previous result, and `peers` are the cluster's
     /// addresses.
     ///
     /// Blocks if the system has to resolve a name.
     pub(crate) fn find(
         &self,
         known: Option<&Endpoint>,
-        towards: &[String],
+        peers: &[String],
     ) -> Result<AdvertisedAddresses, Error> {
         let advertise = match (&self.advertise, known) {
-            (Some(said), _) => said.clone(),
+            (Some(configured), _) => configured.clone(),
             (None, Some(known)) if !is_lost(known) => known.clone(),
             // Without a network, as during a boot, the node starts with its previous address.
-            (None, Some(known)) => own_endpoint(known, towards).unwrap_or_else(|| known.clone()),
-            (None, None) => first_endpoint(towards)?,
+            (None, Some(known)) => local_endpoint(known, peers).unwrap_or_else(|| known.clone()),
+            (None, None) => first_endpoint(peers)?,
         };
         let instances = match self.instance_address {
             Some(address) => address,
@@ -58,25 +58,25 @@ impl ConfiguredAddresses {
         })
     }
 
-    /// The new addresses of a node that was reached at `present`, if they have changed.
+    /// The new addresses of a node that was reached at `current`, if they have changed.
     ///
     /// Blocks like [`find`](Self::find), but only if the machine has lost an address or has its home address again.
-    pub(crate) fn moved(
+    pub(crate) fn detect_change(
         &self,
-        home: &Endpoint,
-        present: &AdvertisedAddresses,
-        towards: &[String],
+        original: &Endpoint,
+        current: &AdvertisedAddresses,
+        peers: &[String],
     ) -> Option<AdvertisedAddresses> {
-        let is_back = *home != present.advertise && !is_lost(home);
-        let known = match present.is_lost() {
-            _ if is_back => home,
-            true => &present.advertise,
+        let is_back = *original != current.advertise && !is_lost(original);
+        let known = match current.is_lost() {
+            _ if is_back => original,
+            true => &current.advertise,
             false => return None,
         };
-        let found = self.find(Some(known), towards).ok()?;
+        let found = self.find(Some(known), peers).ok()?;
         // A listener on all IPv4 addresses cannot be reached over IPv6, and vice versa.
-        let is_same_kind = found.instances.is_ipv4() == present.instances.is_ipv4();
-        (found != *present && is_same_kind).then_some(found)
+        let is_same_family = found.instances.is_ipv4() == current.instances.is_ipv4();
+        (found != *current && is_same_family).then_some(found)
     }
 }
 
@@ -94,7 +94,7 @@ fn is_lost(endpoint: &Endpoint) -> bool {
 }
 
 /// The wildcard address of the same IP version.
-pub(crate) fn everywhere(address: IpAddr) -> IpAddr {
+pub(crate) fn wildcard(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -102,14 +102,14 @@ pub(crate) fn everywhere(address: IpAddr) -> IpAddr {
 }
 
 /// This machine's address on the route to the cluster, with the default port.
-fn first_endpoint(towards: &[String]) -> Result<Endpoint, Error> {
-    let somewhere = [SOMEWHERE.to_owned()];
-    let targets = if towards.is_empty() {
-        &somewhere[..]
+fn first_endpoint(peers: &[String]) -> Result<Endpoint, Error> {
+    let fallback = [PROBE_TARGET.to_owned()];
+    let targets = if peers.is_empty() {
+        &fallback[..]
     } else {
-        towards
+        peers
     };
-    way_to_any(targets.iter().map(String::as_str))
+    local_ip_for_any(targets.iter().map(String::as_str))
         .map(|address| Endpoint {
             host: address.to_string(),
             port: DEFAULT_API_PORT,
@@ -119,34 +119,34 @@ fn first_endpoint(towards: &[String]) -> Result<Endpoint, Error> {
 
 /// The same for a machine that was reached at `known`: tries the routes to other pacemakers first, then to its
 /// previous network, then any.
-fn own_endpoint(known: &Endpoint, towards: &[String]) -> Option<Endpoint> {
+fn local_endpoint(known: &Endpoint, peers: &[String]) -> Option<Endpoint> {
     let known_text = known.to_string();
-    let others = towards.iter().map(String::as_str);
-    let others = others.filter(|target| bare(target) != known_text);
-    let targets = others.chain([known_text.as_str(), SOMEWHERE]);
-    way_to_any(targets).map(|address| Endpoint {
+    let others = peers.iter().map(String::as_str);
+    let others = others.filter(|target| strip_scheme(target) != known_text);
+    let targets = others.chain([known_text.as_str(), PROBE_TARGET]);
+    local_ip_for_any(targets).map(|address| Endpoint {
         host: address.to_string(),
         port: known.port,
     })
 }
 
-fn way_to_any<'a>(mut targets: impl Iterator<Item = &'a str>) -> Option<IpAddr> {
+fn local_ip_for_any<'a>(mut targets: impl Iterator<Item = &'a str>) -> Option<IpAddr> {
     let is_usable = |address: &IpAddr| !address.is_unspecified();
-    targets.find_map(|target| way_to(target).ok().filter(is_usable))
+    targets.find_map(|target| local_ip_for(target).ok().filter(is_usable))
 }
 
 /// The local address of the route to `target`; sends no packet.
-fn way_to(target: &str) -> std::io::Result<IpAddr> {
-    let remote = bare(target)
+fn local_ip_for(target: &str) -> std::io::Result<IpAddr> {
+    let remote = strip_scheme(target)
         .to_socket_addrs()?
         .next()
         .ok_or_else(|| std::io::Error::from(std::io::ErrorKind::NotFound))?;
-    let socket = UdpSocket::bind(SocketAddr::new(everywhere(remote.ip()), 0))?;
+    let socket = UdpSocket::bind(SocketAddr::new(wildcard(remote.ip()), 0))?;
     socket.connect(remote)?;
     socket.local_addr().map(|address| address.ip())
 }
 
-fn bare(target: &str) -> &str {
+fn strip_scheme(target: &str) -> &str {
     target.trim_start_matches("https://")
 }
 
@@ -161,8 +161,8 @@ fn address_of(endpoint: &Endpoint) -> Result<IpAddr, Error> {
         return Ok(address);
     }
     let failed = |error| {
-        let doing = format!("find the address of `{}`", endpoint.host);
-        Error::new(doing, Reason::Lookup(error))
+        let action = format!("find the address of `{}`", endpoint.host);
+        Error::new(action, Reason::Lookup(error))
     };
     (endpoint.host.as_str(), endpoint.port)
         .to_socket_addrs()
@@ -180,12 +180,12 @@ mod tests {
     const LOST: &str = "192.0.2.7:4999";
     const CLUSTER: &str = "https://127.0.0.1:1";
 
-    fn at(text: &str) -> Endpoint {
+    fn endpoint(text: &str) -> Endpoint {
         text.parse().unwrap()
     }
 
-    fn whereabouts(advertise: &str) -> AdvertisedAddresses {
-        let advertise = at(advertise);
+    fn advertised(advertise: &str) -> AdvertisedAddresses {
+        let advertise = endpoint(advertise);
         AdvertisedAddresses {
             instances: advertise.host.parse().unwrap(),
             advertise,
@@ -194,44 +194,56 @@ mod tests {
 
     #[test]
     fn what_was_found_is_kept_while_the_machine_has_it() {
-        let said = ConfiguredAddresses::default();
-        let towards = [CLUSTER.to_owned()];
-        let known = at("127.0.0.7:4999");
+        let configured = ConfiguredAddresses::default();
+        let peers = [CLUSTER.to_owned()];
+        let known = endpoint("127.0.0.7:4999");
 
-        let found = said.find(Some(&known), &towards).unwrap();
+        let found = configured.find(Some(&known), &peers).unwrap();
 
-        assert_eq!(found, whereabouts("127.0.0.7:4999"));
-        assert_eq!(said.moved(&known, &found, &towards), None);
+        assert_eq!(found, advertised("127.0.0.7:4999"));
+        assert_eq!(configured.detect_change(&known, &found, &peers), None);
 
         // The machine was elsewhere, and has its home address again.
-        let elsewhere = whereabouts("127.0.0.8:4999");
-        assert_eq!(said.moved(&known, &elsewhere, &towards), Some(found));
+        let other = advertised("127.0.0.8:4999");
+        assert_eq!(
+            configured.detect_change(&known, &other, &peers),
+            Some(found)
+        );
     }
 
     #[test]
     fn a_machine_that_has_lost_its_address_is_found_by_the_way_to_the_cluster() {
-        let towards = [format!("https://{LOST}"), CLUSTER.to_owned()];
+        let peers = [format!("https://{LOST}"), CLUSTER.to_owned()];
 
-        let moved = ConfiguredAddresses::default().moved(&at(LOST), &whereabouts(LOST), &towards);
+        let moved = ConfiguredAddresses::default().detect_change(
+            &endpoint(LOST),
+            &advertised(LOST),
+            &peers,
+        );
 
-        assert_eq!(moved, Some(whereabouts("127.0.0.1:4999")));
+        assert_eq!(moved, Some(advertised("127.0.0.1:4999")));
     }
 
     #[test]
     fn what_was_said_stays() {
-        let towards = [CLUSTER.to_owned()];
-        let said = ConfiguredAddresses {
-            advertise: Some(at(LOST)),
+        let peers = [CLUSTER.to_owned()];
+        let configured = ConfiguredAddresses {
+            advertise: Some(endpoint(LOST)),
             instance_address: None,
         };
-        assert_eq!(said.moved(&at(LOST), &whereabouts(LOST), &towards), None);
+        assert_eq!(
+            configured.detect_change(&endpoint(LOST), &advertised(LOST), &peers),
+            None
+        );
 
-        let said = ConfiguredAddresses {
+        let configured = ConfiguredAddresses {
             advertise: None,
             instance_address: Some("192.0.2.7".parse().unwrap()),
         };
-        let moved = said.moved(&at(LOST), &whereabouts(LOST), &towards).unwrap();
-        assert_eq!(moved.advertise, at("127.0.0.1:4999"));
-        assert_eq!(moved.instances, whereabouts(LOST).instances);
+        let moved = configured
+            .detect_change(&endpoint(LOST), &advertised(LOST), &peers)
+            .unwrap();
+        assert_eq!(moved.advertise, endpoint("127.0.0.1:4999"));
+        assert_eq!(moved.instances, advertised(LOST).instances);
     }
 }

@@ -21,10 +21,10 @@ use crate::membership::Membership;
 use crate::settings::Endpoint;
 
 /// How often to check whether the machine still has its address. In between, requests to it are lost.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same for a machine that lacks the address but has not moved, such as one behind a gateway. Each check may have
 /// to resolve its name.
-const ELSEWHERE_INTERVAL: Duration = Duration::from_secs(10);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Follows the machine's address.
 #[derive(Debug)]
@@ -32,11 +32,11 @@ pub(crate) struct AddressWatcher {
     /// Tells the cluster.
     pub(crate) membership: Membership,
     /// The addresses in the settings, which never change.
-    pub(crate) said: ConfiguredAddresses,
+    pub(crate) configured: ConfiguredAddresses,
     /// The address at joining; the machine returns to it if possible.
-    pub(crate) home: Endpoint,
+    pub(crate) original: Endpoint,
     /// The current addresses.
-    pub(crate) present: AdvertisedAddresses,
+    pub(crate) current: AdvertisedAddresses,
     /// Tells the heart, if there is one.
     pub(crate) instance_address: Option<watch::Sender<IpAddr>>,
 }
@@ -45,44 +45,49 @@ impl AddressWatcher {
     /// Checks the machine's address until the shutdown.
     pub(crate) async fn follow(mut self) -> Result<(), Infallible> {
         let shutdown = self.membership.shutdown.clone();
-        shutdown
-            .run_until_cancelled(self.look_again_and_again())
-            .await;
+        shutdown.run_until_cancelled(self.poll_loop()).await;
         Ok(())
     }
 
-    async fn look_again_and_again(&mut self) {
-        let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    async fn poll_loop(&mut self) {
+        let mut interval = tokio::time::interval(POLL_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut had_it = false;
+        let mut had_address = false;
         loop {
             interval.tick().await;
-            let (is_lost, moved) = self.look().await;
-            if let Some(whereabouts) = moved {
-                self.move_to(whereabouts);
-            } else if is_lost && self.said.advertise.is_some() {
-                if std::mem::take(&mut had_it) {
+            let (is_lost, moved) = self.check().await;
+            if let Some(addresses) = moved {
+                self.move_to(addresses);
+            } else if is_lost && self.configured.advertise.is_some() {
+                if std::mem::take(&mut had_address) {
                     tracing::error!(
-                        advertise = %self.present.advertise,
-                        instance_address = %self.present.instances,
+                        advertise = %self.current.advertise,
+                        instance_address = %self.current.instances,
                         "this machine has lost an address in its settings, so others cannot reach it: correct `advertise` and `instance_address`, and restart the agent"
                     );
                 }
-                interval.reset_after(ELSEWHERE_INTERVAL);
+                interval.reset_after(SLOW_POLL_INTERVAL);
             }
-            had_it |= !is_lost;
+            had_address |= !is_lost;
         }
     }
 
     /// Returns whether the machine lacks one of its addresses, and its new ones if it has moved.
-    async fn look(&self) -> (bool, Option<AdvertisedAddresses>) {
-        let (said, home, present) = (self.said.clone(), self.home.clone(), self.present.clone());
+    async fn check(&self) -> (bool, Option<AdvertisedAddresses>) {
+        let (configured, original, current) = (
+            self.configured.clone(),
+            self.original.clone(),
+            self.current.clone(),
+        );
         let pacemakers = self.membership.client.endpoints();
         // Resolving a name may block.
-        let looking = tokio::task::spawn_blocking(move || {
-            (present.is_lost(), said.moved(&home, &present, &pacemakers))
+        let task = tokio::task::spawn_blocking(move || {
+            (
+                current.is_lost(),
+                configured.detect_change(&original, &current, &pacemakers),
+            )
         });
-        match looking.await {
+        match task.await {
             Ok(found) => found,
             Err(error) => {
                 tracing::error!(%error, "could not check this machine's address");
@@ -91,14 +96,14 @@ impl AddressWatcher {
         }
     }
 
-    fn move_to(&mut self, whereabouts: AdvertisedAddresses) {
+    fn move_to(&mut self, addresses: AdvertisedAddresses) {
         let (api, address) = (
-            format!("https://{}", whereabouts.advertise),
-            whereabouts.instances,
+            format!("https://{}", addresses.advertise),
+            addresses.instances,
         );
         tracing::warn!(
-            from = %self.present.advertise,
-            to = %whereabouts.advertise,
+            from = %self.current.advertise,
+            to = %addresses.advertise,
             instances = %address,
             "this machine's address has changed: telling the cluster"
         );
@@ -112,12 +117,12 @@ impl AddressWatcher {
                 "could not reset the connections to the cluster"
             );
         }
-        let former = format!("https://{}", self.present.advertise);
+        let previous = format!("https://{}", self.current.advertise);
         if let Some(heart) = &self.instance_address {
             heart.send_replace(address);
         }
         let pacemakers = membership.client.endpoints().into_iter();
-        let pacemakers = pacemakers.map(|pacemaker| match pacemaker == former {
+        let pacemakers = pacemakers.map(|pacemaker| match pacemaker == previous {
             true => api.clone(),
             false => pacemaker,
         });
@@ -126,17 +131,15 @@ impl AddressWatcher {
             description.api = api;
             description.address = address;
         });
-        membership.keep_to(pacemakers);
-        if self.said.advertise.is_none()
-            && let Err(error) = membership
-                .directory
-                .keep_whereabouts(&whereabouts.advertise)
+        membership.set_pacemakers(pacemakers);
+        if self.configured.advertise.is_none()
+            && let Err(error) = membership.directory.save_endpoint(&addresses.advertise)
         {
             tracing::error!(
                 error = error_chain(&error),
                 "could not save this node's new address"
             );
         }
-        self.present = whereabouts;
+        self.current = addresses;
     }
 }

@@ -11,7 +11,7 @@ use heart::process::shim::{ProcessRecord, request_stop};
 use crate::error::Error;
 
 /// How often to check whether the processes have stopped.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The records of all runs whose shim is alive.
 ///
@@ -42,7 +42,7 @@ pub async fn stop(records: &[ProcessRecord]) -> Result<(), Error> {
             Error::new(format!("stop the application with process {pid}"), error)
         })?;
     }
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
     while records.iter().any(|record| record.shim.is_alive()) {
         interval.tick().await;
     }
@@ -75,25 +75,25 @@ mod tests {
     #[test]
     fn a_record_in_an_applications_own_directory_names_nobody() {
         let heart = tempfile::tempdir().unwrap();
-        let own = ProcessIdentity::of(std::process::id()).unwrap();
+        let identity = ProcessIdentity::of(std::process::id()).unwrap();
         let record = ProcessRecord {
-            shim: own.clone(),
-            application: own,
+            shim: identity.clone(),
+            application: identity,
             output_pipe: 0,
         };
-        let leave = |path: &str| {
+        let write_record = |path: &str| {
             let directory = heart.path().join(path);
             fs::create_dir_all(&directory).unwrap();
             let text = serde_json::to_vec(&record).unwrap();
             fs::write(directory.join("process.json"), text).unwrap();
         };
 
-        leave("instances/1/code");
-        leave("instances/1/code/run");
-        leave("builds/2/code");
+        write_record("instances/1/code");
+        write_record("instances/1/code/run");
+        write_record("builds/2/code");
         assert_eq!(running(heart.path()), []);
 
-        leave("instances/1/run");
+        write_record("instances/1/run");
         assert_eq!(running(heart.path()), std::slice::from_ref(&record));
     }
 }

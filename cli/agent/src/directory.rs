@@ -25,7 +25,7 @@ pub struct LockedDirectory {
 impl LockedDirectory {
     /// Creates the directory if needed, and locks it; refuses one that contains something else.
     pub(crate) fn lock(path: &Path) -> Result<Self, Error> {
-        let wrap = |error: std::io::Error| Error::new(doing(path), error);
+        let wrap = |error: std::io::Error| Error::new(action(path), error);
         if !path.exists() {
             DirBuilder::new()
                 .recursive(true)
@@ -38,11 +38,11 @@ impl LockedDirectory {
 
     /// Locks an existing directory; never creates one.
     pub(crate) fn lock_existing(path: &Path) -> Result<Self, Error> {
-        let doing = doing(path);
-        let wrap = |error: std::io::Error| Error::new(doing.clone(), error);
+        let operation = action(path);
+        let wrap = |error: std::io::Error| Error::new(operation.clone(), error);
         let path = fs::canonicalize(path).map_err(wrap)?;
         if !is_ours(&path) && !is_empty(&path) {
-            return Err(Error::new(doing, Reason::ForeignDirectory));
+            return Err(Error::new(operation, Reason::ForeignDirectory));
         }
         let mut lock = OpenOptions::new()
             .read(true)
@@ -59,7 +59,10 @@ impl LockedDirectory {
                 "" => "another process".to_owned(),
                 holder => format!("process {holder}"),
             };
-            return Err(Error::new(doing, Reason::DirectoryInUse { holder, path }));
+            return Err(Error::new(
+                operation,
+                Reason::DirectoryInUse { holder, path },
+            ));
         }
         lock.set_len(0)
             .and_then(|()| lock.rewind())
@@ -89,24 +92,24 @@ impl LockedDirectory {
     /// Reads a file in the directory; `None` if it does not exist.
     pub(crate) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Error> {
         let path = self.path.join(name);
-        let doing = || format!("read {}", path.display());
+        let action = || format!("read {}", path.display());
         let mut bytes = Vec::new();
         match File::open(&path).and_then(|file| file.take(FILE_MAX_BYTES).read_to_end(&mut bytes)) {
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Error::new(doing(), error)),
+            Err(error) => return Err(Error::new(action(), error)),
         }
         serde_json::from_slice(&bytes)
             .map(Some)
-            .map_err(|error| Error::new(doing(), Reason::Damaged(error)))
+            .map_err(|error| Error::new(action(), Reason::Damaged(error)))
     }
 
     /// Replaces a file in the directory; only the owner can read it.
     pub(crate) fn write<T: Serialize>(&self, name: &str, value: &T) -> Result<(), Error> {
         let path = self.path.join(name);
         let bytes = serde_json::to_vec_pretty(value).map_err(|error| {
-            let doing = format!("write {}", path.display());
-            Error::new(doing, std::io::Error::from(error))
+            let action = format!("write {}", path.display());
+            Error::new(action, std::io::Error::from(error))
         })?;
         host::write_private(&path, &bytes)
             .map_err(|error| Error::new(format!("write {}", path.display()), error))
@@ -124,7 +127,7 @@ impl LockedDirectory {
     }
 }
 
-fn doing(path: &Path) -> String {
+fn action(path: &Path) -> String {
     format!("use the data directory {}", path.display())
 }
 
@@ -159,7 +162,7 @@ mod tests {
     fn a_second_process_is_told_who_holds_the_directory() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("data");
-        let held = LockedDirectory::lock(&path).unwrap();
+        let lock = LockedDirectory::lock(&path).unwrap();
 
         let refused = LockedDirectory::lock(&path).unwrap_err();
 
@@ -168,7 +171,7 @@ mod tests {
             matches!(&refused.reason, Reason::DirectoryInUse { holder: by, .. } if *by == holder),
             "{refused:?}"
         );
-        drop(held);
+        drop(lock);
         assert!(LockedDirectory::lock(&path).is_ok());
     }
 
@@ -182,7 +185,7 @@ mod tests {
 
         let refused = LockedDirectory::lock(&others).unwrap_err();
 
-        assert!(refused.doing.contains("project"), "{}", refused.doing);
+        assert!(refused.action.contains("project"), "{}", refused.action);
         let mode = fs::metadata(&others).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o755);
         assert!(!others.join("lock").exists());
@@ -219,7 +222,7 @@ mod tests {
 
         let refused = LockedDirectory::lock_existing(&path).unwrap_err();
 
-        assert!(refused.doing.contains("none"), "{}", refused.doing);
+        assert!(refused.action.contains("none"), "{}", refused.action);
         assert!(!path.exists());
     }
 }

@@ -14,10 +14,10 @@ use crate::settings::role_name;
 
 /// An error of the node.
 #[derive(Debug, thiserror::Error)]
-#[error("could not {doing}")]
+#[error("could not {action}")]
 pub struct Error {
     /// What the node was doing: completes "could not …".
-    pub doing: String,
+    pub action: String,
     /// Why that failed.
     #[source]
     pub reason: Reason,
@@ -150,9 +150,9 @@ pub enum Reason {
 }
 
 impl Error {
-    pub(crate) fn new(doing: impl Into<String>, reason: impl Into<Reason>) -> Self {
+    pub(crate) fn new(action: impl Into<String>, reason: impl Into<Reason>) -> Self {
         Self {
-            doing: doing.into(),
+            action: action.into(),
             reason: reason.into(),
         }
     }

@@ -79,7 +79,7 @@ struct ServedRoutes {
     /// Roles that have failed and will be restarted at an unknown time.
     missing: Vec<&'static str>,
     /// Delays the report that the node is ready.
-    is_held: bool,
+    is_deferred: bool,
     /// Metrics of the machine, independent of its roles.
     machine: Vec<Metrics>,
 }
@@ -149,14 +149,14 @@ impl Port {
 
     /// Makes `/readyz` wait for [`ready`](Self::ready), because more must happen than starting the roles.
     #[must_use]
-    pub(crate) fn held(self) -> Self {
-        self.served.send_modify(|served| served.is_held = true);
+    pub(crate) fn defer_ready(self) -> Self {
+        self.served.send_modify(|served| served.is_deferred = true);
         self
     }
 
     /// Lets `/readyz` respond.
     pub fn ready(&self) {
-        self.served.send_modify(|served| served.is_held = false);
+        self.served.send_modify(|served| served.is_deferred = false);
     }
 
     /// Serves until the shutdown, with TLS if the machine has certificates.
@@ -174,15 +174,17 @@ impl Port {
             gate,
         } = machine;
         let readers = Readers::new(pacemakers, tls.clone());
-        let own = tls.clone();
+        let node_tls = tls.clone();
         let for_pacemakers = statistics::routes(statistics).merge(disk::routes(data.clone()));
-        self.add_metrics(Arc::new(move |_| machine::metrics(&data, own.as_ref())));
-        let (health, metrics, held, rest) = (self.clone(), self.clone(), self.clone(), self);
+        self.add_metrics(Arc::new(move |_| {
+            machine::metrics(&data, node_tls.as_ref())
+        }));
+        let (health, metrics, ready_port, rest) = (self.clone(), self.clone(), self.clone(), self);
         let routes = Router::new()
             .route("/healthz", get(move || async move { health.health() }))
             .route(
                 READYZ,
-                get(move |request: Request| async move { held.readiness(request).await }),
+                get(move |request: Request| async move { ready_port.readiness(request).await }),
             )
             .route(
                 "/metrics",
@@ -191,7 +193,7 @@ impl Port {
                 }),
             )
             .merge(for_pacemakers.route_layer(from_fn_with_state(gate, authorize)))
-            .fallback(move |request: Request| async move { rest.pass(request).await });
+            .fallback(move |request: Request| async move { rest.dispatch(request).await });
         listener::serve(listener, tls, routes, shutdown).await;
         Ok(())
     }
@@ -212,12 +214,12 @@ impl Port {
     /// Forwards the request to the pacemaker once the node has done everything else.
     async fn readiness(&self, request: Request) -> Response {
         let mut changes = self.served.subscribe();
-        let released = changes.wait_for(|served| !served.is_held);
-        let is_held = timeout(START_LIMIT, released).await.is_err();
-        if is_held {
+        let released = changes.wait_for(|served| !served.is_deferred);
+        let is_deferred = timeout(START_LIMIT, released).await.is_err();
+        if is_deferred {
             return starting(READYZ);
         }
-        self.pass(request).await
+        self.dispatch(request).await
     }
 
     fn metrics(&self, access: MetricsAccess) -> Response {
@@ -226,8 +228,8 @@ impl Port {
         let running = served.roles.iter().map(|role| (role.name, true));
         let mut text = machine::roles(running.chain(missing.map(|role| (*role, false))));
         text += &machine::token(access);
-        let of_roles = served.roles.iter().map(|role| &role.metrics);
-        for metrics in of_roles.chain(&served.machine) {
+        let role_metrics = served.roles.iter().map(|role| &role.metrics);
+        for metrics in role_metrics.chain(&served.machine) {
             text += &metrics(access.names());
         }
         text.push_str("# EOF\n");
@@ -235,12 +237,12 @@ impl Port {
     }
 
     /// Passes a request to the roles. If none has a route for it, waits for those that are starting.
-    async fn pass(&self, mut request: Request) -> Response {
+    async fn dispatch(&self, mut request: Request) -> Response {
         let path = request.uri().path().to_owned();
         let mut changes = self.served.subscribe();
         loop {
             let served = changes.borrow_and_update().clone();
-            let routes = served.routes.fallback(give_back);
+            let routes = served.routes.fallback(return_unrouted);
             let mut response = match routes.oneshot(request).await {
                 Ok(response) => response,
                 Err(never) => match never {},
@@ -287,10 +289,10 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
 #[derive(Clone)]
 struct UnroutedRequest(Arc<Mutex<Option<Request>>>);
 
-async fn give_back(request: Request) -> Response {
+async fn return_unrouted(request: Request) -> Response {
     let mut response = StatusCode::NOT_FOUND.into_response();
-    let given_back = UnroutedRequest(Arc::new(Mutex::new(Some(request))));
-    response.extensions_mut().insert(given_back);
+    let unrouted = UnroutedRequest(Arc::new(Mutex::new(Some(request))));
+    response.extensions_mut().insert(unrouted);
     response
 }
 

@@ -18,10 +18,10 @@ use crate::settings::NodeSettings;
 
 /// How long to keep asking if no pacemaker responds or can accept the machine: enough for some elections, and for the
 /// start of a cluster. After that, the supervisor decides.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two attempts.
 const INTERVAL: Duration = Duration::from_millis(500);
-const DOING: &str = "join the cluster";
+const ACTION: &str = "join the cluster";
 
 /// The roles to try if `roles` is not set and the token does not grant all three. A token does not show its roles, and
 /// a refusal does not use it up. Larger sets come first, so the first one that is accepted is exactly the token's.
@@ -42,22 +42,22 @@ pub async fn run(
     directory: &NodeDirectory,
     text: &str,
     settings: &NodeSettings,
-    given: &NodeSettings,
+    overrides: &NodeSettings,
 ) -> Result<NodeIdentity, Error> {
     let token: JoinToken = text
         .parse()
-        .map_err(|error| Error::new(DOING, Reason::Token(error)))?;
+        .map_err(|error| Error::new(ACTION, Reason::Token(error)))?;
     let mut plan = NodePlan::new(settings.clone(), &token.endpoints)?;
     let _port = bind(plan.listen)?;
     let mut record = directory.record()?;
-    let mut joined = ask(&token, &plan.description(&record.key)).await;
+    let mut joined = request_join(&token, &plan.description(&record.key)).await;
     if settings.roles.is_none() {
         for roles in FEWER_ROLES {
-            if !joined.as_ref().is_err_and(lacks_roles) {
+            if !joined.as_ref().is_err_and(is_role_denied) {
                 break;
             }
             plan.roles = roles.iter().copied().collect();
-            joined = ask(&token, &plan.description(&record.key)).await;
+            joined = request_join(&token, &plan.description(&record.key)).await;
         }
     }
     let (identity, answer) = joined.map_err(|error| {
@@ -65,35 +65,35 @@ pub async fn run(
             endpoints: token.endpoints,
             source: Box::new(error),
         };
-        Error::new(DOING, reason)
+        Error::new(ACTION, reason)
     })?;
     record.node = Some(identity.node);
-    record.remember(given.clone(), &plan);
-    directory.keep_record(&record)?;
-    directory.keep_pacemakers(&answer.pacemakers)?;
+    record.remember(overrides.clone(), &plan);
+    directory.save_record(&record)?;
+    directory.save_pacemakers(&answer.pacemakers)?;
     // This must come last: it makes the machine a node of the cluster.
-    directory.keep_identity(&identity, answer.authority_key.as_deref())?;
+    directory.save_identity(&identity, answer.authority_key.as_deref())?;
     Ok(identity)
 }
 
 /// Asks to join, and repeats that for a while if no pacemaker responds.
-async fn ask(
+async fn request_join(
     token: &JoinToken,
     description: &NodeDescription,
 ) -> Result<(NodeIdentity, JoinAnswer), JoinError> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut interval = tokio::time::interval(INTERVAL);
     let mut has_warned = false;
     loop {
         interval.tick().await;
         match join(token, description).await {
-            Err(error) if is_worth_another(&error) && Instant::now() < deadline => {
+            Err(error) if is_retryable(&error) && Instant::now() < deadline => {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(
                         error = error_chain(&error),
                         endpoints = ?token.endpoints,
                         "could not join the cluster: retrying for up to {}s",
-                        PATIENCE.as_secs()
+                        TIMEOUT.as_secs()
                     );
                 }
             }
@@ -103,7 +103,7 @@ async fn ask(
 }
 
 /// True if the token is valid, but not for these roles. All refusals of a token have the same code.
-fn lacks_roles(error: &JoinError) -> bool {
+fn is_role_denied(error: &JoinError) -> bool {
     let JoinError::Refused(error) = error else {
         return false;
     };
@@ -111,7 +111,7 @@ fn lacks_roles(error: &JoinError) -> bool {
     problem.is_some_and(|one| one.code == "token_refused" && one.detail.contains("the roles"))
 }
 
-fn is_worth_another(error: &JoinError) -> bool {
+fn is_retryable(error: &JoinError) -> bool {
     match error {
         JoinError::Authority(TlsError::Connect { .. }) => true,
         JoinError::Refused(error) => error.is_unreachable(),

@@ -24,7 +24,7 @@ use crate::telemetry;
 /// The time between two attempts to register this node.
 const DESCRIBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a cluster may be silent before warnings appear; until then, it may just be starting.
-const QUIET_START: Duration = Duration::from_secs(10);
+const STARTUP_GRACE: Duration = Duration::from_secs(10);
 /// The time between two updates of the pacemakers' addresses. They change when machines come and go, and the known
 /// ones must stay useful until all but one of them are gone.
 const PACEMAKERS_INTERVAL: Duration = Duration::from_secs(15);
@@ -34,7 +34,7 @@ const LONE_PACEMAKER_INTERVAL: Duration = Duration::from_secs(2);
 /// The same once the cluster has removed this node, and also the time between two reports of that.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(60);
 /// How often to check whether the certificate is due for renewal; shorter than any certificate's life in tests.
-const RENEWAL_LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A node's membership in its cluster, which several tasks maintain.
 #[derive(Clone, Debug)]
@@ -55,25 +55,25 @@ impl Membership {
     /// Registers the node at the start, and again whenever its description changes.
     pub(crate) async fn describe(self) -> Result<(), Infallible> {
         let mut changes = self.description.subscribe();
-        let saying = async {
+        let registration = async {
             loop {
                 changes.mark_unchanged();
-                self.say().await;
+                self.register().await;
                 if changes.changed().await.is_err() {
                     return;
                 }
             }
         };
-        self.shutdown.run_until_cancelled(saying).await;
+        self.shutdown.run_until_cancelled(registration).await;
         Ok(())
     }
 
     /// Retries until the cluster has registered the node.
-    async fn say(&self) {
+    async fn register(&self) {
         let mut interval = tokio::time::interval(DESCRIBE_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut has_warned = false;
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             interval.tick().await;
             let description = self.description.borrow().clone();
@@ -81,7 +81,7 @@ impl Membership {
                 Ok(node) => {
                     tracing::info!(%node, api = description.api, "registered this node with the cluster");
                     telemetry::has_started();
-                    if let Err(error) = self.directory.forget_founding() {
+                    if let Err(error) = self.directory.clear_initial_settings() {
                         tracing::warn!(
                             error = error_chain(&error),
                             "could not delete the cluster's initial settings, which contain the administrator's token"
@@ -94,7 +94,7 @@ impl Membership {
                         error = error_chain(&error),
                         "could not register this node yet: no pacemaker responds"
                     );
-                    if began.elapsed() > QUIET_START {
+                    if started.elapsed() > STARTUP_GRACE {
                         // From now on, stderr shows warnings about it.
                         telemetry::has_started();
                     }
@@ -132,7 +132,7 @@ impl Membership {
                     Ok(_) | Err(_) => LONE_PACEMAKER_INTERVAL,
                 };
             match found {
-                Ok(found) => self.keep_to(found),
+                Ok(found) => self.set_pacemakers(found),
                 // Heart and router stop on their own when they have received the same response for a while.
                 Err(error) if error.is_removal() => {
                     let advice = error.problem().map(|problem| &problem.detail);
@@ -155,7 +155,7 @@ impl Membership {
     ///
     /// This node's own pacemaker always stays in the list. After a move, the cluster knows its old address until the
     /// node has reported the new one, and it needs a pacemaker for that.
-    pub(crate) fn keep_to(&self, mut found: Vec<String>) {
+    pub(crate) fn set_pacemakers(&self, mut found: Vec<String>) {
         let description = self.description.borrow().clone();
         if !found.is_empty() && description.roles.contains(&Role::Pacemaker) {
             found.push(description.api);
@@ -172,7 +172,7 @@ impl Membership {
             "the list of pacemakers has changed"
         );
         self.client.set_endpoints(found.clone());
-        if let Err(error) = self.directory.keep_pacemakers(&found) {
+        if let Err(error) = self.directory.save_pacemakers(&found) {
             tracing::warn!(
                 error = error_chain(&error),
                 "could not save the list of pacemakers for the next start"
@@ -182,7 +182,7 @@ impl Membership {
 
     /// Renews the certificate some time after half of its life.
     pub(crate) async fn renew(self) -> Result<(), Infallible> {
-        let mut interval = tokio::time::interval(RENEWAL_LOOK_INTERVAL);
+        let mut interval = tokio::time::interval(RENEWAL_POLL_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut not_before = Instant::now();
         let mut failures = 0;
@@ -191,7 +191,7 @@ impl Membership {
                 _ = interval.tick() => {}
                 () = self.shutdown.cancelled() => return Ok(()),
             }
-            if now() < self.life().renewal() || Instant::now() < not_before {
+            if now() < self.lifetime().renew_at() || Instant::now() < not_before {
                 continue;
             }
             match self.renew_once().await {
@@ -201,21 +201,21 @@ impl Membership {
                 }
                 Err(error) => {
                     failures += 1;
-                    self.say_not_renewed(&error, failures);
-                    not_before = Instant::now() + self.life().pause(failures);
+                    self.log_renewal_failure(&error, failures);
+                    not_before = Instant::now() + self.lifetime().delay(failures);
                 }
             }
         }
     }
 
-    fn life(&self) -> CertificateLifetime {
+    fn lifetime(&self) -> CertificateLifetime {
         let certificate = &self.tls.identity().certificate;
         CertificateLifetime::new(self.tls.renew_at(), self.tls.expires(), certificate)
     }
 
-    fn say_not_renewed(&self, error: &str, failures: u32) {
+    fn log_renewal_failure(&self, error: &str, failures: u32) {
         let expires = self.tls.expires();
-        match self.life().loudness(failures, now()) {
+        match self.lifetime().severity(failures, now()) {
             Severity::Quiet => {
                 tracing::debug!(error, %expires, failures, "could not renew the node's certificate");
             }
@@ -234,14 +234,14 @@ impl Membership {
     /// Keeps the same key, so that an interruption leaves a consistent identity.
     async fn renew_once(&self) -> Result<Timestamp, String> {
         let (directory, tls) = (Arc::clone(&self.directory), self.tls.clone());
-        let signed = tokio::task::spawn_blocking(move || sign_own(&directory, &tls))
+        let signed = tokio::task::spawn_blocking(move || renew_locally(&directory, &tls))
             .await
             .map_err(|error| error.to_string())??;
         if signed {
             return Ok(self.tls.expires());
         }
-        let present = self.tls.identity();
-        let key = NodeKey::from_pem(&present.key).map_err(|error| error_chain(&error))?;
+        let current = self.tls.identity();
+        let key = NodeKey::from_pem(&current.key).map_err(|error| error_chain(&error))?;
         let request = key.signing_request().map_err(|error| error_chain(&error))?;
         let answer = self
             .client
@@ -250,16 +250,16 @@ impl Membership {
             .map_err(|error| error_chain(&error))?;
         let identity = NodeIdentity::new(
             answer.certificate,
-            present.key.clone(),
-            present.authority.clone(),
+            current.key.clone(),
+            current.authority.clone(),
         )
         .map_err(|error| error_chain(&error))?;
         self.tls
             .replace(identity.clone())
             .map_err(|error| error_chain(&error))?;
-        self.keep_to(answer.pacemakers);
+        self.set_pacemakers(answer.pacemakers);
         let directory = Arc::clone(&self.directory);
-        tokio::task::spawn_blocking(move || directory.keep_identity(&identity, None))
+        tokio::task::spawn_blocking(move || directory.save_identity(&identity, None))
             .await
             .map_err(|error| error.to_string())?
             .map_err(|error| error_chain(&error))?;
@@ -272,24 +272,24 @@ impl Membership {
 ///
 /// A pacemaker can do this alone: after a night without power, all certificates may have expired, and one node must be
 /// the first.
-pub(crate) fn sign_own(directory: &NodeDirectory, tls: &Tls) -> Result<bool, String> {
+pub(crate) fn renew_locally(directory: &NodeDirectory, tls: &Tls) -> Result<bool, String> {
     let Some(authority) = Authority::load(&directory.tls()).map_err(|error| error_chain(&error))?
     else {
         return Ok(false);
     };
-    let present = tls.identity();
+    let current = tls.identity();
     let subject = Subject {
-        cluster: present.cluster.clone(),
-        node: present.node,
-        roles: present.roles.clone(),
+        cluster: current.cluster.clone(),
+        node: current.node,
+        roles: current.roles.clone(),
     };
     // Valid for as long as the current certificate.
-    let life = Span(tls.expires().since(tls.renew_at()).0.saturating_mul(2));
+    let lifetime = Span(tls.expires().since(tls.renew_at()).0.saturating_mul(2));
     let identity = authority
-        .reissue(&present.key, &subject, now(), life)
+        .reissue(&current.key, &subject, now(), lifetime)
         .map_err(|error| error_chain(&error))?;
     directory
-        .keep_identity(&identity, None)
+        .save_identity(&identity, None)
         .map_err(|error| error_chain(&error))?;
     tls.replace(identity).map_err(|error| error_chain(&error))?;
     Ok(true)

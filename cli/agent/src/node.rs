@@ -20,7 +20,7 @@ use crate::clock::{ClockDifference, now};
 use crate::error::{Error, Reason};
 use crate::handover;
 use crate::http::{Machine, Port, api_proxy};
-use crate::membership::{Membership, sign_own};
+use crate::membership::{Membership, renew_locally};
 use crate::node_directory::{InitialSettings, NodeAddresses, NodeDirectory, PACEMAKERS_FILE};
 use crate::plan::NodePlan;
 use crate::roles::Roles;
@@ -86,7 +86,7 @@ impl RunningNode {
         let plan = plan(&directory, &identity, settings)?;
         let tls = Tls::new(identity)
             .map_err(|error| Error::new("use the node's identity", Reason::Identity(error)))?;
-        refresh_own(&directory, &tls);
+        renew_if_due(&directory, &tls);
         let listener = bind(plan.listen)?;
         let pacemakers = pacemakers(&directory, &plan)?;
         let client = Client::with_tls(&pacemakers, &tls).map_err(|error| {
@@ -118,7 +118,7 @@ impl RunningNode {
         };
         start.serve(listener);
         start.all().await?;
-        start.belong()?;
+        start.start_membership()?;
         start.running()
     }
 }
@@ -133,13 +133,13 @@ impl Start<'_> {
             statistics: starter.statistics.clone(),
             gate: Gate::new(Vec::new()),
         };
-        let counting = starter.statistics.clone().run(starter.shutdown.clone());
-        starter.roles.watch("statistics", tokio::spawn(counting));
-        let serving = starter
+        let collector = starter.statistics.clone().run(starter.shutdown.clone());
+        starter.roles.watch("statistics", tokio::spawn(collector));
+        let server = starter
             .port
             .clone()
             .serve(listener, machine, starter.shutdown.clone());
-        starter.roles.watch("API", tokio::spawn(serving));
+        starter.roles.watch("API", tokio::spawn(server));
     }
 
     /// Roles that serve requests start first, because they depend on no others.
@@ -164,10 +164,10 @@ impl Start<'_> {
             self.client.clone(),
         );
         config.cluster.clone_from(&self.identity.cluster);
-        config.instance_address = self.plan.whereabouts.instances;
+        config.instance_address = self.plan.advertised.instances;
         config.ports = self.plan.instance_ports.0.clone();
         config.node_tags = self.plan.tags();
-        config.builds_at_once = self.plan.builds.at_once;
+        config.max_builds = self.plan.builds.at_once;
         config.pause = self.starter.roles.pause();
         config.sandboxes = self.plan.sandboxes.clone();
         let private = [self.directory.path(), Path::new(CONFIGURATION)];
@@ -203,18 +203,18 @@ impl Start<'_> {
 
     async fn pacemaker(&mut self) -> Result<(), Error> {
         let record = self.directory.record()?;
-        let founding = self.directory.founding()?;
+        let initial = self.directory.initial_settings()?;
         let authority = authority(&self.directory)?;
-        let is_founder = founding.is_some();
+        let is_founder = initial.is_some();
         // Pacemakers that have joined receive all of this with the replicated state.
-        let founding = match founding {
-            Some(founding) => founding,
-            None => InitialSettings::nothing()?,
+        let initial = match initial {
+            Some(initial) => initial,
+            None => InitialSettings::placeholder()?,
         };
         let config = pacemaker::Config {
             member: self.identity.node.0,
             founder: is_founder,
-            advertise: self.plan.whereabouts.advertise.to_string(),
+            advertise: self.plan.advertised.advertise.to_string(),
             tls: Some(self.tls.clone()),
             authority: Some(Arc::new(authority)),
             cluster: Some(pacemaker::ClusterIdentity {
@@ -222,18 +222,18 @@ impl Start<'_> {
                 authority: self.identity.authority.clone(),
             }),
             description: is_founder.then(|| self.plan.description(&record.key)),
-            join_tokens: founding.join_tokens,
+            join_tokens: initial.join_tokens,
             node_key: record.key,
             data_dir: self.directory.role("pacemaker"),
-            cluster_hostname: founding.hostname,
+            cluster_hostname: initial.hostname,
             routers: RouterPorts {
                 http: self.plan.router.port(),
                 https: self.plan.https.map(|address| address.port()),
             },
-            administrator_token: founding.administrator_token,
+            administrator_token: initial.administrator_token,
             // Nodes use certificates here, so this token is random and never given out.
             node_token: random_text()?,
-            settings: founding.settings,
+            settings: initial.settings,
             ssh: self.plan.ssh,
             version: crate::VERSION,
             manual: self.manual,
@@ -241,14 +241,14 @@ impl Start<'_> {
             crash_at: None,
         };
         if self.plan.roles.len() > 1 {
-            self.starter.pacemaker_beside_others(config).await;
+            self.starter.supervised_pacemaker(config).await;
             return Ok(());
         }
         self.starter.pacemaker(config).await
     }
 
     /// Starts the tasks that keep the node in its cluster.
-    fn belong(&mut self) -> Result<(), Error> {
+    fn start_membership(&mut self) -> Result<(), Error> {
         let record = self.directory.record()?;
         let membership = Membership {
             client: self.client.clone(),
@@ -257,17 +257,17 @@ impl Start<'_> {
             directory: Arc::clone(&self.directory),
             shutdown: self.starter.shutdown.clone(),
         };
-        let present = &self.plan.whereabouts.advertise;
-        let moving = AddressWatcher {
+        let current = &self.plan.advertised.advertise;
+        let watcher = AddressWatcher {
             membership: membership.clone(),
-            home: record.found.unwrap_or_else(|| present.clone()),
-            said: self.plan.said.clone(),
-            present: self.plan.whereabouts.clone(),
+            original: record.found.unwrap_or_else(|| current.clone()),
+            configured: self.plan.configured.clone(),
+            current: self.plan.advertised.clone(),
             instance_address: self.instance_address.take(),
         };
         let roles = &mut self.starter.roles;
         roles.watch("description", tokio::spawn(membership.clone().describe()));
-        roles.watch("address of the machine", tokio::spawn(moving.follow()));
+        roles.watch("address of the machine", tokio::spawn(watcher.follow()));
         roles.watch("renewal", tokio::spawn(membership.clone().renew()));
         let following = membership.follow_pacemakers();
         roles.watch("list of pacemakers", tokio::spawn(following));
@@ -275,8 +275,8 @@ impl Start<'_> {
         let compared = clock.clone();
         let port = &self.starter.port;
         port.add_metrics(Arc::new(move |_| compared.metrics()));
-        let comparing = clock.follow(self.client.clone(), self.starter.shutdown.clone());
-        roles.watch("comparison of clocks", tokio::spawn(comparing));
+        let clock_task = clock.follow(self.client.clone(), self.starter.shutdown.clone());
+        roles.watch("comparison of clocks", tokio::spawn(clock_task));
         Ok(())
     }
 
@@ -285,7 +285,7 @@ impl Start<'_> {
             .plan
             .roles
             .contains(&Role::Router)
-            .then(|| format!("http://{}", reachable(self.plan.router)));
+            .then(|| format!("http://{}", local_address(self.plan.router)));
         let addresses = NodeAddresses {
             node: self.identity.node,
             api: self.plan.api(),
@@ -293,7 +293,7 @@ impl Start<'_> {
             pid: std::process::id(),
         };
         // This must come last: programs that wait for this file expect everything else to be done.
-        if let Err(error) = self.directory.keep_addresses(&addresses) {
+        if let Err(error) = self.directory.save_addresses(&addresses) {
             // The node must keep serving even if the disk is full.
             tracing::error!(
                 error = error_chain(&error),
@@ -313,18 +313,18 @@ impl Start<'_> {
 /// Loads the certificate authority of a pacemaker.
 fn authority(directory: &NodeDirectory) -> Result<Authority, Error> {
     let path = directory.tls();
-    let doing = || format!("read the cluster's authority in {}", path.display());
+    let action = || format!("read the cluster's authority in {}", path.display());
     Authority::load(&path)
-        .map_err(|error| Error::new(doing(), Reason::Authority(error)))?
-        .ok_or_else(|| Error::new(doing(), Reason::NoAuthorityKey))
+        .map_err(|error| Error::new(action(), Reason::Authority(error)))?
+        .ok_or_else(|| Error::new(action(), Reason::NoAuthorityKey))
 }
 
 /// Renews the certificate of a pacemaker's node if it has expired or soon will; this needs no other node.
-fn refresh_own(directory: &NodeDirectory, tls: &Tls) {
+fn renew_if_due(directory: &NodeDirectory, tls: &Tls) {
     if now() < tls.renew_at() {
         return;
     }
-    if let Err(error) = sign_own(directory, tls) {
+    if let Err(error) = renew_locally(directory, tls) {
         tracing::warn!(error, "could not renew the node's certificate");
     }
 }
@@ -347,10 +347,10 @@ fn plan(
         return Err(Error::new("start this node", reason));
     }
     let mut record = directory.record()?;
-    let plan = NodePlan::again(settings, record.found.as_ref(), &directory.pacemakers()?)?;
-    if record.found.is_none() && plan.found().is_some() {
-        record.found = plan.found();
-        if let Err(error) = directory.keep_record(&record) {
+    let plan = NodePlan::with_previous(settings, record.found.as_ref(), &directory.pacemakers()?)?;
+    if record.found.is_none() && plan.detected_address().is_some() {
+        record.found = plan.detected_address();
+        if let Err(error) = directory.save_record(&record) {
             // The node must keep serving even if the disk is full.
             tracing::error!(
                 error = error_chain(&error),
@@ -365,9 +365,9 @@ fn plan(
 fn pacemakers(directory: &NodeDirectory, plan: &NodePlan) -> Result<Vec<String>, Error> {
     let mut known = directory.pacemakers()?;
     if plan.roles.contains(&Role::Pacemaker) {
-        let own = plan.api();
-        known.retain(|pacemaker| *pacemaker != own);
-        known.insert(0, own);
+        let local_api = plan.api();
+        known.retain(|pacemaker| *pacemaker != local_api);
+        known.insert(0, local_api);
     }
     if known.is_empty() {
         let path = directory.path().join(PACEMAKERS_FILE);
@@ -399,7 +399,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
 }
 
 /// An address that local programs can use.
-fn reachable(address: SocketAddr) -> SocketAddr {
+fn local_address(address: SocketAddr) -> SocketAddr {
     match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => {
             SocketAddr::new(std::net::Ipv4Addr::LOCALHOST.into(), address.port())

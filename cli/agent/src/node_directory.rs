@@ -33,7 +33,7 @@ use crate::settings::{Endpoint, NodeSettings};
 const NODE_FILE: &str = "node.json";
 /// The last known addresses of the pacemakers.
 pub(crate) const PACEMAKERS_FILE: &str = "pacemakers.json";
-const FOUNDING_FILE: &str = "founding.json";
+const INITIAL_SETTINGS_FILE: &str = "founding.json";
 const ADDRESSES_FILE: &str = "addresses.json";
 /// The key of the cluster's certificate authority, in `tls/`.
 const AUTHORITY_KEY_FILE: &str = "ca.key";
@@ -76,7 +76,7 @@ impl NodeRecord {
             join: None,
             ..given
         };
-        self.found = plan.found();
+        self.found = plan.detected_address();
     }
 }
 
@@ -105,7 +105,7 @@ impl fmt::Debug for InitialSettings {
 
 impl InitialSettings {
     /// Placeholder settings for a pacemaker that does not start a new cluster.
-    pub(crate) fn nothing() -> Result<Self, Error> {
+    pub(crate) fn placeholder() -> Result<Self, Error> {
         Ok(Self {
             hostname: "localhost".to_owned(),
             administrator_token: random_text()?,
@@ -134,20 +134,20 @@ pub struct NodeAddresses {
 /// # Errors
 /// If there is no such node, or this user may not read its files.
 pub fn running_node(path: &Path) -> Result<(NodeIdentity, NodeAddresses), Error> {
-    let doing = format!("ask the agent with the data directory {}", path.display());
+    let action = format!("ask the agent with the data directory {}", path.display());
     let addresses = path.join(ADDRESSES_FILE);
-    let text = fs::read(&addresses).map_err(|error| Error::new(doing.clone(), error))?;
+    let text = fs::read(&addresses).map_err(|error| Error::new(action.clone(), error))?;
     let addresses = serde_json::from_slice(&text)
-        .map_err(|error| Error::new(doing.clone(), std::io::Error::from(error)))?;
+        .map_err(|error| Error::new(action.clone(), std::io::Error::from(error)))?;
     let identity = NodeIdentity::load(&path.join("tls"))
-        .map_err(|error| Error::new(doing.clone(), Reason::DamagedIdentity(error)))?;
-    let nobody = || {
+        .map_err(|error| Error::new(action.clone(), Reason::DamagedIdentity(error)))?;
+    let not_found = || {
         Error::new(
-            doing.clone(),
+            action.clone(),
             std::io::Error::from(std::io::ErrorKind::NotFound),
         )
     };
-    Ok((identity.ok_or_else(nobody)?, addresses))
+    Ok((identity.ok_or_else(not_found)?, addresses))
 }
 
 /// The identity and record of this machine's node, whether or not its agent is running; none before it has joined.
@@ -155,15 +155,16 @@ pub fn running_node(path: &Path) -> Result<(NodeIdentity, NodeAddresses), Error>
 /// # Errors
 /// If its files are damaged, or this user may not read them.
 pub fn stored_node(path: &Path) -> Result<Option<(NodeIdentity, NodeRecord)>, Error> {
-    let doing = || format!("read the data directory {}", path.display());
+    let action = || format!("read the data directory {}", path.display());
     let identity = NodeIdentity::load(&path.join("tls"));
-    let identity = identity.map_err(|error| Error::new(doing(), Reason::DamagedIdentity(error)))?;
+    let identity =
+        identity.map_err(|error| Error::new(action(), Reason::DamagedIdentity(error)))?;
     let Some(identity) = identity else {
         return Ok(None);
     };
-    let text = fs::read(path.join(NODE_FILE)).map_err(|error| Error::new(doing(), error))?;
+    let text = fs::read(path.join(NODE_FILE)).map_err(|error| Error::new(action(), error))?;
     let record = serde_json::from_slice(&text);
-    let record = record.map_err(|error| Error::new(doing(), Reason::Damaged(error)))?;
+    let record = record.map_err(|error| Error::new(action(), Reason::Damaged(error)))?;
     Ok(Some((identity, record)))
 }
 
@@ -173,7 +174,7 @@ impl NodeDirectory {
     /// # Errors
     /// When it cannot be used, or another process has it.
     pub fn lock(path: &Path) -> Result<Self, Error> {
-        LockedDirectory::lock(path).and_then(Self::of)
+        LockedDirectory::lock(path).and_then(Self::from_locked)
     }
 
     /// Locks an existing directory; never creates one.
@@ -181,13 +182,13 @@ impl NodeDirectory {
     /// # Errors
     /// When it cannot be used, or another process has it.
     pub fn lock_existing(path: &Path) -> Result<Self, Error> {
-        LockedDirectory::lock_existing(path).and_then(Self::of)
+        LockedDirectory::lock_existing(path).and_then(Self::from_locked)
     }
 
-    fn of(locked: LockedDirectory) -> Result<Self, Error> {
+    fn from_locked(locked: LockedDirectory) -> Result<Self, Error> {
         if locked.path().join("secrets.json").exists() {
-            let doing = format!("use the data directory {}", locked.path().display());
-            return Err(Error::new(doing, Reason::DirectoryOfDev));
+            let action = format!("use the data directory {}", locked.path().display());
+            return Err(Error::new(action, Reason::DirectoryOfDev));
         }
         // The previous process no longer listens at these addresses.
         locked.remove(ADDRESSES_FILE)?;
@@ -208,7 +209,7 @@ impl NodeDirectory {
             given: NodeSettings::default(),
             found: None,
         };
-        self.keep_record(&record)?;
+        self.save_record(&record)?;
         Ok(record)
     }
 
@@ -216,7 +217,7 @@ impl NodeDirectory {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn keep_record(&self, record: &NodeRecord) -> Result<(), Error> {
+    pub fn save_record(&self, record: &NodeRecord) -> Result<(), Error> {
         self.write(NODE_FILE, record)
     }
 
@@ -227,8 +228,8 @@ impl NodeDirectory {
     pub fn identity(&self) -> Result<Option<NodeIdentity>, Error> {
         let path = self.tls();
         NodeIdentity::load(&path).map_err(|error| {
-            let doing = format!("read the node's identity in {}", path.display());
-            Error::new(doing, Reason::DamagedIdentity(error))
+            let action = format!("read the node's identity in {}", path.display());
+            Error::new(action, Reason::DamagedIdentity(error))
         })
     }
 
@@ -236,7 +237,7 @@ impl NodeDirectory {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn keep_identity(
+    pub fn save_identity(
         &self,
         identity: &NodeIdentity,
         authority_key: Option<&str>,
@@ -248,8 +249,8 @@ impl NodeDirectory {
                 .map_err(|error| Error::new(format!("write {}", file.display()), error))?;
         }
         identity.store(&path).map_err(|error| {
-            let doing = format!("save the node's identity in {}", path.display());
-            Error::new(doing, Reason::Identity(error))
+            let action = format!("save the node's identity in {}", path.display());
+            Error::new(action, Reason::Identity(error))
         })
     }
 
@@ -267,33 +268,33 @@ impl NodeDirectory {
     ///
     /// # Errors
     /// When they cannot be written.
-    pub fn keep_pacemakers(&self, pacemakers: &[String]) -> Result<(), Error> {
-        let kept = &pacemakers[..pacemakers.len().min(PACEMAKERS_MAX)];
-        self.write(PACEMAKERS_FILE, &kept)
+    pub fn save_pacemakers(&self, pacemakers: &[String]) -> Result<(), Error> {
+        let saved = &pacemakers[..pacemakers.len().min(PACEMAKERS_MAX)];
+        self.write(PACEMAKERS_FILE, &saved)
     }
 
     /// The cluster's initial settings, on its first node until its first start is complete.
-    pub(crate) fn founding(&self) -> Result<Option<InitialSettings>, Error> {
-        self.read(FOUNDING_FILE)
+    pub(crate) fn initial_settings(&self) -> Result<Option<InitialSettings>, Error> {
+        self.read(INITIAL_SETTINGS_FILE)
     }
 
     /// Saves the cluster's initial settings.
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn keep_founding(&self, founding: &InitialSettings) -> Result<(), Error> {
-        self.write(FOUNDING_FILE, founding)
+    pub fn save_initial_settings(&self, settings: &InitialSettings) -> Result<(), Error> {
+        self.write(INITIAL_SETTINGS_FILE, settings)
     }
 
     /// Deletes the initial settings after the first start, because they contain the administrator's token.
-    pub(crate) fn forget_founding(&self) -> Result<(), Error> {
-        self.remove(FOUNDING_FILE)
+    pub(crate) fn clear_initial_settings(&self) -> Result<(), Error> {
+        self.remove(INITIAL_SETTINGS_FILE)
     }
 
     /// Saves the node's new address for other programs on this machine; its home address stays the same.
-    pub(crate) fn keep_whereabouts(&self, found: &Endpoint) -> Result<(), Error> {
+    pub(crate) fn save_endpoint(&self, found: &Endpoint) -> Result<(), Error> {
         if let Some(addresses) = self.read::<NodeAddresses>(ADDRESSES_FILE)? {
-            self.keep_addresses(&NodeAddresses {
+            self.save_addresses(&NodeAddresses {
                 api: format!("https://{found}"),
                 ..addresses
             })?;
@@ -302,7 +303,7 @@ impl NodeDirectory {
     }
 
     /// Saves the addresses of this process for others.
-    pub(crate) fn keep_addresses(&self, addresses: &NodeAddresses) -> Result<(), Error> {
+    pub(crate) fn save_addresses(&self, addresses: &NodeAddresses) -> Result<(), Error> {
         self.write(ADDRESSES_FILE, addresses)
     }
 }
@@ -319,14 +320,14 @@ mod tests {
         let mut record = directory.record().unwrap();
         record.node = Some(NodeId(3));
         record.given.zone = Some("a".to_owned());
-        directory.keep_record(&record).unwrap();
+        directory.save_record(&record).unwrap();
         drop(directory);
 
-        let kept = NodeDirectory::lock(&path).unwrap().record().unwrap();
+        let saved = NodeDirectory::lock(&path).unwrap().record().unwrap();
 
-        assert_eq!(kept.key, record.key);
-        assert_eq!(kept.given.zone.as_deref(), Some("a"));
-        assert_eq!(kept.node, Some(NodeId(3)));
+        assert_eq!(saved.key, record.key);
+        assert_eq!(saved.given.zone.as_deref(), Some("a"));
+        assert_eq!(saved.node, Some(NodeId(3)));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use common::node::{BuildCapacity, NodeDescription, Role};
 use router::Network;
 
-use crate::address::{AdvertisedAddresses, ConfiguredAddresses, everywhere};
+use crate::address::{AdvertisedAddresses, ConfiguredAddresses, wildcard};
 use crate::error::Error;
 use crate::settings::{Endpoint, NodeSettings, PortRange};
 
@@ -21,9 +21,9 @@ pub struct NodePlan {
     /// The node's roles.
     pub roles: BTreeSet<Role>,
     /// The addresses in the settings.
-    pub(crate) said: ConfiguredAddresses,
+    pub(crate) configured: ConfiguredAddresses,
     /// The addresses at which others reach the node.
-    pub(crate) whereabouts: AdvertisedAddresses,
+    pub(crate) advertised: AdvertisedAddresses,
     /// The address to listen on.
     pub listen: SocketAddr,
     /// The ports for instances.
@@ -48,21 +48,21 @@ pub struct NodePlan {
 }
 
 impl NodePlan {
-    /// Completes the settings with defaults and detected addresses; `towards` are the cluster's addresses, if known.
+    /// Completes the settings with defaults and detected addresses; `peers` are the cluster's addresses, if known.
     ///
     /// Blocks if the system has to resolve a name.
     ///
     /// # Errors
     /// If a setting is invalid, or this machine's address cannot be detected.
-    pub fn new(settings: NodeSettings, towards: &[String]) -> Result<Self, Error> {
-        Self::again(settings, None, towards)
+    pub fn new(settings: NodeSettings, peers: &[String]) -> Result<Self, Error> {
+        Self::with_previous(settings, None, peers)
     }
 
     /// The same for a node whose previous address was `known`.
-    pub(crate) fn again(
+    pub(crate) fn with_previous(
         settings: NodeSettings,
         known: Option<&Endpoint>,
-        towards: &[String],
+        peers: &[String],
     ) -> Result<Self, Error> {
         let sandboxes = settings.sandboxes(Vec::new());
         let builds = build_capacity(&settings)?;
@@ -73,35 +73,36 @@ impl NodePlan {
             Some(roles) => roles.into_iter().collect(),
             None => ALL_ROLES.into(),
         };
-        let mut said = ConfiguredAddresses {
+        let mut configured = ConfiguredAddresses {
             advertise: settings.advertise,
             instance_address: settings.instance_address,
         };
-        let whereabouts = said.find(known, towards)?;
-        let all = everywhere(whereabouts.instances);
+        let advertised = configured.find(known, peers)?;
+        let all = wildcard(advertised.instances);
         let listen = match settings.listen {
-            Some(listen) => bindable("listen", &listen)?,
-            None => SocketAddr::new(all, whereabouts.advertise.port),
+            Some(listen) => bind_address("listen", &listen)?,
+            None => SocketAddr::new(all, advertised.advertise.port),
         };
         if !listen.ip().is_unspecified() {
             // A node that listens on one address cannot move to another.
-            said.advertise
-                .get_or_insert_with(|| whereabouts.advertise.clone());
+            configured
+                .advertise
+                .get_or_insert_with(|| advertised.advertise.clone());
         }
         let public = |port| SocketAddr::new(settings.router_address.unwrap_or(all), port);
         let name = settings.name.unwrap_or_else(machine_name);
-        short("name", &name)?;
+        check_text("name", &name)?;
         if let Some(zone) = &settings.zone {
-            word_of_manifests("zone", zone)?;
+            check_name("zone", zone)?;
         }
         for tag in &settings.tags {
-            short("tags", &tag.key)?;
+            check_text("tags", &tag.key)?;
         }
         Ok(Self {
             roles,
             listen,
-            said,
-            whereabouts,
+            configured,
+            advertised,
             instance_ports: settings
                 .instance_ports
                 .unwrap_or(PortRange(heart::config::DEFAULT_PORTS)),
@@ -125,7 +126,7 @@ impl NodePlan {
     /// The address at which others reach this node.
     #[must_use]
     pub fn advertise(&self) -> &Endpoint {
-        &self.whereabouts.advertise
+        &self.advertised.advertise
     }
 
     /// The API of this node, as `https://host:port`.
@@ -135,9 +136,12 @@ impl NodePlan {
     }
 
     /// The node's address if it was detected, not set.
-    pub(crate) fn found(&self) -> Option<Endpoint> {
-        let advertise = &self.whereabouts.advertise;
-        self.said.advertise.is_none().then(|| advertise.clone())
+    pub(crate) fn detected_address(&self) -> Option<Endpoint> {
+        let advertise = &self.advertised.advertise;
+        self.configured
+            .advertise
+            .is_none()
+            .then(|| advertise.clone())
     }
 
     /// The node's description for the cluster.
@@ -147,7 +151,7 @@ impl NodePlan {
             key: key.to_owned(),
             name: self.name.clone(),
             roles: self.roles.clone(),
-            address: self.whereabouts.instances,
+            address: self.advertised.instances,
             api: self.api(),
             tags: self.tags.clone(),
             zone: self.zone.clone(),
@@ -190,7 +194,7 @@ pub(crate) fn machine_name() -> String {
     )
 }
 
-fn short(field: &'static str, text: &str) -> Result<(), Error> {
+fn check_text(field: &'static str, text: &str) -> Result<(), Error> {
     let is_plain = !text.chars().any(char::is_control);
     if text.is_empty() || text.len() > TEXT_MAX_BYTES || !is_plain {
         let rule = format!("must have 1 to {TEXT_MAX_BYTES} bytes and no control characters");
@@ -200,8 +204,8 @@ fn short(field: &'static str, text: &str) -> Result<(), Error> {
 }
 
 /// Checks that a manifest can contain the text as a name.
-fn word_of_manifests(field: &'static str, text: &str) -> Result<(), Error> {
-    short(field, text)?;
+fn check_name(field: &'static str, text: &str) -> Result<(), Error> {
+    check_text(field, text)?;
     if !text
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
@@ -223,7 +227,7 @@ fn networks(texts: Vec<String>) -> Result<Vec<Network>, Error> {
         .collect()
 }
 
-fn bindable(field: &'static str, endpoint: &Endpoint) -> Result<SocketAddr, Error> {
+fn bind_address(field: &'static str, endpoint: &Endpoint) -> Result<SocketAddr, Error> {
     endpoint
         .host
         .parse()
@@ -255,7 +259,7 @@ mod tests {
         assert_eq!(plan.listen, "0.0.0.0:4999".parse().unwrap());
         assert_eq!(plan.router, "0.0.0.0:4253".parse().unwrap());
         assert_eq!(
-            plan.whereabouts.instances,
+            plan.advertised.instances,
             "127.0.0.7".parse::<IpAddr>().unwrap()
         );
         assert_eq!(plan.roles.len(), 3);
@@ -264,8 +268,8 @@ mod tests {
 
     #[test]
     fn the_way_to_the_cluster_says_where_others_reach_the_node() {
-        let towards = ["https://127.0.0.1:1".to_owned()];
-        let plan = NodePlan::new(NodeSettings::default(), &towards).unwrap();
+        let peers = ["https://127.0.0.1:1".to_owned()];
+        let plan = NodePlan::new(NodeSettings::default(), &peers).unwrap();
 
         assert_eq!(plan.api(), "https://127.0.0.1:4250");
     }
@@ -285,8 +289,8 @@ mod tests {
             let mut settings = settings("127.0.0.1:1");
             spoil(&mut settings);
             let error = NodePlan::new(settings, &[]).unwrap_err();
-            let why = error.reason.to_string();
-            assert!(why.contains(field), "{why}");
+            let reason = error.reason.to_string();
+            assert!(reason.contains(field), "{reason}");
         };
         check(|settings| settings.roles = Some(Vec::new()), "roles");
         check(|settings| settings.name = Some(String::new()), "name");

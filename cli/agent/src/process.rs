@@ -40,7 +40,7 @@ pub fn run<T, E: From<Error>>(
 
 /// The signal that ended a foreground process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum ExitSignal {
     /// Ctrl-C: `pm dev` also stops the applications.
     Interrupt,
     /// SIGTERM or SIGHUP: the applications keep running.
@@ -70,11 +70,11 @@ impl Signals {
     }
 
     /// Waits for the next signal.
-    pub async fn next(&mut self) -> Ending {
+    pub async fn next(&mut self) -> ExitSignal {
         tokio::select! {
-            _ = self.interrupt.recv() => Ending::Interrupt,
-            _ = self.terminate.recv() => Ending::Terminate,
-            _ = self.hangup.recv() => Ending::Terminate,
+            _ = self.interrupt.recv() => ExitSignal::Interrupt,
+            _ = self.terminate.recv() => ExitSignal::Terminate,
+            _ = self.hangup.recv() => ExitSignal::Terminate,
         }
     }
 }

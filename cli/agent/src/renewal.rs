@@ -26,10 +26,10 @@ const FIRST_WARNINGS: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CertificateLifetime {
     /// When half of its life has passed.
-    half: Timestamp,
+    midpoint: Timestamp,
     /// When it expires.
     end: Timestamp,
-    chance: u64,
+    jitter: u64,
 }
 
 /// How prominently to log a failure.
@@ -45,34 +45,34 @@ pub(crate) enum Severity {
 
 impl CertificateLifetime {
     /// The random number is a hash of the certificate's text.
-    pub(crate) fn new(half: Timestamp, end: Timestamp, certificate: &str) -> Self {
+    pub(crate) fn new(midpoint: Timestamp, end: Timestamp, certificate: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         certificate.hash(&mut hasher);
         Self {
-            half,
+            midpoint,
             end,
-            chance: hasher.finish(),
+            jitter: hasher.finish(),
         }
     }
 
     /// When the certificate is due for renewal.
-    pub(crate) fn renewal(self) -> Timestamp {
-        let spread = self.end.since(self.half).0 / SPREAD;
-        self.half.after(Span(self.chance % spread.max(1)))
+    pub(crate) fn renew_at(self) -> Timestamp {
+        let spread = self.end.since(self.midpoint).0 / SPREAD;
+        self.midpoint.after(Span(self.jitter % spread.max(1)))
     }
 
     /// The wait after this many consecutive failures.
-    pub(crate) fn pause(self, failures: u32) -> Duration {
-        let pause = RENEWAL_BACKOFF.wait_after(failures);
+    pub(crate) fn delay(self, failures: u32) -> Duration {
+        let delay = RENEWAL_BACKOFF.wait_after(failures);
         // Jitter, so that nodes that failed together do not retry together.
-        let percent = u32::try_from(self.chance % 50).unwrap_or(0);
-        pause + pause * percent / 100
+        let percent = u32::try_from(self.jitter % 50).unwrap_or(0);
+        delay + delay * percent / 100
     }
 
     /// How prominently to log the latest of this many consecutive failures.
-    pub(crate) fn loudness(self, failures: u32, now: Timestamp) -> Severity {
-        let left = self.end.since(now);
-        if left.0 <= self.end.since(self.half).0 / 2 {
+    pub(crate) fn severity(self, failures: u32, now: Timestamp) -> Severity {
+        let remaining = self.end.since(now);
+        if remaining.0 <= self.end.since(self.midpoint).0 / 2 {
             Severity::Error
         } else if failures <= FIRST_WARNINGS || failures.is_multiple_of(ATTEMPTS_PER_WARNING) {
             Severity::Warning
@@ -88,56 +88,56 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    fn of_a_day(certificate: &str) -> CertificateLifetime {
+    fn one_day(certificate: &str) -> CertificateLifetime {
         CertificateLifetime::new(Timestamp(12 * HOUR), Timestamp(24 * HOUR), certificate)
     }
 
     #[test]
     fn nodes_of_one_moment_renew_spread_over_three_hours() {
         let times: Vec<u64> = (0..1_000)
-            .map(|node| of_a_day(&format!("certificate {node}")).renewal().0)
+            .map(|node| one_day(&format!("certificate {node}")).renew_at().0)
             .collect();
 
         assert!(times.iter().all(|at| (12 * HOUR..15 * HOUR).contains(at)));
         for quarter in 0..12 {
-            let begin = 12 * HOUR + quarter * HOUR / 4;
-            let within = begin..begin + HOUR / 4;
-            let count = times.iter().filter(|at| within.contains(at)).count();
+            let start = 12 * HOUR + quarter * HOUR / 4;
+            let window = start..start + HOUR / 4;
+            let count = times.iter().filter(|at| window.contains(at)).count();
             assert!((40..140).contains(&count), "{count} in quarter {quarter}");
         }
         // The time is the same for the same certificate, so a restart does not change it.
-        assert_eq!(of_a_day("one").renewal(), of_a_day("one").renewal());
+        assert_eq!(one_day("one").renew_at(), one_day("one").renew_at());
     }
 
     #[test]
     fn pauses_grow_and_differ_and_are_bounded() {
-        let life = of_a_day("one");
-        assert_eq!(life.pause(1).as_secs(), 1);
-        assert!(life.pause(4) >= life.pause(3));
-        assert!(life.pause(u32::MAX) < Duration::from_secs(90));
-        let differ: std::collections::BTreeSet<Duration> = (0..40)
-            .map(|node| of_a_day(&node.to_string()).pause(7))
+        let lifetime = one_day("one");
+        assert_eq!(lifetime.delay(1).as_secs(), 1);
+        assert!(lifetime.delay(4) >= lifetime.delay(3));
+        assert!(lifetime.delay(u32::MAX) < Duration::from_secs(90));
+        let delays: std::collections::BTreeSet<Duration> = (0..40)
+            .map(|node| one_day(&node.to_string()).delay(7))
             .collect();
-        assert!(differ.len() > 10, "{differ:?}");
+        assert!(delays.len() > 10, "{delays:?}");
     }
 
     #[test]
     fn failures_are_warnings_now_and_then_and_errors_near_the_end() {
-        let life = of_a_day("one");
+        let lifetime = one_day("one");
         let early = Timestamp(13 * HOUR);
-        let said: Vec<u32> = (1..=40)
-            .filter(|failures| life.loudness(*failures, early) == Severity::Warning)
+        let logged: Vec<u32> = (1..=40)
+            .filter(|failures| lifetime.severity(*failures, early) == Severity::Warning)
             .collect();
-        assert_eq!(said, [1, 2, 3, 10, 20, 30, 40]);
+        assert_eq!(logged, [1, 2, 3, 10, 20, 30, 40]);
         for late in [18 * HOUR, 23 * HOUR, 30 * HOUR] {
-            assert_eq!(life.loudness(17, Timestamp(late)), Severity::Error);
+            assert_eq!(lifetime.severity(17, Timestamp(late)), Severity::Error);
         }
     }
 
     #[test]
     fn a_certificate_without_a_life_is_renewed_at_once() {
-        let life = CertificateLifetime::new(Timestamp(5), Timestamp(5), "one");
-        assert_eq!(life.renewal(), Timestamp(5));
-        assert_eq!(life.loudness(1, Timestamp(5)), Severity::Error);
+        let lifetime = CertificateLifetime::new(Timestamp(5), Timestamp(5), "one");
+        assert_eq!(lifetime.renew_at(), Timestamp(5));
+        assert_eq!(lifetime.severity(1, Timestamp(5)), Severity::Error);
     }
 }

@@ -18,7 +18,7 @@ use crate::node_directory::NodeDirectory;
 use crate::plan::NodePlan;
 use crate::settings::NodeSettings;
 
-const DOING: &str = "restore the cluster";
+const ACTION: &str = "restore the cluster";
 
 /// A backup of the cluster, with its passphrase.
 #[expect(missing_debug_implementations, reason = "a reader has none")]
@@ -29,7 +29,7 @@ pub struct BackupInput<'a> {
     pub passphrase: Option<&'a Secret>,
 }
 
-/// Restores a backup, with its passphrase, into a directory that belongs to no node. `given` are the settings to save
+/// Restores a backup, with its passphrase, into a directory that belongs to no node. `overrides` are the settings to save
 /// for the first start.
 ///
 /// # Errors
@@ -38,7 +38,7 @@ pub async fn restore(
     directory: &NodeDirectory,
     BackupInput { backup, passphrase }: BackupInput<'_>,
     settings: NodeSettings,
-    given: NodeSettings,
+    overrides: NodeSettings,
 ) -> Result<(), Error> {
     let plan = NodePlan::new(settings, &[])?;
     if !plan.roles.contains(&Role::Pacemaker) {
@@ -51,7 +51,7 @@ pub async fn restore(
     let partial = directory.role("pacemaker.partial");
     host::remove_if_present(&partial)
         .and_then(|()| host::create_private_directory(&partial))
-        .map_err(|error| Error::new(DOING, error))?;
+        .map_err(|error| Error::new(ACTION, error))?;
 
     let backup = ClusterBackup::read(backup, Some(&partial)).map_err(failed)?;
     let authority = backup.authority(passphrase).map_err(failed)?;
@@ -67,14 +67,14 @@ pub async fn restore(
     let identity = authority.issue(&subject, now(), ttl).map_err(failed)?;
 
     put_in_place(&partial, &directory.role("pacemaker"))
-        .map_err(|error| Error::new(DOING, error))?;
+        .map_err(|error| Error::new(ACTION, error))?;
     record.node = Some(subject.node);
-    record.remember(given, &plan);
-    directory.keep_record(&record)?;
+    record.remember(overrides, &plan);
+    directory.save_record(&record)?;
     // An interrupted `pm cluster init` may have left them.
-    directory.forget_founding()?;
-    directory.keep_pacemakers(&[plan.api()])?;
-    directory.keep_identity(&identity, Some(&authority.key_pem()))
+    directory.clear_initial_settings()?;
+    directory.save_pacemakers(&[plan.api()])?;
+    directory.save_identity(&identity, Some(&authority.key_pem()))
 }
 
 /// Renames a directory. One that is in the way is kept under another name, because it may be someone's last copy.
@@ -87,5 +87,5 @@ fn put_in_place(partial: &Path, target: &Path) -> io::Result<()> {
 }
 
 fn failed(error: impl std::error::Error + Send + Sync + 'static) -> Error {
-    Error::new(DOING, Reason::Start(Box::new(error)))
+    Error::new(ACTION, Reason::Start(Box::new(error)))
 }

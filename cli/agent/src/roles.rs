@@ -64,9 +64,9 @@ impl Roles {
         });
     }
 
-    /// Waits until a role ends unexpectedly, and returns the error for what the roles were `doing`; otherwise never
+    /// Waits until a role ends unexpectedly, and returns the error for what the roles were `action`; otherwise never
     /// returns.
-    pub async fn failure(&mut self, doing: &str) -> Error {
+    pub async fn failure(&mut self, action: &str) -> Error {
         let failure = match self.tasks.join_next().await {
             Some(Ok(ended)) => ended.into_error(),
             Some(Err(error)) => anyhow::Error::new(error).context("could not wait for a role"),
@@ -74,7 +74,7 @@ impl Roles {
         };
         let error = format!("{failure:#}");
         tracing::error!(error, "a role stopped: ending the process");
-        Error::new(doing, Reason::Role(failure))
+        Error::new(action, Reason::Role(failure))
     }
 
     /// Stops all roles in order.
@@ -82,13 +82,13 @@ impl Roles {
     /// # Errors
     /// If a role fails or does not stop in time.
     pub async fn stop(self) -> Result<(), Error> {
-        let ended = self.end_within(SHUTDOWN_LIMIT).await;
+        let ended = self.stop_within(SHUTDOWN_LIMIT).await;
         ended.map_err(|error| Error::new("stop all roles", Reason::End(error)))
     }
 
     /// Stops the remaining roles after a failure.
     pub async fn abandon(self) {
-        if let Err(error) = self.end_within(FAILURE_LIMIT).await {
+        if let Err(error) = self.stop_within(FAILURE_LIMIT).await {
             tracing::error!(
                 error = format!("{error:#}"),
                 "could not stop the remaining roles cleanly"
@@ -96,7 +96,7 @@ impl Roles {
         }
     }
 
-    async fn end_within(mut self, limit: Duration) -> anyhow::Result<()> {
+    async fn stop_within(mut self, limit: Duration) -> anyhow::Result<()> {
         self.shutdown.cancel();
         let all = async {
             let mut first = Ok(());

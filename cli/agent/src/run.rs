@@ -16,14 +16,14 @@ use crate::shutdown;
 /// Runs the node until a signal, and joins the cluster first if necessary. Applications keep running afterwards,
 /// unless the machine is shutting down.
 ///
-/// `given` are the settings to save for the next start. `announce` is called once everything is running.
+/// `overrides` are the settings to save for the next start. `announce` is called once everything is running.
 ///
 /// # Errors
 /// If the node cannot start, a role fails, or `announce` does.
 pub async fn run<E: From<Error>>(
     directory: NodeDirectory,
     mut options: NodeOptions,
-    given: NodeSettings,
+    overrides: NodeSettings,
     announce: impl FnOnce(&RunningNode) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut signals = Signals::listen()?;
@@ -32,7 +32,7 @@ pub async fn run<E: From<Error>>(
     let starting = async {
         let identity = match directory.identity()? {
             Some(identity) => identity,
-            None => join_now(&directory, &options.settings, &given).await?,
+            None => join_now(&directory, &options.settings, &overrides).await?,
         };
         options.settings = options.settings.or(directory.record()?.given);
         RunningNode::start(Arc::new(directory), identity, options, &mut roles).await
@@ -72,11 +72,11 @@ pub async fn run<E: From<Error>>(
 async fn join_now(
     directory: &NodeDirectory,
     settings: &NodeSettings,
-    given: &NodeSettings,
+    overrides: &NodeSettings,
 ) -> Result<NodeIdentity, Error> {
     let Some(token) = &settings.join else {
         let path = directory.path().to_owned();
         return Err(Error::new("start this node", Reason::NotJoined { path }));
     };
-    join::run(directory, token, settings, given).await
+    join::run(directory, token, settings, overrides).await
 }

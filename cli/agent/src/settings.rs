@@ -141,18 +141,18 @@ impl NodeSettings {
     /// How applications are isolated from each other; `hidden` are paths that none of them may see.
     #[must_use]
     pub fn sandboxes(&self, hidden: Vec<PathBuf>) -> heart::config::SandboxSettings {
-        let usual = heart::config::SandboxSettings::default();
+        let defaults = heart::config::SandboxSettings::default();
         let limits = self.default_limits.iter().flatten();
         let directories = self.host_directories.iter().flatten();
         heart::config::SandboxSettings {
-            isolation: self.isolation.unwrap_or(usual.isolation),
+            isolation: self.isolation.unwrap_or(defaults.isolation),
             users: self
                 .application_users
                 .clone()
-                .map_or(usual.users, |range| range.0),
+                .map_or(defaults.users, |range| range.0),
             limits: limits
                 .fold(Limits::default(), |all, one| one.0.or(all))
-                .or(usual.limits),
+                .or(defaults.limits),
             host_directories: directories.map(|directory| directory.0.clone()).collect(),
             hidden,
         }

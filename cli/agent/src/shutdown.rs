@@ -34,21 +34,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// True if systemd is shutting the machine down. False on a machine without systemd.
 pub(crate) async fn is_machine_stopping() -> bool {
-    let asked = Command::new("systemctl")
+    let requested = Command::new("systemctl")
         .arg("is-system-running")
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
     // The exit code is not zero for any state but `running`.
-    matches!(timeout(SYSTEMD_LIMIT, asked).await, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
+    matches!(timeout(SYSTEMD_LIMIT, requested).await, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
 }
 
 /// Moves the node's instances to other machines, as far as that is possible. The shutdown continues in any case.
 pub(crate) async fn drain(node: &RunningNode) {
     tracing::info!("the machine is shutting down");
     let drained = timeout(DRAIN_LIMIT, wait_for_drain(node)).await;
-    let too_long = |_| Err(format!("it took more than {}s", DRAIN_LIMIT.as_secs()));
-    if let Err(error) = drained.unwrap_or_else(too_long) {
+    let timed_out = |_| Err(format!("it took more than {}s", DRAIN_LIMIT.as_secs()));
+    if let Err(error) = drained.unwrap_or_else(timed_out) {
         tracing::warn!(error, "could not drain this node before its shutdown");
     }
 }
@@ -60,19 +60,21 @@ async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
     let has_router = node.roles.contains(&Role::Router);
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut heard = Instant::now();
+    let mut last_contact = Instant::now();
     let mut drained_since = None;
     loop {
         interval.tick().await;
-        let asked = node.client.change(&SHUTDOWN, (), &notice, None);
-        let progress = match timeout(SILENCE_LIMIT, asked).await {
+        let response = node.client.change(&SHUTDOWN, (), &notice, None);
+        let progress = match timeout(SILENCE_LIMIT, response).await {
             Ok(Ok(progress)) => progress,
-            Ok(Err(error)) if error.is_unreachable() && heard.elapsed() < SILENCE_LIMIT => continue,
+            Ok(Err(error)) if error.is_unreachable() && last_contact.elapsed() < SILENCE_LIMIT => {
+                continue;
+            }
             Ok(Err(error)) => return Err(error_chain(&error)),
             Err(_) => return Err("no pacemaker responds".to_owned()),
         };
-        heard = Instant::now();
-        let drained_for = drained_since.get_or_insert(heard).elapsed();
+        last_contact = Instant::now();
+        let drained_for = drained_since.get_or_insert(last_contact).elapsed();
         let gets_requests = has_router && progress.is_draining && drained_for < BALANCER_WAIT;
         if progress.moving == 0 && !gets_requests {
             return Ok(());

@@ -29,22 +29,22 @@ impl Starter<'_> {
     pub(crate) async fn pacemaker(&mut self, config: pacemaker::Config) -> Result<(), Error> {
         let running = pacemaker::start(config, self.shutdown.clone())
             .await
-            .map_err(|error| not_started("pacemaker", error))?;
+            .map_err(|error| start_error("pacemaker", error))?;
         self.port.add("pacemaker", running.routes, running.metrics);
         self.roles.watch("pacemaker", running.finished);
         Ok(())
     }
 
     /// Starts a pacemaker whose failure does not stop the other roles.
-    pub(crate) async fn pacemaker_beside_others(&mut self, config: pacemaker::Config) {
-        let kept = RestartPlan {
+    pub(crate) async fn supervised_pacemaker(&mut self, config: pacemaker::Config) {
+        let plan = RestartPlan {
             port: self.port.clone(),
             config,
             shutdown: self.shutdown.clone(),
         };
-        let started = kept.start().await;
+        let started = plan.start().await;
         self.roles
-            .watch("pacemaker", tokio::spawn(kept.keep(started)));
+            .watch("pacemaker", tokio::spawn(plan.supervise(started)));
     }
 
     /// Starts the heart; returns the sender that tells it about a new address of the machine.
@@ -54,7 +54,7 @@ impl Starter<'_> {
     ) -> Result<watch::Sender<IpAddr>, Error> {
         let running = heart::start(config, self.shutdown.clone())
             .await
-            .map_err(|error| not_started("heart", error))?;
+            .map_err(|error| start_error("heart", error))?;
         self.port.add("heart", running.routes, running.metrics);
         self.statistics.add("heart", running.counters);
         self.roles.watch("heart", running.finished);
@@ -65,7 +65,7 @@ impl Starter<'_> {
     pub(crate) async fn router(&mut self, config: router::Config) -> Result<(), Error> {
         let running = router::start(config, self.shutdown.clone())
             .await
-            .map_err(|error| not_started("router", error))?;
+            .map_err(|error| start_error("router", error))?;
         self.port.add("router", running.routes, running.metrics);
         self.statistics.add("router", running.counters);
         self.roles.watch("router", running.finished);
@@ -73,6 +73,6 @@ impl Starter<'_> {
     }
 }
 
-fn not_started(role: &str, error: impl std::error::Error + Send + Sync + 'static) -> Error {
+fn start_error(role: &str, error: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::new(format!("start the {role}"), Reason::Start(Box::new(error)))
 }

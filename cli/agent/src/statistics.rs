@@ -37,7 +37,7 @@ const MINUTE: u64 = 60;
 pub(crate) struct Statistics {
     /// The counters of the running roles.
     counters: Arc<Mutex<BTreeMap<&'static str, Counters>>>,
-    kept: Arc<Mutex<RecentStatistics>>,
+    recent: Arc<Mutex<RecentStatistics>>,
     data: PathBuf,
 }
 
@@ -60,7 +60,7 @@ impl Statistics {
     pub(crate) fn new(data: &Path) -> Self {
         Self {
             counters: Arc::default(),
-            kept: Arc::default(),
+            recent: Arc::default(),
             data: data.to_owned(),
         }
     }
@@ -73,7 +73,7 @@ impl Statistics {
 
     /// Collects statistics until the shutdown.
     pub(crate) async fn run(self, shutdown: CancellationToken) -> Result<(), Infallible> {
-        let mut keeper = StatisticsCollector::new(self);
+        let mut collector = StatisticsCollector::new(self);
         let mut before = Instant::now();
         loop {
             let next = Instant::now() + until_next_second(now());
@@ -81,19 +81,19 @@ impl Statistics {
                 () = sleep_until(next) => false,
                 () = shutdown.cancelled() => true,
             };
-            let passed = before.elapsed();
-            before += passed;
-            let passed = Span(u64::try_from(passed.as_millis()).unwrap_or(u64::MAX));
+            let elapsed = before.elapsed();
+            before += elapsed;
+            let elapsed = Span(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX));
             // Writing to disk may block.
             let ticked = tokio::task::spawn_blocking(move || {
-                keeper.tick(now(), passed);
+                collector.tick(now(), elapsed);
                 if is_last {
-                    keeper.end_minute();
+                    collector.end_minute();
                 }
-                keeper
+                collector
             });
             match ticked.await {
-                Ok(same) if !is_last => keeper = same,
+                Ok(same) if !is_last => collector = same,
                 Ok(_) => return Ok(()),
                 Err(error) => {
                     tracing::error!(
@@ -107,8 +107,8 @@ impl Statistics {
         }
     }
 
-    fn kept<T>(&self, work: impl FnOnce(&mut RecentStatistics) -> T) -> T {
-        work(&mut self.kept.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with_recent<T>(&self, work: impl FnOnce(&mut RecentStatistics) -> T) -> T {
+        work(&mut self.recent.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -129,47 +129,47 @@ impl StatisticsCollector {
     fn new(statistics: Statistics) -> Self {
         Self {
             machine: Machine::new(&statistics.data),
-            minutes: Minutes::of(&statistics.data.join(DIRECTORY)),
+            minutes: Minutes::new(&statistics.data.join(DIRECTORY)),
             is_failing: false,
             statistics,
         }
     }
 
-    /// Stores what happened in the time that has `passed`.
-    fn tick(&mut self, now: Timestamp, passed: Span) {
+    /// Stores what happened in the time that has `elapsed`.
+    fn tick(&mut self, now: Timestamp, elapsed: Span) {
         let mut moment = Moment {
-            machine: self.machine.look(passed),
+            machine: self.machine.sample(elapsed),
             ..Moment::default()
         };
         {
             let counters = &self.statistics.counters;
             let mut all = counters.lock().unwrap_or_else(PoisonError::into_inner);
             for counters in all.values_mut() {
-                counters(passed, &mut moment);
+                counters(elapsed, &mut moment);
             }
         }
         // The middle of that time, because a slightly late tick must not count for the next second.
-        let second = now.0.saturating_sub(passed.0 / 2) / 1000;
-        let begin = second - second % MINUTE;
-        if self.statistics.kept(|kept| kept.minute.0) != begin {
+        let second = now.0.saturating_sub(elapsed.0 / 2) / 1000;
+        let start = second - second % MINUTE;
+        if self.statistics.with_recent(|recent| recent.minute.0) != start {
             self.end_minute();
         }
-        self.statistics.kept(|kept| {
-            kept.seconds.add(second, &moment);
-            kept.minute.0 = begin;
-            kept.minute.1.then(moment);
+        self.statistics.with_recent(|recent| {
+            recent.seconds.add(second, &moment);
+            recent.minute.0 = start;
+            recent.minute.1.add_period(moment);
         });
     }
 
     /// Writes the current minute to disk, even if it is not complete.
     fn end_minute(&mut self) {
-        let (begin, minute) = self
+        let (start, minute) = self
             .statistics
-            .kept(|kept| std::mem::take(&mut kept.minute));
+            .with_recent(|recent| std::mem::take(&mut recent.minute));
         if minute == Moment::default() {
             return;
         }
-        let written = self.minutes.add(begin, &minute);
+        let written = self.minutes.add(start, &minute);
         if let Err(error) = &written
             && !self.is_failing
         {

@@ -15,9 +15,9 @@ use crate::http::Port;
 /// The role's name on the port.
 const ROLE: &str = "pacemaker";
 /// The longest pause before a restart: each start reads the whole log.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const DELAY_MAX: Duration = Duration::from_secs(30);
 /// The pauses before restarts.
-const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), PAUSE_MAX);
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), DELAY_MAX);
 
 /// Everything needed to restart the pacemaker.
 pub(crate) struct RestartPlan {
@@ -38,7 +38,7 @@ impl RestartPlan {
     }
 
     /// Restarts the pacemaker whenever it fails, until the shutdown.
-    pub(crate) async fn keep(self, mut started: Started) -> Result<(), pacemaker::Error> {
+    pub(crate) async fn supervise(self, mut started: Started) -> Result<(), pacemaker::Error> {
         let mut backoff = RESTART_BACKOFF;
         loop {
             let since = Instant::now();
@@ -52,16 +52,16 @@ impl RestartPlan {
                 Err(error) => error_chain(&error),
             };
             self.port.remove(ROLE);
-            if since.elapsed() > PAUSE_MAX {
+            if since.elapsed() > DELAY_MAX {
                 backoff.reset();
             }
-            let pause = backoff.next_wait();
+            let delay = backoff.next_wait();
             tracing::error!(
                 error,
-                again_in = ?pause,
+                again_in = ?delay,
                 "the pacemaker of this node failed: restarting it while the other roles keep running"
             );
-            let waiting = tokio::time::timeout(pause, self.shutdown.cancelled());
+            let waiting = tokio::time::timeout(delay, self.shutdown.cancelled());
             if waiting.await.is_ok() {
                 return Ok(());
             }

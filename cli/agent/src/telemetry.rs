@@ -41,7 +41,7 @@ pub(crate) fn start(path: &Path, stderr_level: LevelFilter) -> io::Result<()> {
             Targets::new()
                 .with_default(stderr_level)
                 .with_target("openraft", stderr_level.min(LevelFilter::ERROR))
-                .and(dynamic_filter_fn(|metadata, _| is_worth_showing(metadata))),
+                .and(dynamic_filter_fn(|metadata, _| should_show(metadata))),
         );
     tracing_subscriber::registry()
         .with(to_file)
@@ -66,7 +66,7 @@ pub(crate) fn has_started() {
     HAS_STARTED.store(true, Ordering::Relaxed);
 }
 
-fn is_worth_showing(metadata: &Metadata<'_>) -> bool {
+fn should_show(metadata: &Metadata<'_>) -> bool {
     HAS_STARTED.load(Ordering::Relaxed)
         || *metadata.level() != Level::WARN
         || !EXPECTED_AT_START.contains(&metadata.target())
@@ -111,9 +111,9 @@ impl Write for &BoundedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut open = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if open.length >= LOG_MAX_BYTES {
-            let mut aside = open.path.clone().into_os_string();
-            aside.push(".1");
-            std::fs::rename(&open.path, aside)?;
+            let mut rotated = open.path.clone().into_os_string();
+            rotated.push(".1");
+            std::fs::rename(&open.path, rotated)?;
             open.file = append(&open.path)?;
             open.length = 0;
         }

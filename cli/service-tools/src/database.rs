@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
 
 use common::api::backups::TestDepth;
-use common::manifest::service::{DatabaseKind, loaded_database};
+use common::manifest::service::{DatabaseKind, staging_database};
 use serde_json::{Map, Value};
 
 use super::{ClientTask, failed};
@@ -35,12 +35,12 @@ impl Database {
 
     /// The copy that this order has restored next to the live database.
     pub(super) fn copy(self, order: u64) -> Self {
-        let name = loaded_database(&self.text("database"), order);
+        let name = staging_database(&self.text("database"), order);
         self.other(name)
     }
 
     /// True if the database's programs support the task.
-    pub(super) fn can(&self, task: ClientTask) -> bool {
+    pub(super) fn supports(&self, task: ClientTask) -> bool {
         match task {
             ClientTask::Shell | ClientTask::Url | ClientTask::Connect => true,
             ClientTask::Export
@@ -60,10 +60,10 @@ impl Database {
 
     pub(super) fn run(&self, task: ClientTask) -> Result<(), ToolError> {
         match task {
-            ClientTask::Shell => Err(self.become_program(self.command(self.kind.client.shell))),
-            ClientTask::Url => self.tell_url(),
+            ClientTask::Shell => Err(self.exec(self.command(self.kind.client.shell))),
+            ClientTask::Url => self.print_url(),
             ClientTask::Connect => self.connect(),
-            _ if !self.can(task) => Err(failed(format!(
+            _ if !self.supports(task) => Err(failed(format!(
                 "applications may not read all data of a {}: run `pm service export` or `import` outside",
                 self.kind.title
             ))),
@@ -101,58 +101,58 @@ impl Database {
         command
     }
 
-    pub(super) fn not_started(&self, program: &str, error: &io::Error) -> ToolError {
+    pub(super) fn spawn_error(&self, program: &str, error: &io::Error) -> ToolError {
         let package = self.kind.client.package;
         failed(format!("could not start {program} on the node: {error}")).next(format!(
             "install it on all nodes with a heart: apt-get install {package}"
         ))
     }
 
-    pub(super) fn become_program(&self, mut command: Command) -> ToolError {
+    pub(super) fn exec(&self, mut command: Command) -> ToolError {
         let error = command.exec();
-        self.not_started(&command.get_program().to_string_lossy(), &error)
+        self.spawn_error(&command.get_program().to_string_lossy(), &error)
     }
 
     pub(super) fn spawn(&self, command: &mut Command) -> Result<Child, ToolError> {
         let child = command.spawn();
-        child.map_err(|error| self.not_started(&command.get_program().to_string_lossy(), &error))
+        child.map_err(|error| self.spawn_error(&command.get_program().to_string_lossy(), &error))
     }
 
     /// Executes a query, and returns the rows.
-    pub(super) fn ask(&self, question: &str) -> Result<String, ToolError> {
+    pub(super) fn query(&self, sql: &str) -> Result<String, ToolError> {
         let [words @ .., option] = self.kind.client.query else {
             return Err(failed("the service does not support queries"));
         };
         let mut command = self.command(words);
-        let asked = command.arg(format!("{option}={question}")).output();
-        let asked = asked.map_err(|error| self.not_started(words[0], &error))?;
-        if !asked.status.success() {
-            return Err(failed(String::from_utf8_lossy(&asked.stderr).trim()));
+        let result = command.arg(format!("{option}={sql}")).output();
+        let result = result.map_err(|error| self.spawn_error(words[0], &error))?;
+        if !result.status.success() {
+            return Err(failed(String::from_utf8_lossy(&result.stderr).trim()));
         }
-        Ok(String::from_utf8_lossy(&asked.stdout).into_owned())
+        Ok(String::from_utf8_lossy(&result.stdout).into_owned())
     }
 
     /// Prints the URL, which `pm service tunnel` needs.
-    fn tell_url(&self) -> Result<(), ToolError> {
-        let told = writeln!(io::stdout(), "{}", self.text("url"));
-        told.map_err(|error| failed(error.to_string()))
+    fn print_url(&self) -> Result<(), ToolError> {
+        let written = writeln!(io::stdout(), "{}", self.text("url"));
+        written.map_err(|error| failed(error.to_string()))
     }
 
     /// Connects standard input and output to the server.
     fn connect(&self) -> Result<(), ToolError> {
         let (host, port) = (self.text("hostname"), self.text("port"));
-        let broken = |error: io::Error| failed(format!("{host}:{port}: {error}"));
+        let io_error = |error: io::Error| failed(format!("{host}:{port}: {error}"));
         let port = port
             .parse()
             .map_err(|_| failed("the service has no port"))?;
-        let mut incoming = TcpStream::connect((host.as_str(), port)).map_err(broken)?;
-        let mut outgoing = incoming.try_clone().map_err(broken)?;
+        let mut incoming = TcpStream::connect((host.as_str(), port)).map_err(io_error)?;
+        let mut outgoing = incoming.try_clone().map_err(io_error)?;
         std::thread::spawn(move || {
             // Tells the server about the end of the input, even after an error.
             let copied = copy(&mut io::stdin().lock(), &mut outgoing);
             outgoing.shutdown(Shutdown::Write).and(copied)
         });
-        copy(&mut incoming, &mut io::stdout().lock()).map_err(broken)
+        copy(&mut incoming, &mut io::stdout().lock()).map_err(io_error)
     }
 }
 

@@ -23,19 +23,19 @@ use common::freeze::SOCKET_VARIABLE;
 use host::remove_if_present;
 
 use self::archive::Part;
-use self::kept::{KeptFiles, carry, sync};
+use self::kept::{KeptFiles, force_rename, sync};
 use self::sqlite::Copies;
-use super::{ClientTask, DataBeside, failed};
+use super::{ClientTask, DataSelector, failed};
 use crate::database::test_restore::print_contents;
 use crate::error::ToolError;
 
 /// The directory for data that arrives from another machine. No service can have this name.
-const ARRIVING: &str = "@arriving";
+const INCOMING: &str = "@arriving";
 
-pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<(), ToolError> {
-    match (task, beside.with, beside.keep) {
+pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Result<(), ToolError> {
+    match (task, selector.with, selector.keep) {
         (ClientTask::Shell, copy, _) => {
-            let copy = copy.map(|number| open(path).map(|files| files.kept(number)));
+            let copy = copy.map(|number| open(path).map(|files| files.replaced_path(number)));
             let path = copy.transpose()?.unwrap_or_else(|| path.to_owned());
             let error = Command::new("bash").current_dir(path).exec();
             Err(failed(format!("could not start bash: {error}")))
@@ -46,7 +46,7 @@ pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<
         (ClientTask::Restore, _, Some(number)) => {
             let files = open(path)?;
             files.restore(number, unpack)?;
-            tell_size(&files, number)
+            print_size(&files, number)
         }
         // Pacemakers of earlier releases do not keep the replaced files.
         (ClientTask::Restore, _, None) => open(path)?.replace(unpack),
@@ -59,8 +59,8 @@ pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<
         }),
         (ClientTask::Swap, Some(kept), Some(number)) => {
             let files = open(path)?;
-            files.swap(kept, number).map_err(not_replaced)?;
-            tell_size(&files, number)
+            files.swap(kept, number).map_err(replace_error)?;
+            print_size(&files, number)
         }
         (ClientTask::Discard, Some(kept), _) => {
             let discarded = open(path)?.discard(kept);
@@ -89,25 +89,25 @@ pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), ToolErr
     let first = first.ok_or_else(|| failed("the application has no directory service"))?;
     let replaced = open(first)?.all_replaced();
     // The client of an aborted move may take a moment to end.
-    let lock = fs::File::open(&replaced).map_err(not_replaced)?;
-    lock.lock().map_err(not_replaced)?;
-    let arriving = replaced.join(ARRIVING);
-    remove_if_present(&arriving).map_err(not_replaced)?;
+    let lock = fs::File::open(&replaced).map_err(replace_error)?;
+    lock.lock().map_err(replace_error)?;
+    let incoming = replaced.join(INCOMING);
+    remove_if_present(&incoming).map_err(replace_error)?;
     if let ClientTask::Unpack | ClientTask::Receive = task {
-        let received = receive(task, &arriving, paths);
-        let removed = remove_if_present(&arriving).map_err(not_replaced);
+        let received = receive(task, &incoming, paths);
+        let removed = remove_if_present(&incoming).map_err(replace_error);
         return received.and(removed);
     }
     let mut parts: Vec<Part> = paths.iter().filter_map(|path| Part::named(path)).collect();
     parts.extend(Part::named(&replaced));
     if task == ClientTask::Send {
         let output = io::BufWriter::new(io::stdout().lock());
-        moment::stream::send(parts, io::stdin().lock(), output).map_err(not_copied)?;
+        moment::stream::send(parts, io::stdin().lock(), output).map_err(copy_error)?;
     } else {
         // The application has stopped, so its databases need no copies.
         archive::pack(
             &parts,
-            &Copies::new().map_err(not_copied)?,
+            &Copies::new().map_err(copy_error)?,
             io::stdout().lock(),
         )?;
     }
@@ -118,7 +118,7 @@ pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), ToolErr
 
 /// The last line on standard error tells the leader how the files were read.
 fn back_up(path: &Path) -> Result<(), ToolError> {
-    let scratch = tempfile::tempdir().map_err(not_copied)?;
+    let scratch = tempfile::tempdir().map_err(copy_error)?;
     let copy = scratch.path().join("files");
     let copied = if !super::directories()?.iter().any(|local| local == path) {
         Err(io::Error::other("they are on shared storage"))
@@ -134,16 +134,16 @@ fn back_up(path: &Path) -> Result<(), ToolError> {
             export(path).map(|()| FileConsistency::Live(error.to_string()))
         }
     };
-    writeln!(io::stderr(), "{}", serde_json::json!(consistency?)).map_err(not_copied)
+    writeln!(io::stderr(), "{}", serde_json::json!(consistency?)).map_err(copy_error)
 }
 
 fn export(path: &Path) -> Result<(), ToolError> {
     let part = Part::all_of(path);
-    let mut copies = Copies::new().map_err(not_copied)?;
+    let mut copies = Copies::new().map_err(copy_error)?;
     match copies.add_databases_of(&part).first() {
         // A schedule would delete backups of the undamaged database to make room for this one.
-        Some((database, why)) => Err(failed(format!(
-            "could not copy the SQLite database `{}`: {why}",
+        Some((database, reason)) => Err(failed(format!(
+            "could not copy the SQLite database `{}`: {reason}",
             database.display()
         ))),
         None => archive::pack(&[part], &copies, io::stdout().lock()),
@@ -155,39 +155,40 @@ fn import(path: &Path) -> Result<(), ToolError> {
     let files = open(path)?;
     files.with_scratch(|scratch| {
         let [new, old] = ["new", "old"].map(|name| scratch.join(name));
-        let made = fs::create_dir(&new).and_then(|()| fs::create_dir(&old));
-        made.map_err(not_replaced)?;
+        let created = fs::create_dir(&new).and_then(|()| fs::create_dir(&old));
+        created.map_err(replace_error)?;
         unpack(&new)?;
         merge::merge(&new, files.live(), &old)
     })
 }
 
-fn receive(task: ClientTask, arriving: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
-    fs::create_dir(arriving).map_err(not_replaced)?;
+fn receive(task: ClientTask, incoming: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
+    fs::create_dir(incoming).map_err(replace_error)?;
     if task == ClientTask::Unpack {
-        return unpack(arriving).and_then(|()| arrive(arriving, paths));
+        return unpack(incoming).and_then(|()| install_incoming(incoming, paths));
     }
-    let copy = arriving.join("files");
-    moment::stream::receive(&copy, io::stdin().lock(), io::stdout()).map_err(not_copied)?;
-    arrive(&copy, paths)
+    let copy = incoming.join("files");
+    moment::stream::receive(&copy, io::stdin().lock(), io::stdout()).map_err(copy_error)?;
+    install_incoming(&copy, paths)
 }
 
 /// Puts the files from another machine in place. They replace any that are left here from an earlier move.
-fn arrive(arriving: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
+fn install_incoming(incoming: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
     let mut replaced = PathBuf::new();
     for path in paths {
         let files = open(path)?;
-        let packed = arriving.join(path.file_name().unwrap_or_default());
-        files.replace(|new| carry(&packed, new).map_err(not_replaced))?;
+        let packed = incoming.join(path.file_name().unwrap_or_default());
+        files.replace(|new| force_rename(&packed, new).map_err(replace_error))?;
         replaced = files.all_replaced();
     }
-    let kept = arriving.join(replaced.file_name().unwrap_or_default());
-    for directory in fs::read_dir(kept).into_iter().flatten().flatten() {
-        let place = replaced.join(directory.file_name());
-        let moved = remove_if_present(&place).and_then(|()| carry(&directory.path(), &place));
-        moved.map_err(not_replaced)?;
+    let old_files = incoming.join(replaced.file_name().unwrap_or_default());
+    for directory in fs::read_dir(old_files).into_iter().flatten().flatten() {
+        let target = replaced.join(directory.file_name());
+        let moved =
+            remove_if_present(&target).and_then(|()| force_rename(&directory.path(), &target));
+        moved.map_err(replace_error)?;
     }
-    sync(&replaced).map_err(not_replaced)
+    sync(&replaced).map_err(replace_error)
 }
 
 fn unpack(directory: &Path) -> Result<(), ToolError> {
@@ -214,13 +215,13 @@ fn open(path: &Path) -> Result<KeptFiles, ToolError> {
     KeptFiles::open(path).map_err(|error| failed(format!("could not open the directory: {error}")))
 }
 
-fn tell_size(files: &KeptFiles, number: u64) -> Result<(), ToolError> {
-    let told = writeln!(
+fn print_size(files: &KeptFiles, number: u64) -> Result<(), ToolError> {
+    let written = writeln!(
         io::stdout(),
         "{}",
-        host::directory_size(&files.kept(number))
+        host::directory_size(&files.replaced_path(number))
     );
-    told.map_err(|error| {
+    written.map_err(|error| {
         failed(format!(
             "could not write the size of the old files: {error}"
         ))
@@ -228,12 +229,12 @@ fn tell_size(files: &KeptFiles, number: u64) -> Result<(), ToolError> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-fn not_copied(error: io::Error) -> ToolError {
+fn copy_error(error: io::Error) -> ToolError {
     failed(format!("could not copy the files: {error}"))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-fn not_replaced(error: io::Error) -> ToolError {
+fn replace_error(error: io::Error) -> ToolError {
     failed(format!("could not replace the files: {error}"))
 }
 

@@ -18,7 +18,7 @@ use std::io::{self, Read, Write};
 use self::completeness::Completeness;
 use self::databases::Databases;
 use self::lexer::Dialect;
-use self::script::{Piece, Script, ScriptError, StatementEnd, count_lines};
+use self::script::{Fragment, Script, ScriptError, StatementEnd, count_lines};
 use self::statement::Statement;
 
 /// How statements begin that only have data. Rules never see them.
@@ -46,13 +46,13 @@ pub(super) trait Rules {
     const HAS_ROWS: bool = true;
 
     /// Decides about a statement, of which `head` is [`Statement::head`]. An error says why it cannot be imported.
-    fn judge(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String>;
+    fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String>;
 
     /// Decides about a line for the client.
-    fn judge_command(&self, line: &str) -> Result<Decision, String>;
+    fn decide_command(&self, line: &str) -> Result<Decision, String>;
 
     /// Sees a statement that only has data.
-    fn see_data(&mut self, _statement: &Statement<'_>) {}
+    fn observe_data(&mut self, _statement: &Statement<'_>) {}
 
     /// Further information about an error of the server.
     fn explain(&self, _reason: &str) -> Option<String> {
@@ -60,7 +60,7 @@ pub(super) trait Rules {
     }
 
     /// A message for the user after a successful import.
-    fn notes(&self) -> Vec<String>;
+    fn notices(&self) -> Vec<String>;
 }
 
 /// Other rules, but without any rows.
@@ -70,20 +70,20 @@ impl<R: Rules> Rules for SchemaOnly<'_, R> {
     const DIALECT: Dialect = R::DIALECT;
     const HAS_ROWS: bool = false;
 
-    fn judge(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
+    fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
         // `lowrite` writes a piece of a large object.
         if head.starts_with("COPY ") || head.starts_with("SELECT PG_CATALOG . LOWRITE ") {
             return Ok(Decision::LeaveOut);
         }
-        self.0.judge(statement, head)
+        self.0.decide(statement, head)
     }
 
-    fn judge_command(&self, line: &str) -> Result<Decision, String> {
-        self.0.judge_command(line)
+    fn decide_command(&self, line: &str) -> Result<Decision, String> {
+        self.0.decide_command(line)
     }
 
-    fn notes(&self) -> Vec<String> {
-        self.0.notes()
+    fn notices(&self) -> Vec<String> {
+        self.0.notices()
     }
 }
 
@@ -123,16 +123,18 @@ pub(super) fn copy<R: Rules>(
 ) -> Result<(), CopyError> {
     let mut script = Script::new(R::DIALECT, input);
     let mut progress = ImportProgress::default();
-    while let Some(piece) = script.next()? {
-        let decision = progress.judge(&piece, rules);
+    while let Some(fragment) = script.next()? {
+        let decision = progress.decide(&fragment, rules);
         let decision = decision.map_err(CopyError::Refused)?;
         let text = match &decision {
-            Decision::Keep => piece.text(),
+            Decision::Keep => fragment.text(),
             Decision::Replace(text) => text,
-            Decision::LeaveOut | Decision::Database(_) => &vec![b'\n'; count_lines(piece.text())],
+            Decision::LeaveOut | Decision::Database(_) => {
+                &vec![b'\n'; count_lines(fragment.text())]
+            }
         };
         output.write_all(text)?;
-        if let Piece::Statement(statement) = piece
+        if let Fragment::Statement(statement) = fragment
             && statement.end == StatementEnd::AtEndOfScript
         {
             let delimiter = [b"\n", &statement.lexer.delimiter[..]].concat();
@@ -151,34 +153,40 @@ struct ImportProgress {
     transaction: Option<u64>,
     has_statements: bool,
     /// True if the last statement was left out, and its rows must be too.
-    is_leaving_out: bool,
+    is_skipping: bool,
 }
 
 impl ImportProgress {
-    fn judge<R: Rules>(&mut self, piece: &Piece<'_>, rules: &mut R) -> Result<Decision, String> {
-        let (decision, line) = match piece {
-            Piece::Space(_) => return Ok(Decision::Keep),
-            Piece::More(_) if !self.is_leaving_out => return Ok(Decision::Keep),
-            Piece::More(_) => return Ok(Decision::LeaveOut),
-            Piece::Comment(text) => {
-                self.complete.see(&String::from_utf8_lossy(text));
+    fn decide<R: Rules>(
+        &mut self,
+        fragment: &Fragment<'_>,
+        rules: &mut R,
+    ) -> Result<Decision, String> {
+        let (decision, line) = match fragment {
+            Fragment::Space(_) => return Ok(Decision::Keep),
+            Fragment::More(_) if !self.is_skipping => return Ok(Decision::Keep),
+            Fragment::More(_) => return Ok(Decision::LeaveOut),
+            Fragment::Comment(text) => {
+                self.complete.observe(&String::from_utf8_lossy(text));
                 return Ok(Decision::LeaveOut);
             }
-            Piece::Command(text, line) => {
+            Fragment::Command(text, line) => {
                 let text = String::from_utf8_lossy(text);
-                (rules.judge_command(text.trim()), *line)
+                (rules.decide_command(text.trim()), *line)
             }
-            Piece::Statement(statement) => (self.judge_statement(statement, rules), statement.line),
+            Fragment::Statement(statement) => {
+                (self.decide_statement(statement, rules), statement.line)
+            }
         };
-        let decision = decision.map_err(|why| format!("line {line}: {why}"))?;
-        self.is_leaving_out = decision == Decision::LeaveOut;
+        let decision = decision.map_err(|reason| format!("line {line}: {reason}"))?;
+        self.is_skipping = decision == Decision::LeaveOut;
         if let Decision::Database(name) = &decision {
             self.databases.change(name);
         }
         Ok(decision)
     }
 
-    fn judge_statement<R: Rules>(
+    fn decide_statement<R: Rules>(
         &mut self,
         statement: &Statement<'_>,
         rules: &mut R,
@@ -190,7 +198,7 @@ impl ImportProgress {
         } else {
             statement.head()
         };
-        let begins = |begin: &&str| head.starts_with(*begin);
+        let has_prefix = |begin: &&str| head.starts_with(*begin);
         // A single line that a person typed also works without a semicolon.
         let last_line = statement.line + count_lines(statement.text.trim_ascii_end()) as u64;
         if statement.end == StatementEnd::AtEndOfScript && last_line > 1 {
@@ -200,22 +208,22 @@ impl ImportProgress {
         }
         if is_data {
             self.databases.use_current()?;
-            rules.see_data(statement);
+            rules.observe_data(statement);
             return Ok(if R::HAS_ROWS {
                 Decision::Keep
             } else {
                 Decision::LeaveOut
             });
         }
-        self.complete.see(&head);
-        if BEGIN.iter().any(begins) {
+        self.complete.observe(&head);
+        if BEGIN.iter().any(has_prefix) {
             self.transaction = Some(statement.line);
-        } else if END.iter().any(begins) {
+        } else if END.iter().any(has_prefix) {
             self.transaction = None;
         }
-        let decision = rules.judge(statement, &head)?;
+        let decision = rules.decide(statement, &head)?;
         let is_used = matches!(decision, Decision::Keep | Decision::Replace(_));
-        if is_used && !PREAMBLE.iter().any(begins) {
+        if is_used && !PREAMBLE.iter().any(has_prefix) {
             self.databases.use_current()?;
         }
         Ok(decision)
@@ -255,8 +263,11 @@ mod tests {
     fn import(mut rules: impl Rules, dump: &str) -> Result<(String, Vec<String>), String> {
         let mut output = Vec::new();
         match copy(dump.as_bytes(), &mut rules, &mut output) {
-            Ok(()) => Ok((String::from_utf8_lossy(&output).into_owned(), rules.notes())),
-            Err(CopyError::Refused(why)) => Err(why),
+            Ok(()) => Ok((
+                String::from_utf8_lossy(&output).into_owned(),
+                rules.notices(),
+            )),
+            Err(CopyError::Refused(reason)) => Err(reason),
             Err(CopyError::ClientEnded) => panic!("it takes everything"),
         }
     }
@@ -304,8 +315,8 @@ mod tests {
             format!("CREATE TABLE IF NOT EXISTS a (t text DEFAULT '{text}');\nDO $a${text}$a$;\n");
 
         for dump in [&rows, &copy, &body] {
-            let (sql, notes) = import(Postgres::new(POSTGRES), dump).unwrap();
-            assert_eq!((&sql, notes), (dump, Vec::new()));
+            let (sql, notices) = import(Postgres::new(POSTGRES), dump).unwrap();
+            assert_eq!((&sql, notices), (dump, Vec::new()));
         }
         let procedure = format!("CREATE PROCEDURE a() SELECT '{text}';\n");
         for dump in [&rows, &procedure] {
@@ -384,11 +395,11 @@ mod tests {
         };
         let mode = |modes: &str| format!("/*!50003 SET sql_mode = '{modes}' */ ;\n");
 
-        let (sql, notes) = import(Mysql::new(MARIADB), &table("utf8mb4_0900_ai_ci")).unwrap();
+        let (sql, notices) = import(Mysql::new(MARIADB), &table("utf8mb4_0900_ai_ci")).unwrap();
 
         assert_eq!(sql, table("utf8mb4_uca1400_nopad_ai_ci"));
         assert_eq!(
-            notes,
+            notices,
             [
                 "the server has no collation `utf8mb4_0900_ai_ci`: used `utf8mb4_uca1400_nopad_ai_ci` instead"
             ]
@@ -443,17 +454,17 @@ mod tests {
             refused(import(Postgres::new(POSTGRES), postgres)),
             "accepted"
         );
-        let why = refused(import(
+        let reason = refused(import(
             Postgres::new(POSTGRES),
             &format!("{postgres}\\connect blog\nCREATE TABLE a ();\n"),
         ));
         assert!(
-            why.contains("line 7: the dump has several databases, `shop` and `blog`"),
-            "{why}"
+            reason.contains("line 7: the dump has several databases, `shop` and `blog`"),
+            "{reason}"
         );
         let mysql =
             "USE `shop`;\nINSERT INTO a VALUES (1);\nUSE `blog`;\nINSERT INTO a VALUES (1);\n";
-        let why = refused(import(Mysql::new(MARIADB), mysql));
-        assert!(why.contains("`shop` and `blog`"), "{why}");
+        let reason = refused(import(Mysql::new(MARIADB), mysql));
+        assert!(reason.contains("`shop` and `blog`"), "{reason}");
     }
 }

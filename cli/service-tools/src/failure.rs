@@ -15,12 +15,12 @@ const RULE: &str = "--------------";
 const STATEMENT: &str = "STATEMENT:  ";
 const WARNING: &str = "WARNING:  ";
 /// Text that the import itself adds to a dump.
-const OURS: &str = "pg_temp.pm_";
+const HELPER_PREFIX: &str = "pg_temp.pm_";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ClientFailure {
     /// The line number in the dump, as text.
-    place: String,
+    location: String,
     reason: String,
     statement: String,
 }
@@ -31,7 +31,7 @@ impl ClientFailure {
         let mut failure = Self::default();
         let (mut is_statement, mut is_last) = (false, false);
         while let Some(line) = read_line(&mut from)? {
-            let (place, text) = split_place(&line);
+            let (location, text) = split_location(&line);
             if let Some(begin) = text.strip_prefix(STATEMENT).filter(|_| !is_last) {
                 failure.statement = begin.to_owned();
                 (is_statement, is_last) = (true, true);
@@ -40,13 +40,13 @@ impl ClientFailure {
             } else if text == RULE {
                 is_statement = !is_statement;
             } else if text.starts_with("ERROR") {
-                failure.place = place;
+                failure.location = location;
                 failure.reason = text.trim_start_matches("ERROR:  ").to_owned();
                 is_statement = false;
             } else if is_statement {
                 failure.add_to_statement(text);
             } else if let Some(warning) = text.strip_prefix(WARNING) {
-                warn(&format!("{place}{warning}"));
+                warn(&format!("{location}{warning}"));
             } else if failure.reason.len() < REASON_BYTES && !text.contains("pg_temp") {
                 failure.reason = format!("{}\n{text}", failure.reason);
             }
@@ -68,10 +68,10 @@ impl ClientFailure {
 impl fmt::Display for ClientFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let statement = self.statement.trim();
-        if statement.contains(OURS) {
+        if statement.contains(HELPER_PREFIX) {
             return f.write_str(self.reason());
         }
-        write!(f, "{}{}", self.place, self.reason())?;
+        write!(f, "{}{}", self.location, self.reason())?;
         let mut shown: String = statement.chars().take(STATEMENT_CHARACTERS).collect();
         if shown.len() < statement.len() {
             shown.push('…');
@@ -95,11 +95,11 @@ fn read_line(from: &mut impl BufRead) -> io::Result<Option<String>> {
 }
 
 /// Replaces a prefix such as `psql:<stdin>:12: ` with `line 12: `.
-fn split_place(line: &str) -> (String, &str) {
-    let place = line
+fn split_location(line: &str) -> (String, &str) {
+    let location = line
         .strip_prefix("psql:<stdin>:")
         .and_then(|rest| rest.split_once(": "));
-    match place {
+    match location {
         Some((number, text)) => (format!("line {number}: "), text),
         None => (String::new(), line),
     }
@@ -109,11 +109,12 @@ fn split_place(line: &str) -> (String, &str) {
 mod tests {
     use super::*;
 
-    fn read(said: &str) -> (String, Vec<String>) {
+    fn read(stderr: &str) -> (String, Vec<String>) {
         let mut warnings = Vec::new();
-        let failure =
-            ClientFailure::read(said.as_bytes(), |warning| warnings.push(warning.to_owned()))
-                .unwrap();
+        let failure = ClientFailure::read(stderr.as_bytes(), |warning| {
+            warnings.push(warning.to_owned());
+        })
+        .unwrap();
         (failure.to_string(), warnings)
     }
 

@@ -8,8 +8,8 @@ use std::io::{self, BufReader, Cursor, Read};
 use flate2::bufread::MultiGzDecoder;
 
 /// How much of a file is enough to recognize it.
-const BEGINNING_BYTES: u64 = 4 * 1024;
-const GZIP: &[u8] = &[0x1f, 0x8b];
+const PEEK_BYTES: u64 = 4 * 1024;
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The first bytes of archives that `pg_dump` makes with `--format=custom` and `--format=tar`.
 const ARCHIVES: [&[u8]; 2] = [b"PGDMP", b"toc.dat\0"];
 /// The first bytes of files that must be decompressed first.
@@ -63,42 +63,42 @@ pub(super) enum DumpFile {
 
 /// Recognizes a file for a database with this protocol.
 pub(super) fn open(file: impl Read + Send + 'static, protocol: &str) -> io::Result<DumpFile> {
-    let (mut beginning, mut input) = look(Box::new(file))?;
-    if beginning.starts_with(GZIP) {
-        let unpacked = MultiGzDecoder::new(BufReader::new(input));
-        (beginning, input) = look(Box::new(unpacked))?;
+    let (mut head, mut input) = peek(Box::new(file))?;
+    if head.starts_with(GZIP_MAGIC) {
+        let decoder = MultiGzDecoder::new(BufReader::new(input));
+        (head, input) = peek(Box::new(decoder))?;
     }
-    if ARCHIVES.iter().any(|begin| beginning.starts_with(begin)) && protocol == "pgsql" {
+    if ARCHIVES.iter().any(|prefix| head.starts_with(prefix)) && protocol == "pgsql" {
         return Ok(DumpFile::Archive(input));
     }
-    let (beginning, input) = look(encoding::decode(&beginning, input)?)?;
-    match other(&beginning, protocol) {
+    let (head, input) = peek(encoding::decode(&head, input)?)?;
+    match other(&head, protocol) {
         None => Ok(DumpFile::Sql(input)),
         Some(what) => Err(io::Error::other(format!("this file is {what}"))),
     }
 }
 
 /// The format of a file that is not SQL for this kind of database.
-fn other(beginning: &[u8], protocol: &str) -> Option<String> {
-    let packed = PACKED
-        .iter()
-        .find(|(begin, _)| beginning.starts_with(begin));
+fn other(head: &[u8], protocol: &str) -> Option<String> {
+    let packed = PACKED.iter().find(|(prefix, _)| head.starts_with(prefix));
     if let Some((_, name)) = packed {
         return Some(format!("compressed with {name}: unpack it first"));
     }
-    let text = String::from_utf8_lossy(beginning);
+    let text = String::from_utf8_lossy(head);
     let text = text.trim_start();
-    let small = text.to_ascii_lowercase();
-    let other = OTHERS.iter().find(|(begin, _)| small.starts_with(begin));
+    let lowercase = text.to_ascii_lowercase();
+    let other = OTHERS
+        .iter()
+        .find(|(prefix, _)| lowercase.starts_with(prefix));
     if let Some((_, what)) = other {
         return Some((*what).to_owned());
     }
-    let has_line = |begin: &str| {
+    let has_line = |prefix: &str| {
         text.lines()
             .take(DUMP_LINES)
-            .any(|line| line.starts_with(begin))
+            .any(|line| line.starts_with(prefix))
     };
-    match DUMPS.iter().find(|(begin, _)| has_line(begin)) {
+    match DUMPS.iter().find(|(prefix, _)| has_line(prefix)) {
         Some((_, "mysql")) if protocol == "pgsql" => Some(
             "a dump of MySQL, but the database is PostgreSQL: pgloader can convert it".to_owned(),
         ),
@@ -132,14 +132,14 @@ fn is_table(text: &str) -> bool {
 }
 
 /// Returns the beginning of a file, and a reader for all of it.
-fn look(mut file: Box<dyn Read + Send>) -> io::Result<(Vec<u8>, Box<dyn Read + Send>)> {
-    let mut beginning = Vec::new();
+fn peek(mut file: Box<dyn Read + Send>) -> io::Result<(Vec<u8>, Box<dyn Read + Send>)> {
+    let mut head = Vec::new();
     file.by_ref()
-        .take(BEGINNING_BYTES)
-        .read_to_end(&mut beginning)
+        .take(PEEK_BYTES)
+        .read_to_end(&mut head)
         .map_err(|error| io::Error::other(format!("could not read the input: {error}")))?;
-    let whole = Cursor::new(beginning.clone()).chain(file);
-    Ok((beginning, Box::new(whole)))
+    let reader = Cursor::new(head.clone()).chain(file);
+    Ok((head, Box::new(reader)))
 }
 
 #[cfg(test)]
@@ -173,15 +173,15 @@ mod tests {
             "-- Müller\nINSERT INTO a VALUES ('{}');\n",
             "🙂x".repeat(30_000)
         );
-        let marked = format!("\u{feff}{dump}");
+        let with_bom = format!("\u{feff}{dump}");
         let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-        packed.write_all(marked.as_bytes()).unwrap();
+        packed.write_all(with_bom.as_bytes()).unwrap();
         let files = [
             dump.clone().into_bytes(),
-            marked.clone().into_bytes(),
+            with_bom.clone().into_bytes(),
             packed.finish().unwrap(),
-            utf_16(&marked, u16::to_le_bytes),
-            utf_16(&marked, u16::to_be_bytes),
+            utf_16(&with_bom, u16::to_le_bytes),
+            utf_16(&with_bom, u16::to_be_bytes),
             utf_16(&dump, u16::to_le_bytes),
             dump.replace('\n', "\r").into_bytes(),
         ];
@@ -214,27 +214,27 @@ mod tests {
 
     #[test]
     fn files_that_are_no_dump_are_named() {
-        let why = |file: &[u8]| read(file, "pgsql").unwrap_err();
+        let reason = |file: &[u8]| read(file, "pgsql").unwrap_err();
         assert_eq!(
-            why(b"\xfd7zXZ\0\0"),
+            reason(b"\xfd7zXZ\0\0"),
             "this file is compressed with xz: unpack it first"
         );
         assert_eq!(
-            why(b"PK\x03\x04.."),
+            reason(b"PK\x03\x04.."),
             "this file is compressed with zip: unpack it first"
         );
-        assert!(why(b"SQLite format 3\0").contains("SQLite"));
-        assert!(why(b"REDIS0011").contains("Redis"));
-        assert!(why(b"\n<!DOCTYPE html><html>").contains("HTML"));
-        assert!(why(b"id;name\n1;a\n").contains("CSV"));
-        assert!(why(b"\"id\",\"name\"\n1,a\n").contains("CSV"));
-        assert!(why(b"-- MySQL dump 10.13\n").contains("of MySQL"));
+        assert!(reason(b"SQLite format 3\0").contains("SQLite"));
+        assert!(reason(b"REDIS0011").contains("Redis"));
+        assert!(reason(b"\n<!DOCTYPE html><html>").contains("HTML"));
+        assert!(reason(b"id;name\n1;a\n").contains("CSV"));
+        assert!(reason(b"\"id\",\"name\"\n1,a\n").contains("CSV"));
+        assert!(reason(b"-- MySQL dump 10.13\n").contains("of MySQL"));
         assert!(
             read(b"PGDMP...", "mysql")
                 .unwrap_err()
                 .contains("of PostgreSQL")
         );
-        assert_eq!(why(b"PGDMP..."), "an archive");
+        assert_eq!(reason(b"PGDMP..."), "an archive");
         for sql in [
             "BEGIN;\nCOMMIT;\n",
             "SELECT\t1,\n\t2;\n",

@@ -30,7 +30,7 @@ pub struct ClientArguments {
     /// The service.
     service: Option<ServiceName>,
     #[command(flatten)]
-    beside: DataBeside,
+    beside: DataSelector,
 }
 
 /// A task for the client of a service.
@@ -70,7 +70,7 @@ pub enum ClientTask {
 
 /// Selects data next to the live data, for the client of a service. `pm service` never shows these numbers.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct DataBeside {
+pub(crate) struct DataSelector {
     /// Use this database of the same server instead of the service's own. `restore` expects it to be empty.
     #[arg(long, value_name = "NAME")]
     database: Option<String>,
@@ -100,33 +100,33 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
     let ClientArguments {
         task,
         service,
-        beside,
+        beside: selector,
     } = arguments;
     let task = *task;
     if let ClientTask::Pack | ClientTask::Unpack | ClientTask::Send | ClientTask::Receive = task {
         return directory::run_all(task, &directories()?);
     }
-    match (find(task, service.as_ref())?, beside.database.clone()) {
-        (Service::Database(database), None) => match beside.with {
+    match (find(task, service.as_ref())?, selector.database.clone()) {
+        (Service::Database(database), None) => match selector.with {
             Some(order) => database.copy(order).run(task),
             None => database.run(task),
         },
-        (Service::Database(database), Some(name)) if beside.schema => {
+        (Service::Database(database), Some(name)) if selector.schema => {
             database::test_restore::restore(&database.other(name), TestDepth::Schema)
         }
         (Service::Database(database), Some(name)) => database.other(name).run(task),
         (Service::Directory(_) | Service::Bucket, Some(_)) => {
             Err(failed("`--database` is for databases only"))
         }
-        (Service::Directory(path), None) => directory::run(task, &path, beside),
+        (Service::Directory(path), None) => directory::run(task, &path, selector),
         (Service::Bucket, None) => Err(failed(
             "the service is a bucket: use an S3 client with the key in the application's variables",
         )),
     }
 }
 
-fn failed(why: impl Into<String>) -> ToolError {
-    ToolError::new("use the service", why)
+fn failed(reason: impl Into<String>) -> ToolError {
+    ToolError::new("use the service", reason)
 }
 
 /// The services that the application has.
@@ -177,7 +177,7 @@ fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolE
     services.retain(|(name, service)| match wanted {
         Some(wanted) => name == wanted.as_str(),
         None => match service {
-            Service::Database(database) => database.can(task),
+            Service::Database(database) => database.supports(task),
             Service::Directory(_) | Service::Bucket => false,
         },
     });

@@ -34,7 +34,7 @@ impl IncompleteLine {
         let literal = words.iter().map(ToString::to_string).collect();
         let mut root = Arguments::definition();
         root.build();
-        let lines = std::iter::once(literal).chain(other_platforms::readings(&words));
+        let lines = std::iter::once(literal).chain(other_platforms::interpretations(&words));
         lines
             .filter_map(|words| Self::find_gap(&root, words))
             .find(|line| line.with("any").is_some())

@@ -45,7 +45,7 @@ const ADVICE: [(&str, &str); 4] = [
 const TARGETS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];
 
 /// The command lines that `words` may stand for, the most likely first. The first word is the program.
-pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
+pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
     let owned = |words: Vec<&str>| words.into_iter().map(str::to_owned).collect();
     let [program, typed @ ..] = words else {
         return Vec::new();
@@ -76,7 +76,7 @@ pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
         .unwrap_or_default();
     let mut line = [
         verb,
-        with_our_flags(renamed.map_or(typed, |(_, rest)| rest)),
+        translate_flags(renamed.map_or(typed, |(_, rest)| rest)),
     ]
     .concat();
 
@@ -118,12 +118,12 @@ pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
 }
 
 /// The rest of the words, if they have this beginning.
-fn after<'a>(words: &'a [&'a str], beginning: &str) -> Option<&'a [&'a str]> {
-    let (first, rest) = words.split_at_checked(beginning.split(' ').count())?;
-    (first.join(" ") == beginning).then_some(rest)
+fn after<'a>(words: &'a [&'a str], prefix: &str) -> Option<&'a [&'a str]> {
+    let (first, rest) = words.split_at_checked(prefix.split(' ').count())?;
+    (first.join(" ") == prefix).then_some(rest)
 }
 
-fn with_our_flags<'a>(words: &[&'a str]) -> Vec<&'a str> {
+fn translate_flags<'a>(words: &[&'a str]) -> Vec<&'a str> {
     let next = words.iter().skip(1).map(Some).chain([None]);
     let ours = words.iter().zip(next).map(|(word, next)| match *word {
         "--json" => "--format=json",
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn commands_of_other_platforms_do_what_users_mean() {
-        for (typed, meant) in [
+        for (typed, expected) in [
             ("ps", "status"),
             ("ps -a shop --json", "status shop --format json"),
             ("config:set A=1 B=2 --app shop", "env set shop A=1 B=2"),
@@ -162,13 +162,13 @@ mod tests {
             ("run -a shop -- curl -o f", "run shop -- curl -o f"),
             ("run shop --type jobs ls", "run shop --type jobs -- ls"),
         ] {
-            assert_eq!(parsed(typed).unwrap(), parsed(meant).unwrap(), "{typed}");
+            assert_eq!(parsed(typed).unwrap(), parsed(expected).unwrap(), "{typed}");
         }
     }
 
     #[test]
     fn other_commands_name_ours_or_keep_their_error() {
-        for (typed, said) in [
+        for (typed, expected) in [
             ("stop shop", "pm scale APP web=0"),
             ("config", "pm env list"),
             ("logs shop --nonsense", "--nonsense"),
@@ -176,7 +176,7 @@ mod tests {
             ("run shop rake --workspace test", "rake"),
         ] {
             let error = parsed(typed).unwrap_err();
-            assert!(error.contains(said), "{typed}: {error}");
+            assert!(error.contains(expected), "{typed}: {error}");
         }
     }
 }

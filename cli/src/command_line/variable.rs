@@ -43,9 +43,9 @@ pub(super) fn name_source(mut error: Error, command: &Command, words: &[OsString
 /// The flag that an error names, as `--workspace <STUB>`.
 fn find<'a>(command: &'a Command, named: &str) -> Option<&'a Arg> {
     let name = named.strip_prefix("--")?.split([' ', '=', '[']).next()?;
-    let mut own = command.get_arguments();
-    let own = own.find(|flag| flag.get_long() == Some(name));
-    own.or_else(|| {
+    let mut arguments = command.get_arguments();
+    let arguments = arguments.find(|flag| flag.get_long() == Some(name));
+    arguments.or_else(|| {
         let mut verbs = command.get_subcommands();
         verbs.find_map(|verb| find(verb, named))
     })

@@ -10,7 +10,7 @@ use clap::{Args, ValueHint};
 use crate::configuration;
 use crate::configuration::flags::{ConfigurationArguments, NodeArguments};
 use crate::error::CommandError;
-use crate::terminal::output::{Output, word};
+use crate::terminal::output::{Output, variant_name};
 use crate::terminal::progress::write_stderr;
 use crate::terminal::value;
 
@@ -52,11 +52,11 @@ pub(crate) fn run(arguments: AgentArguments, output: Output) -> Result<(), Comma
         verbose,
         stop,
     } = arguments;
-    let mut given = NodeSettings::from(typed);
+    let mut overrides = NodeSettings::from(typed);
     if let Some(path) = join_file {
-        given.join = Some(token_in(&path)?);
+        overrides.join = Some(read_token(&path)?);
     }
-    let settings = configuration::settings(&configuration, given.clone())?;
+    let settings = configuration::settings(&configuration, overrides.clone())?;
     let directory = configuration::data_directory(&settings);
     if stop {
         let directory = NodeDirectory::lock_existing(&directory)?;
@@ -72,12 +72,12 @@ pub(crate) fn run(arguments: AgentArguments, output: Output) -> Result<(), Comma
     process::run(
         &log,
         verbose,
-        agent::run(directory, options, given, announce),
+        agent::run(directory, options, overrides, announce),
     )
 }
 
 /// Reads the join token from a file, which keeps it out of the list of processes.
-fn token_in(path: &Path) -> Result<String, CommandError> {
+fn read_token(path: &Path) -> Result<String, CommandError> {
     let mut text = String::new();
     File::open(path)
         .and_then(|file| file.take(TOKEN_FILE_MAX_BYTES).read_to_string(&mut text))
@@ -102,7 +102,7 @@ fn announce(node: &RunningNode, output: Output) -> Result<(), CommandError> {
     if output.is_json() {
         return output.result(&node.addresses, |_| String::new());
     }
-    let roles: Vec<String> = node.roles.iter().map(word).collect();
+    let roles: Vec<String> = node.roles.iter().map(variant_name).collect();
     write_stderr(&format!(
         "Node {} of cluster {} runs: {}\nAPI     {}",
         node.addresses.node,

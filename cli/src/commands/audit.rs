@@ -45,7 +45,7 @@ pub(crate) async fn run(
         let now = now();
         let is_wanted = |change: &ChangeView| now.since(change.at) <= time.0;
         loop {
-            let page = ask(connection, &filter).await?;
+            let page = fetch_changes(connection, &filter).await?;
             filter.before = page.last().map(|change| change.id);
             let is_last = page.len() < 500 || !page.last().is_some_and(is_wanted);
             changes.extend(page.into_iter().filter(is_wanted));
@@ -54,25 +54,25 @@ pub(crate) async fn run(
             }
         }
     } else {
-        changes = ask(connection, &filter).await?;
+        changes = fetch_changes(connection, &filter).await?;
     }
     connection.output.result(&changes, |changes| {
-        let head = ["WHEN", "WHO", "FROM", "APPLICATION", "CHANGE"];
-        table(&head, changes.iter().map(row))
+        let header = ["WHEN", "WHO", "FROM", "APPLICATION", "CHANGE"];
+        table(&header, changes.iter().map(row))
     })
 }
 
-async fn ask(
+async fn fetch_changes(
     connection: &Connection,
     filter: &ChangeFilter,
 ) -> Result<Vec<ChangeView>, CommandError> {
-    let asked = connection.client.get(&LIST, (), filter).await;
-    asked.map_err(connection.failed(LIST.action))
+    let response = connection.client.get(&LIST, (), filter).await;
+    response.map_err(connection.failed(LIST.action))
 }
 
 fn row(change: &ChangeView) -> Vec<String> {
     let address = change.address.map(|address| address.to_string());
-    let place = match (&change.workspace, &change.application) {
+    let scope = match (&change.workspace, &change.application) {
         (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
         (Some(workspace), None) => workspace.to_string(),
         (None, _) => "-".to_owned(),
@@ -81,7 +81,7 @@ fn row(change: &ChangeView) -> Vec<String> {
         ago(change.at),
         change.by.clone(),
         address.unwrap_or_else(|| "-".to_owned()),
-        place,
+        scope,
         change.text.clone(),
     ]
 }

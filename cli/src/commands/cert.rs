@@ -81,7 +81,7 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
     match verb {
         CertVerb::List => {
             let view = view(connection).await?;
-            connection.output.result(&view, in_words)
+            connection.output.result(&view, describe)
         }
         CertVerb::Root => root(connection, &view(connection).await?),
         CertVerb::Authority(arguments) => set_authority(connection, arguments).await,
@@ -92,8 +92,8 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
                 key: Secret::new(key.as_deref().map_or_else(|| Ok(text.clone()), read)?),
                 chain: text,
             };
-            let doing = format!("use the certificate in {}", chain.display());
-            let added = connection.change(&ADD, (), &new, &doing).await?;
+            let action = format!("use the certificate in {}", chain.display());
+            let added = connection.change(&ADD, (), &new, &action).await?;
             connection.output.result(&added, |added| {
                 format!(
                     "Routers use it for {}. It {}: add the next one before then.",
@@ -111,8 +111,8 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
                     &format!("remove the certificate of `{hostname}`"),
                 )
                 .await?;
-            let nothing = serde_json::json!({});
-            connection.output.result(&nothing, |_| {
+            let empty = serde_json::json!({});
+            connection.output.result(&empty, |_| {
                 format!("Removed the certificate of `{hostname}`.")
             })
         }
@@ -126,8 +126,8 @@ async fn view(connection: &Connection) -> Result<CertificatesView, CommandError>
 fn root(connection: &Connection, view: &CertificatesView) -> Result<(), CommandError> {
     let authority = view.authority.as_ref();
     let Some(certificate) = authority.and_then(|one| one.certificate.clone()) else {
-        let why = "the cluster does not sign certificates itself";
-        let error = CommandError::new(code::NOT_FOUND, "print the root certificate", why);
+        let reason = "the cluster does not sign certificates itself";
+        let error = CommandError::new(code::NOT_FOUND, "print the root certificate", reason);
         return Err(error.next("`pm domain cert authority cluster` changes that"));
     };
     connection.output.result(&certificate, String::clone)
@@ -137,11 +137,11 @@ async fn set_authority(
     connection: &Connection,
     arguments: &AuthorityArguments,
 ) -> Result<(), CommandError> {
-    let doing = "choose the certificate authority";
-    let customer = |key_id: &String| -> Result<NewExternalAccount, CommandError> {
+    let action = "choose the certificate authority";
+    let account = |key_id: &String| -> Result<NewExternalAccount, CommandError> {
         Ok(NewExternalAccount {
             key_id: key_id.clone(),
-            key: Secrets::new(doing).ask(&format!("Key of {key_id}"))?,
+            key: Secrets::new(action).ask(&format!("Key of {key_id}"))?,
         })
     };
     let acme = |directory: &str| -> Result<NewAuthority, CommandError> {
@@ -150,7 +150,7 @@ async fn set_authority(
             email: arguments.email.clone(),
             roots: arguments.roots.as_deref().map(read).transpose()?,
             port: arguments.port,
-            customer: arguments.key_id.as_ref().map(customer).transpose()?,
+            customer: arguments.key_id.as_ref().map(account).transpose()?,
         })
     };
     let authority = match arguments.authority.trim() {
@@ -159,12 +159,12 @@ async fn set_authority(
         "letsencrypt" => Some(acme(LETS_ENCRYPT)?),
         url if url.starts_with("https://") => Some(acme(url)?),
         other => {
-            let why = format!("`{other}` is not an authority");
+            let reason = format!("`{other}` is not an authority");
             let next = "choose letsencrypt, cluster, none, or a URL that begins with https://";
-            return Err(CommandError::new(code::USAGE, doing, why).next(next));
+            return Err(CommandError::new(code::USAGE, action, reason).next(next));
         }
     };
-    let words = match &authority {
+    let message = match &authority {
         None => {
             "Certificates are no longer issued automatically. Existing ones work until they expire."
         }
@@ -177,17 +177,17 @@ async fn set_authority(
     };
     let request = AuthorityRequest { authority };
     connection
-        .change(&SET_AUTHORITY, (), &request, doing)
+        .change(&SET_AUTHORITY, (), &request, action)
         .await?;
-    let nothing = serde_json::json!({});
-    connection.output.result(&nothing, |_| words.to_owned())
+    let empty = serde_json::json!({});
+    connection.output.result(&empty, |_| message.to_owned())
 }
 
 fn names<'view>(names: impl Iterator<Item = &'view String>) -> String {
     names.map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
-fn in_words(view: &CertificatesView) -> String {
+fn describe(view: &CertificatesView) -> String {
     let mut text = match &view.authority {
         None => {
             "Certificates are not issued automatically: choose an authority with `pm domain cert authority`.\n".to_owned()

@@ -21,7 +21,7 @@ use serde::Serialize;
 use super::service::store;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
-use crate::terminal::output::{in_future, word};
+use crate::terminal::output::{in_future, variant_name};
 use crate::terminal::value::{self, NodeArgument, Time};
 
 #[derive(Debug, Subcommand)]
@@ -100,7 +100,7 @@ pub(crate) struct JoinCommand {
 impl JoinCommand {
     /// The command for a token that grants these roles.
     pub(crate) fn new(token: String, expires: Timestamp, roles: &[Role]) -> Self {
-        let roles: Vec<String> = roles.iter().map(word).collect();
+        let roles: Vec<String> = roles.iter().map(variant_name).collect();
         Self {
             join_command: format!("pm agent --roles {} --join {token}", roles.join(",")),
             token,

@@ -17,20 +17,20 @@ const HOSTNAME: &str = "paasmaker";
 /// Prints the console's URL, and opens it if there is a browser. Without one, the URL of a cluster on this machine
 /// signs the user in.
 pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
-    let is_here = connection.url.starts_with("http://");
-    let mut url = if is_here {
+    let is_local = connection.url.starts_with("http://");
+    let mut url = if is_local {
         local(&connection.url)
     } else {
         let cluster = connection.client.cluster().await;
         let cluster = cluster.map_err(connection.failed("ask for the address of the console"))?;
         format!("https://{HOSTNAME}.{}", cluster.hostname)
     };
-    if browser::is_here() && !connection.output.is_json() {
-        match is_here {
+    if browser::is_available() && !connection.output.is_json() {
+        match is_local {
             true => open_signed_in(&connection.client, &url).await,
             false => browser::open(&url),
         }
-    } else if is_here && !connection.output.is_json() {
+    } else if is_local && !connection.output.is_json() {
         let opened = connection.client.change(&OPEN_CONSOLE, (), &(), None).await;
         // Otherwise, the user can sign in there.
         if let Ok(opened) = opened {

@@ -70,11 +70,11 @@ async fn suspend(connection: &Connection, target: &CronTarget) -> Result<(), Com
     let CronTarget { application, name } = target;
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
-    let doing = format!("suspend cron `{name}` of `{application}`");
+    let action = format!("suspend cron `{name}` of `{application}`");
     connection
-        .change(&SUSPEND, view.id, &request, &doing)
+        .change(&SUSPEND, view.id, &request, &action)
         .await
-        .map_err(|error| point_to_list(error, &view))?;
+        .map_err(|error| suggest_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": true });
     connection.output.result(&result, |_| {
         format!(
@@ -87,11 +87,11 @@ async fn resume(connection: &Connection, target: &CronTarget) -> Result<(), Comm
     let CronTarget { application, name } = target;
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
-    let doing = format!("resume cron `{name}` of `{application}`");
+    let action = format!("resume cron `{name}` of `{application}`");
     connection
-        .change(&RESUME, view.id, &request, &doing)
+        .change(&RESUME, view.id, &request, &action)
         .await
-        .map_err(|error| point_to_list(error, &view))?;
+        .map_err(|error| suggest_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": false });
     connection.output.result(&result, |_| {
         format!(
@@ -153,7 +153,7 @@ async fn read_log(connection: &Connection, run: RunId) -> Result<Log, pacemaker_
 }
 
 /// If there is no such cron, points to the list of crons.
-fn point_to_list(error: CommandError, view: &ApplicationView) -> CommandError {
+fn suggest_list(error: CommandError, view: &ApplicationView) -> CommandError {
     if error.next.is_none() && error.code == "cron_not_found" {
         return error.next(format!(
             "`pm cron list {}` lists its crons",

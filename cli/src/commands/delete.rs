@@ -13,7 +13,7 @@ use super::service::has_final_backup;
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{typed_application, without_asking};
+use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 /// Arguments of `pm app delete`.
 #[derive(Debug, Args)]
@@ -43,11 +43,12 @@ pub(crate) async fn run(
         no_backup,
     } = arguments;
     let application = connection.application(name).await?;
-    let doing = format!("delete `{}`", application.name);
+    let action = format!("delete `{}`", application.name);
     if !yes {
-        confirm(&application, arguments, &doing)?;
+        confirm(&application, arguments, &action)?;
     }
-    if application.versions.is_empty() && unset_all(connection, name, &application, &doing).await? {
+    if application.versions.is_empty() && unset_all(connection, name, &application, &action).await?
+    {
         let output = connection.output;
         return output.result(&json!({}), |_| {
             format!("Deleted `{name}` and its settings.")
@@ -59,9 +60,9 @@ pub(crate) async fn run(
         &DELETE
     };
     let started = connection
-        .change(endpoint, application.id, &(), &doing)
+        .change(endpoint, application.id, &(), &action)
         .await?;
-    finish(connection, &started, &doing, *detach).await?;
+    finish(connection, &started, &action, *detach).await?;
     let job = connection.client.job(started.job).await;
     // The job says whether there was a backup: pacemakers of earlier releases make none.
     if job.is_ok_and(|view| view.job.has_final_backups()) {
@@ -86,12 +87,12 @@ async fn unset_all(
     connection: &Connection,
     name: &ApplicationName,
     application: &ApplicationView,
-    doing: &str,
+    action: &str,
 ) -> Result<bool, CommandError> {
     let client = &connection.client;
     let current = SettingFilter::default();
     let settings = client.get(&LIST, application.id, &current).await;
-    let settings = settings.map_err(connection.failed(doing))?;
+    let settings = settings.map_err(connection.failed(action))?;
     let changes = settings.into_iter().map(|setting| SettingChange {
         name: setting.name,
         instance_type: setting.instance_type,
@@ -103,16 +104,19 @@ async fn unset_all(
         application: name.clone(),
         changes: changes.collect(),
     };
-    connection.change(&CHANGE, (), &request, doing).await?;
-    let left = client.applications(Some(&application.workspace), Some(name.as_str()));
-    Ok(left.await.map_err(connection.failed(doing))?.is_empty())
+    connection.change(&CHANGE, (), &request, action).await?;
+    let remaining = client.applications(Some(&application.workspace), Some(name.as_str()));
+    Ok(remaining
+        .await
+        .map_err(connection.failed(action))?
+        .is_empty())
 }
 
 /// A deleted application cannot be recovered, so the user has to type its name again.
 fn confirm(
     application: &ApplicationView,
     arguments: &DeleteArguments,
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     let ApplicationView {
         name,
@@ -136,7 +140,7 @@ fn confirm(
     } else {
         "This cannot be undone"
     };
-    let happens = match versions.is_empty() {
+    let warning = match versions.is_empty() {
         true => format!(
             "`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted."
         ),
@@ -149,6 +153,6 @@ fn confirm(
     } else {
         ""
     };
-    let sure = without_asking(&format!("app delete {name}{flag}"), workspace);
-    confirm::ask(&happens, name.as_str(), doing, &sure)
+    let yes_command = command_with_yes(&format!("app delete {name}{flag}"), workspace);
+    confirm::ask(&warning, name.as_str(), action, &yes_command)
 }

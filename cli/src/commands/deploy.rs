@@ -22,9 +22,9 @@ use common::revision::Revision;
 use common::suggestions::SERVICES_KEY;
 use project::without_suggestions;
 
-use super::domain::tell_unanswered;
-use super::keep::{tell_suggestions, tell_unkept};
-use super::scale::tell_changes;
+use super::domain::warn_unrouted;
+use super::keep::{print_suggestions, warn_unkept};
+use super::scale::report_changes;
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::follow::follow;
@@ -39,11 +39,11 @@ use crate::terminal::value;
 
 use self::output::human;
 use self::package::Package;
-use self::recognition::{fit_runtimes, read_manifest, tell_conclusions};
+use self::recognition::{fit_runtimes, print_detected, read_manifest};
 use self::start::Start;
 
 pub(crate) use self::output::DeployOutput;
-pub(crate) use self::start::overtaken;
+pub(crate) use self::start::superseded_error;
 
 /// Arguments of `pm deploy`.
 #[derive(Clone, Debug, Default, Args)]
@@ -121,11 +121,11 @@ pub(crate) enum Skip {
 
 impl DeployArguments {
     fn revision(&self) -> Option<Revision> {
-        revision::of(self.top.as_ref().unwrap_or(&self.directory))
+        revision::detect(self.top.as_ref().unwrap_or(&self.directory))
     }
 
     /// The arguments for a pushed commit. Narrows its source to the application's folder.
-    pub(crate) fn of_folder(
+    pub(crate) fn for_folder(
         application: &ApplicationName,
         source: &mut Source,
         folder: &ProjectFolder,
@@ -153,7 +153,7 @@ pub(crate) async fn run(
         name: arguments.name.clone().or_else(|| arguments.alias.clone()),
         ..arguments.clone()
     };
-    if let Some(reference) = image::named(arguments)? {
+    if let Some(reference) = image::from_arguments(arguments)? {
         return image::run(reference, arguments, global).await;
     }
     if arguments.rebuild || arguments.pull {
@@ -164,7 +164,7 @@ pub(crate) async fn run(
     let mut source = if arguments.directory == Path::new(value::STANDARD_STREAM)
         && branch.or(commit).is_none()
     {
-        Source::of_input(arguments.name.as_ref())?
+        Source::from_stdin(arguments.name.as_ref())?
     } else {
         Source::open(&arguments.directory, branch, commit)?
     };
@@ -176,10 +176,10 @@ pub(crate) async fn run(
     })?;
     // The manifest may be in the fetched repository or archive.
     let manifest = arguments.manifest.as_ref().map(|path| {
-        let mut inside = [&source.directory, &top]
+        let mut candidates = [&source.directory, &top]
             .into_iter()
             .map(|base| base.join(path));
-        inside
+        candidates
             .find(|file| is_fetched && file.is_file())
             .unwrap_or_else(|| path.clone())
     });
@@ -224,9 +224,9 @@ pub(crate) async fn deploy_source(
         ..arguments.clone()
     };
     // Checks the manifest first: finding its faults does not take a cluster.
-    let doing = deploying(&arguments.directory);
-    source.check_links(&doing)?;
-    let manifest = read_manifest(arguments, &doing)?;
+    let action = deploy_action(&arguments.directory);
+    source.check_links(&action)?;
+    let manifest = read_manifest(arguments, &action)?;
     let connection = Connection::to_workspace(global).await?;
     let application = manifest.checked.spec.application.clone();
     if arguments.skips == Skip::SameCommit
@@ -288,8 +288,8 @@ pub(crate) async fn deploy(
     connection: &Connection,
     arguments: &DeployArguments,
 ) -> Result<DeployOutput, CommandError> {
-    let doing = deploying(&arguments.directory);
-    let manifest = read_manifest(arguments, &doing)?;
+    let action = deploy_action(&arguments.directory);
+    let manifest = read_manifest(arguments, &action)?;
     let project = Project {
         directory: &arguments.directory,
         named: &arguments.directory,
@@ -297,7 +297,7 @@ pub(crate) async fn deploy(
     deploy_checked(connection, arguments, manifest, &project).await
 }
 
-fn deploying(directory: &Path) -> String {
+fn deploy_action(directory: &Path) -> String {
     format!("deploy {}", directory.display())
 }
 
@@ -324,7 +324,7 @@ async fn deploy_checked(
 ) -> Result<DeployOutput, CommandError> {
     let application = manifest.checked.spec.application.clone();
     let manifest = fit_runtimes(connection, arguments, manifest).await?;
-    let doing = format!(
+    let action = format!(
         "deploy `{application}` from {} to workspace `{}`",
         arguments
             .image
@@ -332,18 +332,18 @@ async fn deploy_checked(
             .unwrap_or_else(|| arguments.directory.display().to_string()),
         connection.workspace
     );
-    tell_conclusions(connection, &manifest);
+    print_detected(connection, &manifest);
 
     // Without a manifest, the application has the name of its directory, which another project may share.
     let has_manifest = manifest.reasons.is_empty();
     if !has_manifest && arguments.name.is_none() {
-        project.check(connection, &application, &doing).await?;
+        project.check(connection, &application, &action).await?;
     }
     // A project with a manifest may be built in a new directory each time.
     let origin = project
         .origin()
         .filter(|origin| !has_manifest || !matches!(origin, Origin::Path { .. }));
-    let package = Package::of(connection, &arguments.directory, &manifest, &doing).await?;
+    let package = Package::pack(connection, &arguments.directory, &manifest, &action).await?;
     let request = DeployRequest {
         origin,
         ..request(connection, arguments, &manifest, &package)
@@ -353,13 +353,13 @@ async fn deploy_checked(
         arguments,
         package: &package,
         application: &application,
-        doing: &doing,
+        action: &action,
     };
     // It does not exist before its first deployment.
     let before = connection.application(&application).await.ok();
-    settings::import(connection, &manifest, before.as_ref(), &doing).await?;
-    let started = start.ask(&request).await?;
-    let deployed = see_through(
+    settings::import(connection, &manifest, before.as_ref(), &action).await?;
+    let started = start.send(&request).await?;
+    let deployed = await_deployment(
         connection,
         arguments,
         StartedDeployment {
@@ -367,7 +367,7 @@ async fn deploy_checked(
             started: &started,
             before: before.as_ref(),
         },
-        &doing,
+        &action,
     )
     .await;
     let is_first_guess = !has_manifest && before.is_none_or(|before| before.current.is_none());
@@ -435,7 +435,7 @@ struct StartedDeployment<'a> {
 }
 
 /// Follows a deployment that has started, unless it is detached.
-async fn see_through(
+async fn await_deployment(
     connection: &Connection,
     arguments: &DeployArguments,
     StartedDeployment {
@@ -443,7 +443,7 @@ async fn see_through(
         started,
         before,
     }: StartedDeployment<'_>,
-    doing: &str,
+    action: &str,
 ) -> Result<DeployOutput, CommandError> {
     for notice in started.notices.iter().filter(|notice| {
         [
@@ -457,7 +457,7 @@ async fn see_through(
             .progress
             .line(&format!("notice: {}", notice.message));
     }
-    tell_suggestions(connection, &started.notices);
+    print_suggestions(connection, &started.notices);
     connection.progress.line(&format!(
         "deploying release {} of `{application}` (job {})",
         started.version, started.job
@@ -473,14 +473,14 @@ async fn see_through(
         unchanged: None,
     };
     if !arguments.detach {
-        let followed = follow(connection, started.job, doing).await;
-        let view = followed.map_err(package::blame_older_release)?;
+        let followed = follow(connection, started.job, action).await;
+        let view = followed.map_err(package::hint_at_old_cluster)?;
         deployed.urls = view.urls;
         if !arguments.no_promote {
-            requests::tell_requests(connection, &view.job, before).await;
-            tell_changes(connection, application).await;
-            tell_unanswered(connection, application).await;
-            tell_unkept(connection, application, before).await;
+            requests::report_requests(connection, &view.job, before).await;
+            report_changes(connection, application).await;
+            warn_unrouted(connection, application).await;
+            warn_unkept(connection, application, before).await;
         }
     }
     Ok(deployed)

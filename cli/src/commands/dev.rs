@@ -12,7 +12,7 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use agent::dev::{Addresses, DataDirectory, RunningNode, Settings};
-use agent::process::{self, Ending, Signals};
+use agent::process::{self, ExitSignal, Signals};
 use agent::{NodeSettings, PortRange, Roles, applications};
 use clap::{Args, ValueHint};
 
@@ -26,7 +26,7 @@ use crate::connection::credentials::{Login, Logins};
 use crate::error::CommandError;
 use crate::terminal::output::Output;
 use crate::terminal::progress::{Progress, write_stderr};
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 use crate::terminal::{browser, value};
 
 /// Arguments of `pm dev`.
@@ -93,7 +93,7 @@ pub(crate) struct DevArguments {
 }
 
 /// What fails when a role ends.
-const DOING: &str = "keep the cluster running";
+const ACTION: &str = "keep the cluster running";
 
 /// Runs the cluster until a signal arrives, or stops the applications of an earlier one.
 pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> Result<(), CommandError> {
@@ -141,14 +141,14 @@ async fn foreground(
     let settings = settings(arguments, data);
     let started = tokio::select! {
         node = RunningNode::start(&settings, data, &mut roles) => node.map(Ok),
-        ending = signals.next() => Ok(Err(ending)),
+        signal = signals.next() => Ok(Err(signal)),
     };
     #[cfg(test)]
     roles.watch("faulty role", tokio::spawn(tests::panic()));
     let node = match started {
         Ok(Ok(node)) => node,
         // Applications of an earlier process may be running, and a heart that has started may have started more.
-        Ok(Err(ending)) => return end(ending, roles, data, output, &mut signals).await,
+        Ok(Err(signal)) => return end(signal, roles, data, output, &mut signals).await,
         Err(error) => {
             roles.abandon().await;
             return Err(error.into());
@@ -159,12 +159,12 @@ async fn foreground(
         write_stderr(error.human().trim_end());
     }
     if arguments.tls {
-        trust::certify(&node, data.path()).await?;
+        trust::set_up_tls(&node, data.path()).await?;
     }
     // From here on, programs that wait for the port can run `pm`.
     node.port.ready();
     // Written last: programs that wait for this file expect everything else to be ready.
-    if let Err(error) = data.keep_addresses(&node.addresses) {
+    if let Err(error) = data.save_addresses(&node.addresses) {
         // Not fatal either. The disk may be full, and freeing space takes a running cluster.
         write_stderr(CommandError::from(error).human().trim_end());
     }
@@ -179,21 +179,21 @@ async fn foreground(
         tokio::select! {
             // Ctrl-C stops the whole cluster, not only the wait for the deployment.
             biased;
-            ending = signals.next() => Ok(Some(ending)),
+            signal = signals.next() => Ok(Some(signal)),
             result = work => result.map(|()| None),
-            failure = roles.failure(DOING) => Err(failure.into()),
+            failure = roles.failure(ACTION) => Err(failure.into()),
         }
     };
     let outcome = match first {
         Ok(None) => tokio::select! {
-            ending = signals.next() => Ok(ending),
-            failure = roles.failure(DOING) => Err(failure.into()),
+            signal = signals.next() => Ok(signal),
+            failure = roles.failure(ACTION) => Err(failure.into()),
         },
-        Ok(Some(ending)) => Ok(ending),
+        Ok(Some(signal)) => Ok(signal),
         Err(error) => Err(error),
     };
     match outcome {
-        Ok(ending) => end(ending, roles, data, output, &mut signals).await,
+        Ok(signal) => end(signal, roles, data, output, &mut signals).await,
         Err(error) => {
             roles.abandon().await;
             Err(error)
@@ -203,8 +203,8 @@ async fn foreground(
 
 /// Opens the console if a person is at the terminal.
 async fn show_console(arguments: &DevArguments, connection: &Connection) {
-    let is_watched = !connection.output.is_json() && std::io::stderr().is_terminal();
-    if is_watched && !arguments.no_browser && browser::is_here() {
+    let is_interactive = !connection.output.is_json() && std::io::stderr().is_terminal();
+    if is_interactive && !arguments.no_browser && browser::is_available() {
         let url = console::local(&connection.url);
         console::open_signed_in(&connection.client, &url).await;
     }
@@ -229,10 +229,10 @@ async fn first_deployment(
         let deployed = deploy(connection, &request).await?;
         // Workers have no URL. Anything else gets one request, as from a browser.
         let status = match deployed.urls.first() {
-            Some(url) => Some(probe::ask(router, url).await.map_err(|error| {
+            Some(url) => Some(probe::get_status(router, url).await.map_err(|error| {
                 error.next(format!(
                     "`pm why {}` explains its state",
-                    typed_in(deployed.application.as_str(), &connection.workspace)
+                    with_workspace(deployed.application.as_str(), &connection.workspace)
                 ))
             })?),
             None => None,
@@ -304,7 +304,7 @@ fn announce(addresses: &Addresses, data: &Path, output: Output) -> Result<(), Co
 }
 
 async fn end(
-    ending: Ending,
+    signal: ExitSignal,
     roles: Roles,
     data: &DataDirectory,
     output: Output,
@@ -312,13 +312,13 @@ async fn end(
 ) -> Result<(), CommandError> {
     let ended = roles.stop().await.map_err(CommandError::from);
     // Runs even if a role failed, because nothing else would stop the applications later.
-    end_applications(ending, data, output, signals)
+    end_applications(signal, data, output, signals)
         .await
         .and(ended)
 }
 
 async fn end_applications(
-    ending: Ending,
+    signal: ExitSignal,
     data: &DataDirectory,
     output: Output,
     signals: &mut Signals,
@@ -328,22 +328,22 @@ async fn end_applications(
     if running.is_empty() {
         return Ok(());
     }
-    let left = || {
+    let print_running = || {
         progress.line(&format!(
             "{} application processes keep running; `pm dev` takes them over again, `pm dev --stop` stops them.",
             running.len()
         ));
     };
-    match ending {
-        Ending::Terminate => left(),
-        Ending::Interrupt => {
+    match signal {
+        ExitSignal::Terminate => print_running(),
+        ExitSignal::Interrupt => {
             progress.line(&format!(
                 "Stopping {} application processes (Ctrl-C again leaves them running) …",
                 running.len()
             ));
             tokio::select! {
                 stopped = applications::stop(&running) => stopped?,
-                _ = signals.next() => left(),
+                _ = signals.next() => print_running(),
             }
         }
     }
@@ -363,15 +363,15 @@ mod tests {
 
     /// The variable with the data directory of the process that panics.
     const DATA: &str = "PM_TEST_PANIC_DATA";
-    const SAID: &str = "a role has a fault";
+    const MESSAGE: &str = "a role has a fault";
 
     /// An extra role, for the `pm dev` that a test runs.
     pub(super) fn panic() -> impl Future<Output = Result<(), std::convert::Infallible>> {
-        std::future::poll_fn(|_| panic!("{SAID}"))
+        std::future::poll_fn(|_| panic!("{MESSAGE}"))
     }
 
     /// Runs as the process whose role panics: this test's program, started again with a data directory.
-    fn be_a_dev_whose_role_panics(data: &str) {
+    fn run_dev_with_panicking_role(data: &str) {
         let typed = [
             "pm",
             "dev",
@@ -390,7 +390,7 @@ mod tests {
     #[test]
     fn a_role_that_panics_ends_the_process_within_a_second() {
         if let Ok(data) = std::env::var(DATA) {
-            return be_a_dev_whose_role_panics(&data);
+            return run_dev_with_panicking_role(&data);
         }
         let directory = tempfile::tempdir().unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
@@ -404,15 +404,15 @@ mod tests {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let said = BufReader::new(child.stderr.take().unwrap())
+        let stderr = BufReader::new(child.stderr.take().unwrap())
             .lines()
             .map_while(Result::ok)
-            .any(|line| line.contains(SAID));
+            .any(|line| line.contains(MESSAGE));
         let panicked = Instant::now();
 
         let status = child.wait().unwrap();
 
-        assert!(said);
+        assert!(stderr);
         assert_eq!(status.code(), Some(101));
         testing::check_speed("the exit", panicked.elapsed(), Duration::from_secs(1));
     }

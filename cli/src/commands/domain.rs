@@ -74,7 +74,7 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<()
             let checked = check(connection, application, domain).await?;
             connection
                 .output
-                .result(&checked, |checked| leads(domain, checked))
+                .result(&checked, |checked| describe_check(domain, checked))
         }
         DomainVerb::Remove {
             application,
@@ -85,8 +85,8 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<()
             connection
                 .change(&REMOVE, target, &(), &format!("remove `{domain}`"))
                 .await?;
-            let nothing = serde_json::json!({});
-            connection.output.result(&nothing, |_| {
+            let empty = serde_json::json!({});
+            connection.output.result(&empty, |_| {
                 format!("Removed `{domain}` from `{application}`.")
             })
         }
@@ -104,11 +104,11 @@ async fn list(connection: &Connection, application: &ApplicationName) -> Result<
         .await?;
     connection
         .output
-        .result(&domains, |domains| in_words(domains))
+        .result(&domains, |domains| describe(domains))
 }
 
 /// Warns about domains that lead nowhere since a deployment removed their instance type.
-pub(crate) async fn tell_unanswered(connection: &Connection, application: &ApplicationName) {
+pub(crate) async fn warn_unrouted(connection: &Connection, application: &ApplicationName) {
     // The deployment itself has succeeded, so failures of this extra check are ignored.
     let Ok(view) = connection.application(application).await else {
         return;
@@ -150,7 +150,7 @@ async fn add(
     connection.output.result(&checked, |checked| {
         format!(
             "`{domain}` belongs to `{application}`. {}",
-            leads(domain, checked)
+            describe_check(domain, checked)
         )
     })
 }
@@ -166,14 +166,14 @@ async fn check(
     checked.map_err(connection.failed(format!("check `{domain}`")))
 }
 
-fn leads(domain: &HostPattern, checked: &DomainChecked) -> String {
+fn describe_check(domain: &HostPattern, checked: &DomainChecked) -> String {
     checked.missing.as_ref().map_or_else(
         || format!("It leads to a router: http://{domain} answers."),
         |missing| format!("Still missing: {missing}."),
     )
 }
 
-fn in_words(domains: &[DomainView]) -> String {
+fn describe(domains: &[DomainView]) -> String {
     let rows = domains.iter().map(|domain| {
         let source = match domain.source {
             DomainSource::Cluster => "the cluster",
@@ -182,8 +182,8 @@ fn in_words(domains: &[DomainView]) -> String {
         };
         let certificate = match (domain.certified_until, &domain.failure) {
             (Some(until), None) => in_future(until),
-            (Some(until), Some(why)) => format!("{}; no newer one: {why}", in_future(until)),
-            (None, Some(why)) => format!("none: {why}"),
+            (Some(until), Some(reason)) => format!("{}; no newer one: {reason}", in_future(until)),
+            (None, Some(reason)) => format!("none: {reason}"),
             (None, None) => "none".to_owned(),
         };
         vec![

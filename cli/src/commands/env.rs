@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView, overrides_in_words,
+    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView, describe_overrides,
 };
 use common::id::{ApplicationName, InstanceTypeName};
 use common::secret::Secret;
@@ -16,11 +16,11 @@ use common::settings::VariableName;
 use pacemaker_client::dotenv;
 
 use super::job::finish;
-use crate::connection::queue::in_turn;
+use crate::connection::queue::when_idle;
 use crate::connection::{Connection, new_application};
 use crate::error::CommandError;
 use crate::terminal::output::table;
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value;
 
 #[derive(Debug, Subcommand)]
@@ -87,7 +87,7 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), C
                 inherited: (!connection.output.is_json()).then_some(true),
             };
             let settings = list(connection, application, &filter).await?;
-            connection.output.result(&settings, |all| in_words(all))
+            connection.output.result(&settings, |all| describe(all))
         }
         EnvVerb::Export { application } => export(connection, application).await,
         EnvVerb::Set(arguments) => set::run(connection, arguments).await,
@@ -119,7 +119,7 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), C
                 value: Some(Secret::new(value)),
                 is_secret: !plain,
             });
-            new_application::mention(connection, application).await;
+            new_application::warn_if_new(connection, application).await;
             change(connection, application, changes.collect(), target).await
         }
     }
@@ -133,12 +133,12 @@ pub(crate) async fn list(
 ) -> Result<Vec<SettingView>, CommandError> {
     let application = connection.application(name).await?.id;
 
-    let asked = connection.client.get(&LIST, application, filter).await;
-    asked.map_err(connection.failed(format!("list the settings of `{name}`")))
+    let response = connection.client.get(&LIST, application, filter).await;
+    response.map_err(connection.failed(format!("list the settings of `{name}`")))
 }
 
 /// A table of settings, without the values of secrets.
-pub(crate) fn in_words(settings: &[SettingView]) -> String {
+pub(crate) fn describe(settings: &[SettingView]) -> String {
     let rows = settings.iter().map(|one| row(one, settings));
     table(&["NAME", "FOR", "VALUE", "SOURCE"], rows)
 }
@@ -180,20 +180,20 @@ async fn change(
     changes: Vec<SettingChange>,
     target: &SettingTarget,
 ) -> Result<(), CommandError> {
-    let doing = format!("change the settings of `{application}`");
+    let action = format!("change the settings of `{application}`");
     let is_set = changes.iter().any(|change| change.value.is_some());
     let request = ChangeSettings {
         workspace: connection.workspace.clone(),
         application: application.clone(),
         changes,
     };
-    let send = async || connection.change(&CHANGE, (), &request, &doing).await;
-    let changed = in_turn(connection, application, send).await?;
-    let mut place = typed_in(application.as_str(), &connection.workspace);
+    let send = async || connection.change(&CHANGE, (), &request, &action).await;
+    let changed = when_idle(connection, application, send).await?;
+    let mut app_args = with_workspace(application.as_str(), &connection.workspace);
     if let Some(instance_type) = &target.instance_type {
-        place = format!("{place} --type {instance_type}");
+        app_args = format!("{app_args} --type {instance_type}");
     }
-    for warning in overrides_in_words(&changed.overrides, &place) {
+    for warning in describe_overrides(&changed.overrides, &app_args) {
         connection.progress.line(&warning);
     }
     if !changed.read_by_build.is_empty() {
@@ -203,12 +203,12 @@ async fn change(
             .map(VariableName::as_str)
             .collect();
         connection.progress.line(&format!(
-            "notice: the build probably read {}, and its result has not changed: run `pm deploy --rebuild {place}`",
+            "notice: the build probably read {}, and its result has not changed: run `pm deploy --rebuild {app_args}`",
             names.join(", ")
         ));
     }
     if let Some(started) = &changed.job {
-        return finish(connection, started, &doing, target.detach).await;
+        return finish(connection, started, &action, target.detach).await;
     }
     let output = connection.output;
     output.result(&changed, |changed| match changed.is_changed {

@@ -53,10 +53,10 @@ pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> Result<(), 
     match verb {
         GitVerb::Remote(arguments) => {
             // A remote can be added before the first login.
-            let own = Connection::to_workspace(global)
+            let current = Connection::to_workspace(global)
                 .await
                 .map(|connection| connection.workspace);
-            let workspace = own.unwrap_or_else(|_| global.workspace.clone());
+            let workspace = current.unwrap_or_else(|_| global.workspace.clone());
             remote::run(
                 arguments,
                 &GlobalArguments {
@@ -66,14 +66,14 @@ pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> Result<(), 
             )
         }
         GitVerb::Serve(arguments) => receiver::serve(arguments, global).await,
-        GitVerb::Answer(arguments) => receiver::answer(arguments, global).await,
+        GitVerb::Answer(arguments) => receiver::handle_push(arguments, global).await,
         GitVerb::Fetch { application, .. } => fetch::run(application, global).await,
         GitVerb::Receive(arguments) => hook::run(arguments, global).await,
     }
 }
 
-fn failed(doing: &str, why: &impl ToString) -> CommandError {
-    CommandError::new(code::FILE, doing, why.to_string())
+fn failed(action: &str, reason: &impl ToString) -> CommandError {
+    CommandError::new(code::FILE, action, reason.to_string())
 }
 
 fn git(arguments: &[&str]) -> Command {
@@ -83,12 +83,13 @@ fn git(arguments: &[&str]) -> Command {
 }
 
 /// Runs git and returns its output, without the final line break.
-fn told(mut command: Command, doing: &str) -> Result<String, CommandError> {
+fn capture_stdout(mut command: Command, action: &str) -> Result<String, CommandError> {
     let output = command.stdin(Stdio::null()).output();
-    let output = output.map_err(|error| failed(doing, &format!("could not start git: {error}")))?;
+    let output =
+        output.map_err(|error| failed(action, &format!("could not start git: {error}")))?;
     if !output.status.success() {
         return Err(failed(
-            doing,
+            action,
             &String::from_utf8_lossy(&output.stderr).trim(),
         ));
     }

@@ -31,56 +31,59 @@ pub(crate) struct InitArguments {
 pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), CommandError> {
     let directory = &arguments.directory;
     let path = directory.join(MANIFEST_FILE);
-    let doing = format!("write {}", path.display());
-    let mut taken = recognise(
+    let action = format!("write {}", path.display());
+    let mut detected = recognise(
         directory,
         None,
         &[],
         arguments.approach.chosen().unwrap_or_default(),
     )
-    .map_err(|error| CommandError::new(code::FILE, &doing, error.to_string()))?;
-    manifest::parse(&taken.manifest).map_err(|faults| {
+    .map_err(|error| CommandError::new(code::FILE, &action, error.to_string()))?;
+    manifest::parse(&detected.manifest).map_err(|faults| {
         CommandError::faults(
             code::MANIFEST_INVALID,
-            &doing,
+            &action,
             &path,
-            &taken.manifest,
+            &detected.manifest,
             faults,
         )
     })?;
-    if taken
+    if detected
         .manifest
         .lines()
         .any(|line| line.starts_with(SERVICES_KEY))
     {
         let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
-        taken.notices.insert(0, warning.to_owned());
+        detected.notices.insert(0, warning.to_owned());
     }
-    if !taken.settings.values.is_empty() {
-        taken.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
+    if !detected.settings.values.is_empty() {
+        detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
     }
     let written =
-        File::create_new(&path).and_then(|mut file| file.write_all(taken.manifest.as_bytes()));
+        File::create_new(&path).and_then(|mut file| file.write_all(detected.manifest.as_bytes()));
     written.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => {
-            CommandError::new(code::FILE, &doing, "the file already exists")
+            CommandError::new(code::FILE, &action, "the file already exists")
                 .next("check it with `pm app validate`")
         }
-        _ => CommandError::file(&doing, &error),
+        _ => CommandError::file(&action, &error),
     })?;
-    let ignored = keep_ignored(directory)
+    let ignored = write_pmignore(directory)
         .map_err(|error| CommandError::file(format!("write {PMIGNORE}"), &error))?;
-    let told = serde_json::json!({
+    let report = serde_json::json!({
         "path": path,
-        "reasons": taken.reasons,
-        "notices": taken.notices,
+        "reasons": detected.reasons,
+        "notices": detected.notices,
     });
-    output.result(&told, |_| {
-        let notices = taken
+    output.result(&report, |_| {
+        let notices = detected
             .notices
             .iter()
             .map(|notice| format!("notice: {notice}\n"));
-        let reasons = taken.reasons.iter().map(|reason| format!("  {reason}\n"));
+        let reasons = detected
+            .reasons
+            .iter()
+            .map(|reason| format!("  {reason}\n"));
         let all: String = reasons.chain(notices).collect();
         let ignored = match ignored {
             true => format!("Wrote {PMIGNORE} too, with what git ignores.\n"),
@@ -92,17 +95,17 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
 
 /// Copies .gitignore to .pmignore, because git's file has no effect next to a manifest. Returns true if the file was
 /// written.
-fn keep_ignored(directory: &Path) -> io::Result<bool> {
-    let (ours, gits) = (directory.join(PMIGNORE), directory.join(".gitignore"));
-    if ours.exists() || !gits.exists() {
+fn write_pmignore(directory: &Path) -> io::Result<bool> {
+    let (pmignore, gitignore) = (directory.join(PMIGNORE), directory.join(".gitignore"));
+    if pmignore.exists() || !gitignore.exists() {
         return Ok(false);
     }
-    let mut text = fs::read(gits)?;
+    let mut text = fs::read(gitignore)?;
     // Lines cannot be added to a file in UTF-16.
     if !text.contains(&0) {
         text.extend(exceptions(directory).bytes());
     }
-    fs::write(ours, text).map(|()| true)
+    fs::write(pmignore, text).map(|()| true)
 }
 
 /// The lines for files that are deployed without a manifest, although .gitignore lists them.
@@ -121,13 +124,13 @@ fn exceptions(directory: &Path) -> String {
             })
     };
     let is_ignored = |parent: &&Path| {
-        let question = [
+        let git_args = [
             "check-ignore",
             "--no-index",
             "--",
             &parent.to_string_lossy(),
         ];
-        parent.file_name().is_some() && revision::git(directory, &question).is_some()
+        parent.file_name().is_some() && revision::git(directory, &git_args).is_some()
     };
     // No line can include a file of an ignored directory.
     let parents = parents

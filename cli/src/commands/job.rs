@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::connection::Connection;
 use crate::connection::follow::{follow, step_line};
 use crate::error::CommandError;
-use crate::terminal::output::{ago, table, word};
+use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::value;
 
 #[derive(Debug, Subcommand)]
@@ -77,7 +77,7 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> Result<(), C
 pub(crate) async fn finish(
     connection: &Connection,
     started: &JobStarted,
-    doing: &str,
+    action: &str,
     detach: bool,
 ) -> Result<(), CommandError> {
     if detach {
@@ -86,7 +86,7 @@ pub(crate) async fn finish(
             format!("Started job {job}; `pm job follow {job}` shows its progress.")
         });
     }
-    let view = follow(connection, started.job, doing).await?;
+    let view = follow(connection, started.job, action).await?;
     connection
         .output
         .result(&view, |view| ended(&view.job, &view.urls))
@@ -108,7 +108,10 @@ fn ended(job: &Job, urls: &[String]) -> String {
         }
         JobKind::Run => format!("Job {id} is done: the command ended with exit code 0.\n"),
         JobKind::Backup | JobKind::Restore | JobKind::Move => {
-            return format!("Job {id} is done: the {} is complete.", word(&job.kind));
+            return format!(
+                "Job {id} is done: the {} is complete.",
+                variant_name(&job.kind)
+            );
         }
         JobKind::Delete => {
             format!("Job {id} is done: the application is deleted, and its hostnames are free.\n")
@@ -127,7 +130,7 @@ async fn list(
     application: Option<&ApplicationName>,
     limit: u32,
 ) -> Result<(), CommandError> {
-    const DOING: &str = "list the jobs";
+    const ACTION: &str = "list the jobs";
     let application = connection.application_id(application).await?;
     let filter = JobFilter {
         application,
@@ -140,7 +143,7 @@ async fn list(
         .client
         .get(&LIST, (), &filter)
         .await
-        .map_err(connection.failed(DOING))?;
+        .map_err(connection.failed(ACTION))?;
     let names = names(connection).await?;
     let jobs: Vec<_> = jobs
         .iter()
@@ -199,18 +202,18 @@ fn row(named: &NamedJob<'_, Job>) -> Vec<String> {
     let job = named.inner;
     vec![
         job.id.to_string(),
-        word(&job.kind),
+        variant_name(&job.kind),
         named.application_name.unwrap_or("(deleted)").to_owned(),
         format!("r{}", named.release),
-        word(&job.state),
+        variant_name(&job.state),
         ago(job.created),
-        took(job),
+        duration(job),
         job.by.clone().unwrap_or_else(|| "-".to_owned()),
         named.workspace.unwrap_or("-").to_owned(),
     ]
 }
 
-fn took(job: &Job) -> String {
+fn duration(job: &Job) -> String {
     job.finished.map_or_else(
         || "-".to_owned(),
         |finished| finished.since(job.created).rounded(),
@@ -222,12 +225,12 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
     let mut text = format!(
         "job      {} ({})\nrelease  r{} of {}\nstate    {}\ncreated  {}\ntook     {}\nby       {}\n\n",
         job.id,
-        word(&job.kind),
+        variant_name(&job.kind),
         job.version_number,
         named.application_name.unwrap_or("a deleted application"),
-        word(&job.state),
+        variant_name(&job.state),
         job.created,
-        took(job),
+        duration(job),
         job.by.as_deref().unwrap_or("-")
     );
     for step in &job.steps {
@@ -237,7 +240,7 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
     if let Some(failure) = &job.failure {
         text.push_str(&format!(
             "\nfailed at {} ({}): {}\n",
-            word(&failure.step),
+            variant_name(&failure.step),
             failure.code,
             printable(&failure.message)
         ));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use common::api::keep::{CHANGE, KeepRequest};
 use common::api::{ApplicationView, InstanceView, VersionView};
-use common::application::keep::{self, COST};
+use common::application::keep::{self, COST_NOTICE};
 use common::id::ApplicationName;
 use common::manifest::Notice;
 use common::size::ByteSize;
@@ -14,10 +14,10 @@ use serde_json::json;
 
 use crate::connection::Connection;
 use crate::connection::follow::follow;
-use crate::connection::queue::in_turn;
+use crate::connection::queue::when_idle;
 use crate::error::CommandError;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{typed, typed_application, without_asking};
+use crate::terminal::suggestion::{command_with_yes, typed, typed_application};
 
 /// Arguments of `pm keep`.
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ pub(crate) async fn run(
     }
     let result = json!({ "keep": view.keep });
     connection.output.result(&result, |_| {
-        let (paths, typed) = (keep::in_words(&view.keep), typed_application(&view));
+        let (paths, typed) = (keep::describe(&view.keep), typed_application(&view));
         if arguments.remove {
             format!("The next deployment of `{name}` no longer keeps these paths, unless its manifest does. Their data stays in the service `kept`.")
         } else if view.keep.is_empty() {
@@ -66,23 +66,23 @@ async fn change(
     view: &ApplicationView,
     arguments: &KeepArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!("change the kept paths of `{}`", view.name);
+    let action = format!("change the kept paths of `{}`", view.name);
     if !arguments.remove && !arguments.yes {
-        confirm_several_machines(view, &arguments.paths, &doing)?;
+        confirm_several_machines(view, &arguments.paths, &action)?;
     }
     let request = KeepRequest {
         paths: arguments.paths.clone(),
         remove: arguments.remove,
     };
-    let send = async || connection.change(&CHANGE, view.id, &request, &doing).await;
-    let changed = in_turn(connection, &arguments.application, send).await?;
+    let send = async || connection.change(&CHANGE, view.id, &request, &action).await;
+    let changed = when_idle(connection, &arguments.application, send).await?;
     if view.keep.is_empty() && !arguments.remove {
-        let line = format!("notice: from now on, {COST}");
+        let line = format!("notice: from now on, {COST_NOTICE}");
         connection.progress.line(&line);
     }
     if let Some(started) = changed.job {
-        follow(connection, started.job, &doing).await?;
-        tell_unkept(connection, &arguments.application, Some(view)).await;
+        follow(connection, started.job, &action).await?;
+        warn_unkept(connection, &arguments.application, Some(view)).await;
     }
     Ok(())
 }
@@ -91,7 +91,7 @@ async fn change(
 fn confirm_several_machines(
     view: &ApplicationView,
     paths: &[String],
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     let instances: Vec<&InstanceView> = current(view).into_iter().flat_map(instances).collect();
     let Some(first) = instances.first() else {
@@ -102,14 +102,14 @@ fn confirm_several_machines(
     let Some(other) = others.find(|one| has_written(one)) else {
         return Ok(());
     };
-    let happens = format!(
+    let warning = format!(
         "Only the files on node {} are carried over. Those of instance {} on node {} are deleted; `pm app exec` can copy them first.",
         first.node, other.id, other.node
     );
     let paths: Vec<String> = paths.iter().map(|path| typed(path)).collect();
     let command = format!("keep {} {}", view.name, paths.join(" "));
-    let sure = without_asking(&command, &view.workspace);
-    confirm::ask(&happens, &view.name, doing, &sure)
+    let yes_command = command_with_yes(&command, &view.workspace);
+    confirm::ask(&warning, &view.name, action, &yes_command)
 }
 
 fn instances(version: &VersionView) -> impl Iterator<Item = &InstanceView> {
@@ -117,7 +117,7 @@ fn instances(version: &VersionView) -> impl Iterator<Item = &InstanceView> {
 }
 
 /// Prints what the cluster has decided about the paths that a project without a manifest should keep.
-pub(crate) fn tell_suggestions(connection: &Connection, notices: &[Notice]) {
+pub(crate) fn print_suggestions(connection: &Connection, notices: &[Notice]) {
     for notice in notices.iter().filter(|one| one.path == keep::KEY) {
         let line = format!("notice: {}", notice.message);
         connection.progress.line(&line);
@@ -131,7 +131,7 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
     };
     let Written { list, command } = written;
     let cost = if view.keep.is_empty() {
-        format!(" (then {COST})")
+        format!(" (then {COST_NOTICE})")
     } else {
         String::new()
     };
@@ -143,7 +143,7 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
 
 /// Warns at the end of a job about files that the replaced version has left behind, and those that the new one will.
 /// `before` is the application before the job.
-pub(crate) async fn tell_unkept(
+pub(crate) async fn warn_unkept(
     connection: &Connection,
     name: &ApplicationName,
     before: Option<&ApplicationView>,
@@ -155,8 +155,8 @@ pub(crate) async fn tell_unkept(
     let replaced = before
         .and_then(current)
         .filter(|one| Some(one.number) != view.current);
-    let left = replaced.and_then(|version| Some((version.number, written(&view, version)?)));
-    let line = if let Some((number, Written { list, command })) = left {
+    let lost_files = replaced.and_then(|version| Some((version.number, written(&view, version)?)));
+    let line = if let Some((number, Written { list, command })) = lost_files {
         format!(
             "release {number} had written {list}, which the new instances do not have; to get these files back, run `pm release promote {} {number}` now, then `{command}`",
             typed_application(&view)
@@ -193,7 +193,7 @@ fn written(view: &ApplicationView, version: &VersionView) -> Option<Written> {
             *size = size.saturating_add(files.bytes);
         }
     }
-    let each = sizes.iter().map(|(path, bytes)| {
+    let items = sizes.iter().map(|(path, bytes)| {
         let size = ByteSize(*bytes);
         format!("{size} to `{path}`")
     });
@@ -201,10 +201,10 @@ fn written(view: &ApplicationView, version: &VersionView) -> Option<Written> {
         Some(_) => typed(&format!("./{path}")),
         None => typed(path),
     });
-    let (each, paths): (Vec<String>, Vec<String>) = (each.collect(), paths.collect());
+    let (items, paths): (Vec<String>, Vec<String>) = (items.collect(), paths.collect());
     let command = format!("pm keep {} {}", typed_application(view), paths.join(" "));
     (!sizes.is_empty()).then(|| Written {
-        list: printable(&each.join(", ")),
+        list: printable(&items.join(", ")),
         command: printable(&command),
     })
 }

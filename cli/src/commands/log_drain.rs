@@ -86,8 +86,8 @@ fn read_url(argument: Option<&str>) -> Result<Secret, CommandError> {
     };
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     if rest.trim_end_matches('/').contains(['@', '/', '?', '#']) {
-        let why = "a URL with a password, path or query may be a secret, and other users can see arguments: leave it out, and paste it when asked";
-        return Err(CommandError::new(code::USAGE, ADD.action, why));
+        let reason = "a URL with a password, path or query may be a secret, and other users can see arguments: leave it out, and paste it when asked";
+        return Err(CommandError::new(code::USAGE, ADD.action, reason));
     }
     Ok(Secret::new(url.to_owned()))
 }
@@ -114,10 +114,10 @@ fn human(drains: &[LogDrainView], typed: &str) -> String {
         "WAITING",
         "LOST",
     ];
-    table(&header, rows) + &drains.iter().flat_map(remarks).collect::<String>()
+    table(&header, rows) + &drains.iter().flat_map(warnings).collect::<String>()
 }
 
-fn remarks(drain: &LogDrainView) -> impl Iterator<Item = String> {
+fn warnings(drain: &LogDrainView) -> impl Iterator<Item = String> {
     let (id, status) = (drain.id, &drain.status);
     let error = status.last_error.as_ref().zip(drain.error_node);
     let error = error.map(|(error, node)| {
@@ -126,8 +126,8 @@ fn remarks(drain: &LogDrainView) -> impl Iterator<Item = String> {
         } else {
             "works again"
         };
-        let (when, why) = (ago(error.at), printable(&error.message));
-        format!("drain {id} {state}; last error, on node {node}, {when}: {why}\n")
+        let (when, reason) = (ago(error.at), printable(&error.message));
+        format!("drain {id} {state}; last error, on node {node}, {when}: {reason}\n")
     });
     let silent = drain.silent_nodes.iter().map(move |node| {
         format!(

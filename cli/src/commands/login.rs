@@ -11,14 +11,14 @@ use clap::{Args, ValueHint};
 use common::api::ClusterView;
 use common::api::sessions::LOG_OUT;
 use common::digest::Digest;
-use common::user::PersonName;
+use common::user::UserName;
 use pacemaker_client::fetch_authority;
 use pacemaker_client::tls::TlsError;
 
 pub(crate) use self::secrets::Secrets;
 use crate::connection::Connection;
 use crate::connection::access::{
-    Access, GlobalArguments, meant_url, read_authority, token_variable,
+    Access, GlobalArguments, read_authority, resolve_url, token_variable,
 };
 use crate::connection::credentials::{Login, Logins};
 use crate::error::{CommandError, cause_of, code};
@@ -41,7 +41,7 @@ pub(crate) struct LoginArguments {
     token_stdin: bool,
     /// Log in with this name and a password.
     #[arg(long, value_name = "NAME", conflicts_with = "token_stdin")]
-    user: Option<PersonName>,
+    user: Option<UserName>,
     /// Choose a new password, and log out everywhere else.
     #[arg(long, requires = "user")]
     new_password: bool,
@@ -66,12 +66,12 @@ pub(crate) struct LoginTarget<'a> {
     authority: Option<String>,
     global: &'a GlobalArguments,
     /// Completes "could not …".
-    doing: String,
+    action: String,
 }
 
 impl LoginTarget<'_> {
     /// A connection with this token.
-    fn with(&self, token: &str) -> Result<Connection, CommandError> {
+    fn connect(&self, token: &str) -> Result<Connection, CommandError> {
         let access = Access {
             authority: self.authority.clone(),
             ..Access::plain(self.url, token)
@@ -81,8 +81,8 @@ impl LoginTarget<'_> {
     }
 
     fn failed(&self) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
-        let (url, doing) = (self.url.to_owned(), self.doing.clone());
-        move |error| CommandError::api(doing, &url, &error)
+        let (url, action) = (self.url.to_owned(), self.action.clone());
+        move |error| CommandError::api(action, &url, &error)
     }
 }
 
@@ -92,19 +92,19 @@ pub(crate) async fn run(
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
     let mut logins = Logins::load()?;
-    let url = &meant_url(&arguments.cluster, &logins)?;
-    let place = LoginTarget {
+    let url = &resolve_url(&arguments.cluster, &logins)?;
+    let target = LoginTarget {
         url,
         authority: authority(arguments, global, &logins, url).await?,
         global,
-        doing: format!("log in to {url}"),
+        action: format!("log in to {url}"),
     };
-    let (token, cluster) = enter(&place, arguments, &logins).await?;
+    let (token, cluster) = authenticate(&target, arguments, &logins).await?;
 
-    let mut login = Login::new(token, place.authority.clone());
+    let mut login = Login::new(token, target.authority.clone());
     if login.authority.is_some() {
         // With these, the first command already knows all pacemakers.
-        let client = place.with(&login.token)?.client;
+        let client = target.connect(&login.token)?.client;
         if let Ok(endpoints) = client.pacemakers().await {
             login.endpoints = endpoints;
             login.refreshed = now();
@@ -119,13 +119,13 @@ pub(crate) async fn run(
 }
 
 /// Returns a valid token: a known one, or a new one for a person who logs in.
-async fn enter(
-    place: &LoginTarget<'_>,
+async fn authenticate(
+    target: &LoginTarget<'_>,
     arguments: &LoginArguments,
     logins: &Logins,
 ) -> Result<(String, ClusterView), CommandError> {
-    let mut secrets = Secrets::new(&place.doing);
-    let how = match arguments {
+    let mut secrets = Secrets::new(&target.action);
+    let method = match arguments {
         LoginArguments {
             user: Some(name), ..
         } => Some(LoginMethod::Password(name.clone(), arguments.new_password)),
@@ -135,43 +135,43 @@ async fn enter(
         LoginArguments { device: true, .. } => Some(LoginMethod::Device),
         _ => None,
     };
-    if let Some(how) = how {
-        return user::log_in(place, how, &mut secrets).await;
+    if let Some(method) = method {
+        return user::log_in(target, method, &mut secrets).await;
     }
     let token = if arguments.token_stdin {
         Some(secrets.token()?)
     } else {
-        let known = logins.get(place.url).map(|login| login.token.clone());
+        let known = logins.get(target.url).map(|login| login.token.clone());
         token_variable().or(known)
     };
     if let Some(token) = token {
-        let asked = place.with(&token)?.client.cluster().await;
+        let response = target.connect(&token)?.client.cluster().await;
         let is_refused = |error: &pacemaker_client::Error| {
             let problem = error.problem();
             problem.is_some_and(|problem| problem.status == 401)
         };
-        let may_ask = !arguments.token_stdin && std::io::stdin().is_terminal();
-        match asked {
+        let may_prompt = !arguments.token_stdin && std::io::stdin().is_terminal();
+        match response {
             // The login has expired, so the person has to log in again.
-            Err(error) if may_ask && is_refused(&error) => {}
-            asked => return Ok((token, asked.map_err(place.failed())?)),
+            Err(error) if may_prompt && is_refused(&error) => {}
+            response => return Ok((token, response.map_err(target.failed())?)),
         }
     }
-    let how = user::usual(place, logins).await?;
-    user::log_in(place, how, &mut secrets).await
+    let method = user::default_method(target, logins).await?;
+    user::log_in(target, method, &mut secrets).await
 }
 
 /// Logs out, in the cluster and on this machine.
 pub(crate) async fn end(connection: &Connection) -> Result<(), CommandError> {
     let url = &connection.url;
     let ended = connection.client.change(&LOG_OUT, (), &(), None).await;
-    let is_over = |error: &pacemaker_client::Error| {
+    let is_logged_out = |error: &pacemaker_client::Error| {
         // Tokens for programs remain valid; only this machine forgets them.
         let problem = error.problem();
         problem.is_some_and(|problem| problem.status == 401 || problem.code == "no_session")
     };
     match ended {
-        Err(error) if !is_over(&error) => {
+        Err(error) if !is_logged_out(&error) => {
             return Err(connection.failed(format!("log out of {url}"))(error));
         }
         Ok(()) | Err(_) => {}
@@ -204,14 +204,14 @@ async fn authority(
         .await
         .map(Some)
         .map_err(|error| {
-            let doing = format!("fetch the authority's certificate from {url}");
+            let action = format!("fetch the authority's certificate from {url}");
             match error {
                 TlsError::OtherAuthority { .. } => CommandError::new(
                     code::OTHER_CLUSTER,
-                    doing,
+                    action,
                     "its fingerprint is different, so the token was not sent",
                 ),
-                error => CommandError::new(code::UNREACHABLE, doing, cause_of(&error)),
+                error => CommandError::new(code::UNREACHABLE, action, cause_of(&error)),
             }
         })
 }

@@ -122,15 +122,15 @@ pub(crate) async fn run(
     } else {
         let sources = sources(&view, arguments);
         if sources.is_empty() {
-            return Err(nothing_to_read(&view, arguments));
+            return Err(no_logs_error(&view, arguments));
         }
         recent::print_all(&mut screen, sources, arguments.lines.unwrap_or(LINES_SHOWN)).await
     };
     screen.flush().and(printed)
 }
 
-fn nothing_to_read(view: &ApplicationView, arguments: &LogsArguments) -> CommandError {
-    let why = match (arguments.instance, &arguments.instance_type) {
+fn no_logs_error(view: &ApplicationView, arguments: &LogsArguments) -> CommandError {
+    let reason = match (arguments.instance, &arguments.instance_type) {
         (Some(instance), _) => {
             format!("there is neither an instance {instance} nor an old log of it")
         }
@@ -153,7 +153,7 @@ fn nothing_to_read(view: &ApplicationView, arguments: &LogsArguments) -> Command
     CommandError::new(
         code::NOT_FOUND,
         format!("show the logs of `{}`", view.name),
-        why,
+        reason,
     )
     .next(next)
 }
@@ -186,10 +186,10 @@ fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
             })
         });
     let all = gone.into_iter().map(Source::from).chain(live);
-    all.filter(|source| instance.is_none_or(|asked| asked == source.instance))
+    all.filter(|source| instance.is_none_or(|wanted| wanted == source.instance))
         .filter(|source| {
-            let asked = instance_type.as_ref();
-            asked.is_none_or(|asked| *asked == source.instance_type)
+            let wanted = instance_type.as_ref();
+            wanted.is_none_or(|wanted| *wanted == source.instance_type)
         })
         .collect()
 }

@@ -67,23 +67,23 @@ pub(crate) struct StepError {
 
 /// Carries out the step on standard input.
 pub(crate) async fn run(global: &GlobalArguments) -> Result<(), CommandError> {
-    let doing = "read the step";
+    let action = "read the step";
     let mut line = String::new();
     let read = io::stdin().lock().read_line(&mut line);
-    read.map_err(|error| CommandError::file(doing, &error))?;
+    read.map_err(|error| CommandError::file(action, &error))?;
     let step = serde_json::from_str(&line);
     let step =
-        step.map_err(|_| CommandError::new(code::USAGE, doing, "this verb is only for `pm up`"))?;
-    let response = carry_out(step, global).await.map_err(|error| StepError {
+        step.map_err(|_| CommandError::new(code::USAGE, action, "this verb is only for `pm up`"))?;
+    let response = execute(step, global).await.map_err(|error| StepError {
         code: error.code.clone(),
-        doing: error.doing.clone(),
-        why: format!("{}\n{}", error.why, error.rendered),
+        doing: error.action.clone(),
+        why: format!("{}\n{}", error.reason, error.rendered),
         next: error.next.clone(),
     });
     Output::new(global.format).bytes(format!("\n{}\n", json!(response)).as_bytes())
 }
 
-async fn carry_out(step: Step, global: &GlobalArguments) -> Result<Value, CommandError> {
+async fn execute(step: Step, global: &GlobalArguments) -> Result<Value, CommandError> {
     Ok(match step {
         Step::Inspect => json!(facts::inspect()?),
         Step::Install => json!(service::install(facts::node()?.is_some())?),
@@ -98,7 +98,7 @@ async fn carry_out(step: Step, global: &GlobalArguments) -> Result<Value, Comman
         Step::Join { token } => json!(membership::join(&token).await?),
         Step::Start => json!(service::start(&facts::data_directory()?).await?),
         Step::CreateToken { name } => json!(membership::create_token(name, global).await?),
-        Step::Probe { addresses } => json!(firewall::blocked(addresses).await),
+        Step::Probe { addresses } => json!(firewall::find_blocked(addresses).await),
         Step::Upgrade => {
             let ports = facts::node()?
                 .map(|node| node.router_ports())

@@ -23,8 +23,8 @@ pub(crate) fn run(arguments: &ManPagesArguments, command: Command) -> Result<(),
     let mut command = command.disable_help_subcommand(true);
     command.build();
     write(&command, directory).map_err(|error| {
-        let doing = format!("write manual pages into {}", directory.display());
-        CommandError::file(doing, &error)
+        let action = format!("write manual pages into {}", directory.display());
+        CommandError::file(action, &error)
     })
 }
 

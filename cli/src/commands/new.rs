@@ -11,7 +11,7 @@ use clap::Args;
 use common::id::ApplicationName;
 use common::template::{NAME, QUESTIONS_FILE, Question, fill, questions};
 
-use self::included::INCLUDED;
+use self::included::BUILT_IN;
 use crate::error::{CommandError, code};
 use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::source::{Source, is_repository};
@@ -20,7 +20,7 @@ use crate::terminal::output::Output;
 use crate::terminal::{text_file, value};
 
 /// Larger files are not pages or code, and are copied without a look for placeholders.
-const FILLED_MAX_BYTES: u64 = 1 << 20;
+const TEMPLATE_MAX_BYTES: u64 = 1 << 20;
 
 /// Arguments of `pm app new`.
 #[derive(Debug, Args)]
@@ -40,29 +40,29 @@ pub(crate) struct NewArguments {
 
 pub(crate) fn run(arguments: &NewArguments, output: Output) -> Result<(), CommandError> {
     let NewArguments { name, from, .. } = arguments;
-    let doing = format!("create the project `{name}`");
-    let failed = |error: io::Error| CommandError::file(&doing, &error);
+    let action = format!("create the project `{name}`");
+    let failed = |error: io::Error| CommandError::file(&action, &error);
     let target = Path::new(name.as_str());
     if target.symlink_metadata().is_ok() {
         return Err(
-            CommandError::new(code::FILE, doing, format!("{name} already exists here"))
+            CommandError::new(code::FILE, action, format!("{name} already exists here"))
                 .next("choose another name"),
         );
     }
     let scratch = TemporaryDirectory::new().map_err(failed)?;
-    let source = if let Some((_, files)) = INCLUDED.iter().find(|(own, _)| Path::new(own) == from) {
+    let source = if let Some((_, files)) = BUILT_IN.iter().find(|(own, _)| Path::new(own) == from) {
         write_all(scratch.path(), files).map_err(failed)?;
         Source::open(scratch.path(), None, None)?
     } else if from.exists() || is_repository(&from.to_string_lossy()) {
         Source::open(from, arguments.branch.as_deref(), None)?
     } else {
-        let names: Vec<&str> = INCLUDED.iter().map(|(name, _)| *name).collect();
-        let why = format!("there is no template `{}`", from.display());
-        return Err(CommandError::new(code::USAGE, doing, why)
+        let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
+        let reason = format!("there is no template `{}`", from.display());
+        return Err(CommandError::new(code::USAGE, action, reason)
             .next(format!("choose {}, or name a repository", names.join(", "))));
     };
-    source.check_links(&doing)?;
-    let answers = ask_all(&source.directory.join(QUESTIONS_FILE), arguments, &doing)?;
+    source.check_links(&action)?;
+    let answers = ask_all(&source.directory.join(QUESTIONS_FILE), arguments, &action)?;
     // The template may contain the new directory, so that appears only when it is complete.
     let partial = PathBuf::from(format!(".{name}.{}.partial", std::process::id()));
     let copied = copy(&source.directory, &partial, &answers)
@@ -88,16 +88,16 @@ fn write_all(directory: &Path, files: &[(&str, &str)]) -> io::Result<()> {
 fn ask_all(
     file: &Path,
     arguments: &NewArguments,
-    doing: &str,
+    action: &str,
 ) -> Result<BTreeMap<String, String>, CommandError> {
-    let refused = |why: String| CommandError::new(code::USAGE, doing, why);
+    let refused = |reason: String| CommandError::new(code::USAGE, action, reason);
     let all = if file.exists() {
         questions(&text_file::read(file)?).map_err(refused)?
     } else {
         Vec::new()
     };
-    let mut given: BTreeMap<_, _> = arguments.answers.iter().cloned().collect();
-    if let Some(name) = given
+    let mut provided: BTreeMap<_, _> = arguments.answers.iter().cloned().collect();
+    if let Some(name) = provided
         .keys()
         .find(|name| all.iter().all(|one| one.name != **name))
     {
@@ -111,10 +111,10 @@ fn ask_all(
     } in all.into_iter().filter(|one| one.name != NAME)
     {
         let default = default.map(|text| fill(&text, &answers, ""));
-        let typed = match given.remove(&name) {
+        let typed = match provided.remove(&name) {
             None if io::stdin().is_terminal() => ask(&prompt, default.as_deref())
-                .map_err(|error| CommandError::file(doing, &error))?,
-            given => given,
+                .map_err(|error| CommandError::file(action, &error))?,
+            provided => provided,
         };
         let missing = || {
             refused(format!("the question `{name}` has no answer"))
@@ -158,7 +158,7 @@ fn copy(from: &Path, to: &Path, answers: &BTreeMap<String, String>) -> io::Resul
             std::os::unix::fs::symlink(fs::read_link(entry.path())?, target)?;
         } else if metadata.is_file() {
             fs::copy(entry.path(), &target)?;
-            let bytes = if metadata.len() <= FILLED_MAX_BYTES {
+            let bytes = if metadata.len() <= TEMPLATE_MAX_BYTES {
                 fs::read(&target)?
             } else {
                 Vec::new()

@@ -6,7 +6,7 @@ mod remove;
 use clap::Subcommand;
 use common::api::nodes::{LIST, UNDRAIN};
 use common::api::{NodeEntry, NodeView};
-use common::application::image::Ability;
+use common::application::image::Capability;
 use common::assignment::{Files, Isolation};
 use common::fetched_language::FETCHED;
 use common::id::NodeId;
@@ -16,7 +16,7 @@ use common::size::ByteSize;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
-use crate::terminal::output::{in_future, table, word};
+use crate::terminal::output::{in_future, table, variant_name};
 use crate::terminal::value::{self, NodeArgument};
 
 #[derive(Debug, Subcommand)]
@@ -79,7 +79,9 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> Result<(), 
         NodeVerb::Remove { node, lose_data } => {
             remove::run(connection, connection.node(node).await?, *lose_data).await
         }
-        NodeVerb::Readmit { node } => remove::undo(connection, connection.node(node).await?).await,
+        NodeVerb::Readmit { node } => {
+            remove::readmit(connection, connection.node(node).await?).await
+        }
     }
 }
 
@@ -102,17 +104,17 @@ async fn show(connection: &Connection, node: NodeId) -> Result<(), CommandError>
 async fn view(
     connection: &Connection,
     node: NodeId,
-    doing: &str,
+    action: &str,
 ) -> Result<NodeView, CommandError> {
     connection
         .client
         .node(node)
         .await
-        .map_err(connection.failed(doing))
-        .map_err(point_to_list)
+        .map_err(connection.failed(action))
+        .map_err(suggest_list)
 }
 
-fn point_to_list(error: CommandError) -> CommandError {
+fn suggest_list(error: CommandError) -> CommandError {
     if error.code == "node_not_found" {
         error.next("`pm node list` lists the nodes")
     } else {
@@ -124,7 +126,7 @@ async fn undrain(connection: &Connection, node: NodeId) -> Result<(), CommandErr
     connection
         .change(&UNDRAIN, node, &(), &format!("undrain node {node}"))
         .await
-        .map_err(point_to_list)?;
+        .map_err(suggest_list)?;
     connection
         .output
         .result(&serde_json::json!({ "node": node }), |_| {
@@ -133,7 +135,7 @@ async fn undrain(connection: &Connection, node: NodeId) -> Result<(), CommandErr
 }
 
 fn roles(node: &Node) -> String {
-    let roles: Vec<String> = node.description.roles.iter().map(word).collect();
+    let roles: Vec<String> = node.description.roles.iter().map(variant_name).collect();
     roles.join(" ")
 }
 
@@ -142,7 +144,7 @@ fn row(entry: &NodeEntry) -> Vec<String> {
     vec![
         node.id.to_string(),
         node.description.name.clone(),
-        word(&node.state),
+        variant_name(&node.state),
         roles(node),
         node.description
             .zone
@@ -156,7 +158,7 @@ fn row(entry: &NodeEntry) -> Vec<String> {
 }
 
 /// How a node keeps applications apart.
-fn isolation_in_words(isolation: &Isolation) -> String {
+fn describe_isolation(isolation: &Isolation) -> String {
     let files = match isolation.files {
         Files::Shared => return "none".to_owned(),
         Files::Copied => "own files (a copy for each instance)",
@@ -182,16 +184,16 @@ fn isolation_in_words(isolation: &Isolation) -> String {
 /// A line for each ability that comes with images, with what the node needs if it lacks it.
 fn containers(versions: &[String]) -> [(&'static str, String); 4] {
     [
-        ("images", Ability::Images),
-        ("own networks", Ability::Network),
-        ("Dockerfiles", Ability::Buildah),
-        ("apt", Ability::Apt),
+        ("images", Capability::Images),
+        ("own networks", Capability::Network),
+        ("Dockerfiles", Capability::Buildah),
+        ("apt", Capability::Apt),
     ]
     .map(|(name, ability)| {
-        let has_it = versions.iter().any(|version| version == ability.version());
+        let is_supported = versions.iter().any(|version| version == ability.version());
         (
             name,
-            if has_it {
+            if is_supported {
                 "yes".to_owned()
             } else {
                 format!("no: it needs {}", ability.needs())
@@ -236,7 +238,7 @@ fn detail(view: &NodeView) -> String {
         "node         {} ({})\nstate        {}\nroles        {}\naddress      {}\napi          {}\nzone         {}\ntags         {}\ninstances    {}\n",
         node.id,
         description.name,
-        word(&node.state),
+        variant_name(&node.state),
         roles(node),
         description.address,
         description.api,
@@ -274,9 +276,9 @@ fn detail(view: &NodeView) -> String {
         line("disk", format!("{} free", ByteSize(load.disk_available)));
     }
     if let Some(isolation) = &view.isolation {
-        line("isolation", isolation_in_words(isolation));
-        for lack in &isolation.lacks {
-            line("", lack.clone());
+        line("isolation", describe_isolation(isolation));
+        for missing in &isolation.lacks {
+            line("", missing.clone());
         }
     }
     for data in &view.data {

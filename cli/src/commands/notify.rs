@@ -14,7 +14,7 @@ use serde_json::json;
 use super::login::Secrets;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
-use crate::terminal::output::{table, word};
+use crate::terminal::output::{table, variant_name};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NotifyVerb {
@@ -132,7 +132,7 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> Result<()
 }
 
 async fn add(connection: &Connection, arguments: &AddArguments) -> Result<(), CommandError> {
-    let usage = |why| Err(CommandError::new(code::USAGE, ADD.action, why));
+    let usage = |reason| Err(CommandError::new(code::USAGE, ADD.action, reason));
     let address = match (arguments.kind, &arguments.address) {
         (ChannelKind::Email, Some(address)) => Secret::new(address.clone()),
         (ChannelKind::Email, None) => return usage("the email address is missing"),
@@ -165,8 +165,10 @@ async fn add(connection: &Connection, arguments: &AddArguments) -> Result<(), Co
     connection
         .output
         .result(&added.map_err(connection.failed(ADD.action))?, |channel| {
-            let (id, about) = (channel.id, about(channel));
-            format!("Added channel {id}, for {about}. `pm notify test {id}` sends a test message.")
+            let (id, scope_text) = (channel.id, describe_scope(channel));
+            format!(
+                "Added channel {id}, for {scope_text}. `pm notify test {id}` sends a test message."
+            )
         })
 }
 
@@ -174,8 +176,8 @@ async fn set_mail_server(
     connection: &Connection,
     arguments: &MailServerArguments,
 ) -> Result<(), CommandError> {
-    let doing = SET_MAIL_SERVER.action;
-    let ask = |user: &String| Secrets::new(doing).ask(&format!("Password of {user}"));
+    let action = SET_MAIL_SERVER.action;
+    let ask = |user: &String| Secrets::new(action).ask(&format!("Password of {user}"));
     let request = MailServerRequest {
         url: arguments.server.clone(),
         from: arguments.from.clone(),
@@ -183,7 +185,7 @@ async fn set_mail_server(
         password: arguments.user.as_ref().map(ask).transpose()?,
     };
     connection
-        .change(&SET_MAIL_SERVER, (), &request, doing)
+        .change(&SET_MAIL_SERVER, (), &request, action)
         .await?;
     connection
         .output
@@ -212,7 +214,7 @@ async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> Result<(
         .result(&json!({ "heartbeat": is_on }), |_| text.to_owned())
 }
 
-fn about(channel: &ChannelView) -> String {
+fn describe_scope(channel: &ChannelView) -> String {
     match (&channel.user, &channel.workspace, &channel.application) {
         (Some(user), _, _) => format!("user {user}"),
         (None, Some(workspace), Some(application)) => format!("{workspace}/{application}"),
@@ -228,9 +230,9 @@ fn human(channels: &[ChannelView]) -> String {
     let rows = channels.iter().map(|one| {
         vec![
             one.id.to_string(),
-            word(&one.kind),
+            variant_name(&one.kind),
             one.receiver.clone(),
-            about(one),
+            describe_scope(one),
             one.by.clone().unwrap_or_default(),
             one.waiting.to_string(),
             one.dropped.to_string(),

@@ -79,7 +79,7 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> Result<(),
     match verb {
         OfferVerb::List => {
             let offers = connection.get(&LIST, (), "list the offers").await?;
-            connection.output.result(&offers, |offers| in_words(offers))
+            connection.output.result(&offers, |offers| describe(offers))
         }
         OfferVerb::Add(arguments) => add(connection, arguments).await,
         OfferVerb::Check { offer } => {
@@ -101,19 +101,19 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> Result<(),
                     &format!("remove the offer `{offer}`"),
                 )
                 .await?;
-            let nothing = serde_json::json!({});
+            let empty = serde_json::json!({});
             connection
                 .output
-                .result(&nothing, |_| format!("Removed the offer `{offer}`."))
+                .result(&empty, |_| format!("Removed the offer `{offer}`."))
         }
     }
 }
 
 async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), CommandError> {
     let name = &arguments.offer;
-    let doing = format!("add the offer `{name}`");
+    let action = format!("add the offer `{name}`");
     let password = match &arguments.user {
-        Some(user) => Secrets::new(&doing).ask(&format!("Password of {user}"))?,
+        Some(user) => Secrets::new(&action).ask(&format!("Password of {user}"))?,
         None => Secret::default(),
     };
     let program = arguments.program.then_some(PROGRAM);
@@ -134,7 +134,7 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), 
         is_moved: arguments.moved,
     };
     connection
-        .change(&PUT, name.clone(), &offer, &doing)
+        .change(&PUT, name.clone(), &offer, &action)
         .await?;
     // The offer is kept even if this fails, because the server may be started later.
     let checked = connection
@@ -151,7 +151,7 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), 
     })
 }
 
-fn in_words(offers: &[OfferView]) -> String {
+fn describe(offers: &[OfferView]) -> String {
     if offers.is_empty() {
         return "There are no offers; `pm service offer add` offers databases to applications."
             .to_owned();

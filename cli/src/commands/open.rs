@@ -26,11 +26,11 @@ pub(crate) async fn run(
         .iter()
         .find(|url| url.starts_with("http") && !url.contains('*'))
     else {
-        let doing = format!("open `{}`", view.name);
+        let action = format!("open `{}`", view.name);
         let next = format!("`pm status {}` shows what runs", typed_application(&view));
-        return Err(CommandError::new(code::FAILED, doing, "it has no web address").next(next));
+        return Err(CommandError::new(code::FAILED, action, "it has no web address").next(next));
     };
-    if browser::is_here() && !connection.output.is_json() {
+    if browser::is_available() && !connection.output.is_json() {
         browser::open(url);
     }
     let result = serde_json::json!({ "url": url });

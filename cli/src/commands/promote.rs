@@ -8,7 +8,7 @@ use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use super::job::finish;
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
-use crate::connection::queue::in_turn;
+use crate::connection::queue::when_idle;
 use crate::error::CommandError;
 
 /// Arguments of `pm app publish --code-only`.
@@ -36,7 +36,7 @@ pub(crate) async fn run(
         ..global.clone()
     })?;
     let application = connection.application(&arguments.application).await?;
-    let doing = format!(
+    let action = format!(
         "deploy `{}` of workspace `{}` to workspace `{}`",
         application.name, connection.workspace, arguments.to
     );
@@ -51,10 +51,10 @@ pub(crate) async fn run(
             name: &arguments.application,
         },
         &request,
-        &doing,
+        &action,
     )
     .await?;
-    finish(connection, &started, &doing, arguments.detach).await
+    finish(connection, &started, &action, arguments.detach).await
 }
 
 /// An application's ID for requests, and its name for messages.
@@ -69,8 +69,8 @@ pub(crate) async fn start(
     target: &Connection,
     ApplicationRef { id, name }: ApplicationRef<'_>,
     request: &CopyRequest,
-    doing: &str,
+    action: &str,
 ) -> Result<JobStarted, CommandError> {
-    let send = async || target.change(&COPY, id, request, doing).await;
-    in_turn(target, name, send).await
+    let send = async || target.change(&COPY, id, request, action).await;
+    when_idle(target, name, send).await
 }

@@ -20,10 +20,10 @@ use crate::connection::follow::follow;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{typed_application, without_asking};
+use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 /// The time between two looks at instances that are stopping.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `pm app publish`.
 #[derive(Debug, Args)]
@@ -64,20 +64,20 @@ async fn publish(
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
     let (name, to) = (&arguments.application, &arguments.to);
-    let here = &Connection::to_workspace(global).await?;
-    let there = &Connection::open(&GlobalArguments {
+    let origin = &Connection::to_workspace(global).await?;
+    let destination = &Connection::open(&GlobalArguments {
         workspace: to.clone(),
         ..global.clone()
     })?;
-    let doing = format!("publish `{name}` in workspace `{to}`");
-    there.check_workspace().await?;
-    let source = here.application(name).await?;
-    check_source(&source, to, &doing)?;
+    let action = format!("publish `{name}` in workspace `{to}`");
+    destination.check_workspace().await?;
+    let source = origin.application(name).await?;
+    check_source(&source, to, &action)?;
     let services = source.services.iter();
     let used = services.filter(|one| one.is_used && one.plugin.as_str() != PARAMETERS);
     let (data, others): (Vec<&ServiceView>, Vec<_>) =
         used.partition(|one| service::has_final_backup(one));
-    let before = there
+    let before = destination
         .application_if_any(name.as_str())
         .await?
         .filter(|one| one.current.is_some());
@@ -93,15 +93,19 @@ async fn publish(
                 source.workspace
             )
         });
-        let left = others
+        let not_copied = others
             .iter()
             .map(|one| format!("The data of `{}` cannot be copied. ", one.name));
-        let happens: String = replaces.into_iter().chain(left).chain(stops).collect();
+        let warning: String = replaces
+            .into_iter()
+            .chain(not_copied)
+            .chain(stops)
+            .collect();
         confirm::ask(
-            happens.trim(),
+            warning.trim(),
             to.as_str(),
-            &doing,
-            &without_asking(&format!("app publish {name} --to {to}"), &source.workspace),
+            &action,
+            &command_with_yes(&format!("app publish {name} --to {to}"), &source.workspace),
         )?;
     }
     let request = CopyRequest {
@@ -109,23 +113,24 @@ async fn publish(
         with_settings: true,
     };
     let id = source.id;
-    let started = promote::start(there, ApplicationRef { id, name }, &request, &doing).await?;
-    follow(there, started.job, &doing).await?;
-    let target = there.application(name).await?;
+    let started =
+        promote::start(destination, ApplicationRef { id, name }, &request, &action).await?;
+    follow(destination, started.job, &action).await?;
+    let target = destination.application(name).await?;
     let stopped = if data.is_empty() {
         BTreeMap::new()
     } else {
         quantities(&source)
     };
     let moved = async {
-        stop(here, source.id, name, &stopped).await?;
-        service::copy_data(there, &source, &data, &target).await?;
-        move_domains(here, source.id, target.id).await
+        stop(origin, source.id, name, &stopped).await?;
+        service::copy_data(destination, &source, &data, &target).await?;
+        move_domains(origin, source.id, target.id).await
     };
     let moved = moved.await;
-    let resumed = scale(here, source.id, stopped).await;
+    let resumed = scale(origin, source.id, stopped).await;
     moved.and(resumed)?;
-    here.output.result(&there.application(name).await?, |target| {
+    origin.output.result(&destination.application(name).await?, |target| {
         let urls: String = target.urls.iter().flat_map(|url| [url.as_str(), "\n"]).collect();
         format!("Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm app delete {}`.\n{urls}", typed_application(&source))
     })
@@ -134,17 +139,21 @@ async fn publish(
 fn check_source(
     source: &ApplicationView,
     to: &WorkspaceStub,
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     if source.workspace == *to {
-        return Err(CommandError::new(code::USAGE, doing, "it is already there"));
+        return Err(CommandError::new(
+            code::USAGE,
+            action,
+            "it is already there",
+        ));
     }
     source.weight.map_or(Ok(()), |weight| {
-        let why = format!(
+        let reason = format!(
             "release {} has a weight, and would write while the data is copied",
             weight.version
         );
-        Err(CommandError::new(code::FAILED, doing, why).next("promote it, or roll it back"))
+        Err(CommandError::new(code::FAILED, action, reason).next("promote it, or roll it back"))
     })
 }
 
@@ -181,9 +190,9 @@ async fn stop(
         types.keys().map(|name| (name.clone(), 0)).collect(),
     )
     .await?;
-    let mut looks = interval(LOOK_INTERVAL);
+    let mut ticker = interval(POLL_INTERVAL);
     loop {
-        looks.tick().await;
+        ticker.tick().await;
         let versions = connection.application(name).await?.versions;
         let current = versions.iter().filter(|version| version.is_current);
         let mut instances = current
@@ -233,20 +242,20 @@ async fn move_domains(
         .into_iter()
         .filter(|one| one.source == DomainSource::Added)
     {
-        let doing = format!("move the domain `{name}`");
+        let action = format!("move the domain `{name}`");
         let domain = HostPattern::parse(&name)
-            .map_err(|error| CommandError::new(code::FAILED, &doing, error.to_string()))?;
+            .map_err(|error| CommandError::new(code::FAILED, &action, error.to_string()))?;
         let request = AddDomain {
             instance_type: Some(instance_type),
             redirect_to,
         };
         let add = async |id| {
             connection
-                .change(&ADD, (id, domain.clone()), &request, &doing)
+                .change(&ADD, (id, domain.clone()), &request, &action)
                 .await
         };
         connection
-            .change(&REMOVE, (from, domain.clone()), &(), &doing)
+            .change(&REMOVE, (from, domain.clone()), &(), &action)
             .await?;
         if let Err(error) = add(to).await {
             add(from).await?;

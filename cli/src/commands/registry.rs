@@ -58,7 +58,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Result<
         } => {
             let password = username
                 .as_ref()
-                .map(|_| Secrets::new(ADD.action).whole("Password or token"))
+                .map(|_| Secrets::new(ADD.action).read_multiline("Password or token"))
                 .transpose()?;
             let request = NewRegistry {
                 registry: registry.clone(),

@@ -15,7 +15,7 @@ use super::rollback::{self, RollbackArguments};
 use super::status::count_running;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
-use crate::terminal::output::{ago, table, word};
+use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::value;
 
 #[derive(Debug, Subcommand)]
@@ -64,10 +64,10 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> Result<(
         ReleaseVerb::List { application } => {
             let view = connection.application(application).await?;
             connection.output.result(&view.versions, |versions| {
-                let head = [
+                let header = [
                     "RELEASE", "CURRENT", "CODE", "CHANGE", "CREATED", "BY", "STATE", "RUNNING",
                 ];
-                table(&head, versions.iter().map(row))
+                table(&header, versions.iter().map(row))
             })
         }
         ReleaseVerb::Show {
@@ -89,11 +89,11 @@ async fn act(
 ) -> Result<(), CommandError> {
     let (name, release) = (&target.application, target.release);
     let path = (connection.application(name).await?.id, release, step);
-    let doing = format!("{} release {release} of `{name}`", word(&step));
+    let action = format!("{} release {release} of `{name}`", variant_name(&step));
     let started = connection
-        .change(&ACT_ON_VERSION, path, &(), &doing)
+        .change(&ACT_ON_VERSION, path, &(), &action)
         .await?;
-    finish(connection, &started, &doing, target.detach).await
+    finish(connection, &started, &action, target.detach).await
 }
 
 /// A release with its settings.
@@ -113,9 +113,9 @@ async fn show(
     let wanted = release.or(view.current);
     let mut versions = view.versions.iter();
     let Some(version) = versions.find(|version| Some(version.number) == wanted) else {
-        let doing = format!("show a release of `{name}`");
-        let why = "there is no such release; `pm release list` lists the ones that are kept";
-        return Err(CommandError::new(code::FAILED, doing, why));
+        let action = format!("show a release of `{name}`");
+        let reason = "there is no such release; `pm release list` lists the ones that are kept";
+        return Err(CommandError::new(code::FAILED, action, reason));
     };
     let filter = SettingFilter {
         release: wanted,
@@ -130,18 +130,18 @@ async fn show(
             "release  r{}{current}\ncode     {}\nchange   {}\ncreated  {}\nby       {}\n\n{}",
             version.number,
             describe_code(version),
-            change_in_words(version),
+            describe_change(version),
             version.created,
             version.by.as_deref().unwrap_or("-"),
             match release.settings.is_empty() {
                 true => "No settings.\n".to_owned(),
-                false => env::in_words(&release.settings),
+                false => env::describe(&release.settings),
             }
         )
     })
 }
 
-fn change_in_words(version: &VersionView) -> String {
+fn describe_change(version: &VersionView) -> String {
     let change = match (&version.change, version.repeats) {
         (Some(change), _) => change,
         (None, Some(_)) => "restarted",
@@ -171,10 +171,10 @@ fn row(version: &VersionView) -> Vec<String> {
         format!("r{}", version.number),
         if version.is_current { "yes" } else { "" }.to_owned(),
         describe_code(version),
-        change_in_words(version),
+        describe_change(version),
         ago(version.created),
         version.by.clone().unwrap_or_else(|| "-".to_owned()),
-        word(&version.state),
+        variant_name(&version.state),
         running.collect::<Vec<_>>().join(" "),
     ]
 }

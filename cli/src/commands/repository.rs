@@ -16,7 +16,7 @@ use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::{CommandError, code};
 use crate::terminal::output::{ago, table};
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RepositoryVerb {
@@ -45,7 +45,7 @@ pub(crate) enum RepositoryVerb {
 }
 
 /// The time between two requests for the result of a fetch.
-const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(crate) async fn run(
     connection: &Connection,
@@ -57,7 +57,7 @@ pub(crate) async fn run(
         RepositoryVerb::Show { application } => {
             let id = connection.application(application).await?.id;
             let view = view(connection, id, application).await?;
-            connection.output.result(&view, in_words)
+            connection.output.result(&view, describe)
         }
         RepositoryVerb::Fetch {
             application,
@@ -70,8 +70,8 @@ pub(crate) async fn run(
             let id = connection.application(application).await?.id;
             // Fails if there is no repository.
             view(connection, id, application).await?;
-            let doing = format!("disconnect the repository of `{application}`");
-            connection.change(&DISCONNECT, id, &(), &doing).await?;
+            let action = format!("disconnect the repository of `{application}`");
+            connection.change(&DISCONNECT, id, &(), &action).await?;
             connection.output.result(&serde_json::json!({}), |_| {
                 format!("Disconnected the repository of `{application}`, which keeps running.")
             })
@@ -89,7 +89,7 @@ async fn view(
         .await
 }
 
-fn in_words(view: &RepositoryView) -> String {
+fn describe(view: &RepositoryView) -> String {
     let branch = view.branch.as_deref().unwrap_or("the main branch");
     let mut text = format!(
         "repository     {}\nbranch         {branch}\npull requests  {}\nwebhook        {}\n",
@@ -153,23 +153,23 @@ async fn fetch(
     name: &ApplicationName,
     is_detached: bool,
 ) -> Result<(), CommandError> {
-    let doing = format!("deploy `{name}` from its repository");
+    let action = format!("deploy `{name}` from its repository");
     let before = last(&view(connection, id, name).await?).map(|one| one.ended);
-    connection.change(&FETCH, id, &(), &doing).await?;
+    connection.change(&FETCH, id, &(), &action).await?;
     if is_detached {
         let line = format!(
             "`pm repository show {}` shows the result.",
-            typed_in(name.as_str(), &connection.workspace)
+            with_workspace(name.as_str(), &connection.workspace)
         );
         connection.progress.line(&line);
         return Ok(());
     }
     connection.progress.spin("fetching");
-    let outcome = outcome(connection, ApplicationRef { id, name }, before, &doing).await;
+    let outcome = outcome(connection, ApplicationRef { id, name }, before, &action).await;
     connection.progress.clear();
     let outcome = outcome?;
     if let Some(failure) = &outcome.failure {
-        return Err(CommandError::new(code::JOB_FAILED, doing, failure.clone()));
+        return Err(CommandError::new(code::JOB_FAILED, action, failure.clone()));
     }
     connection.output.result(&outcome, |outcome| {
         let fetched = &outcome.fetched;
@@ -202,16 +202,16 @@ async fn outcome(
     connection: &Connection,
     ApplicationRef { id, name }: ApplicationRef<'_>,
     before: Option<Timestamp>,
-    doing: &str,
+    action: &str,
 ) -> Result<FetchView, CommandError> {
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut shown: Option<JobId> = None;
     loop {
-        looks.tick().await;
+        ticker.tick().await;
         let view = view(connection, id, name).await?;
-        let is_over = !view.waiting.contains(&branch_of(&view));
-        if let Some(outcome) = last(&view).filter(|one| is_over && Some(one.ended) > before) {
+        let is_done = !view.waiting.contains(&branch_of(&view));
+        if let Some(outcome) = last(&view).filter(|one| is_done && Some(one.ended) > before) {
             return Ok(outcome.clone());
         }
         let job = connection
@@ -223,7 +223,7 @@ async fn outcome(
         if let Some(job) = job.filter(|job| Some(*job) != shown) {
             shown = Some(job);
             // The outcome has the reason for a failure.
-            if let Err(error) = follow(connection, job, doing).await
+            if let Err(error) = follow(connection, job, action).await
                 && error.exit_code == crate::connection::follow::INTERRUPTED
             {
                 return Err(error);

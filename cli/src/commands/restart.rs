@@ -5,9 +5,9 @@ use common::api::applications::RESTART;
 use common::id::ApplicationName;
 
 use super::job::finish;
-use super::keep::tell_unkept;
+use super::keep::warn_unkept;
 use crate::connection::Connection;
-use crate::connection::queue::in_turn;
+use crate::connection::queue::when_idle;
 use crate::error::CommandError;
 
 /// Arguments of `pm restart`.
@@ -27,16 +27,16 @@ pub(crate) async fn run(
 ) -> Result<(), CommandError> {
     let (name, detach) = (&arguments.application, arguments.detach);
     let application = connection.application(name).await?;
-    let doing = format!("restart `{}`", application.name);
+    let action = format!("restart `{}`", application.name);
     let send = async || {
         connection
-            .change(&RESTART, application.id, &(), &doing)
+            .change(&RESTART, application.id, &(), &action)
             .await
     };
-    let started = in_turn(connection, name, send).await?;
-    finish(connection, &started, &doing, detach).await?;
+    let started = when_idle(connection, name, send).await?;
+    finish(connection, &started, &action, detach).await?;
     if !detach {
-        tell_unkept(connection, name, Some(&application)).await;
+        warn_unkept(connection, name, Some(&application)).await;
     }
     Ok(())
 }

@@ -6,9 +6,9 @@ use common::api::applications::{ACT_ON_VERSION, ROLLBACK};
 use common::id::{ApplicationName, VersionNumber};
 
 use super::job::finish;
-use super::scale::tell_changes;
+use super::scale::report_changes;
 use crate::connection::Connection;
-use crate::connection::queue::in_turn;
+use crate::connection::queue::when_idle;
 use crate::error::CommandError;
 use crate::terminal::value;
 
@@ -35,22 +35,22 @@ pub(crate) async fn run(
 ) -> Result<(), CommandError> {
     let (name, detach) = (&arguments.application, arguments.detach);
     let application = connection.application(name).await?;
-    let doing = format!("roll `{}` back", application.name);
+    let action = format!("roll `{}` back", application.name);
     let send = async || match arguments.release.or(arguments.to) {
         Some(release) => {
             let path = (application.id, release, VersionAction::Promote);
-            connection.change(&ACT_ON_VERSION, path, &(), &doing).await
+            connection.change(&ACT_ON_VERSION, path, &(), &action).await
         }
         None => {
             connection
-                .change(&ROLLBACK, application.id, &(), &doing)
+                .change(&ROLLBACK, application.id, &(), &action)
                 .await
         }
     };
-    let started = in_turn(connection, name, send).await?;
-    finish(connection, &started, &doing, detach).await?;
+    let started = when_idle(connection, name, send).await?;
+    finish(connection, &started, &action, detach).await?;
     if !detach && application.weight.is_none() {
-        tell_changes(connection, name).await;
+        report_changes(connection, name).await;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ async fn apply(
     connection: &Connection,
     name: &ApplicationName,
     change: Option<RuleChange>,
-    in_words: fn(&RulesView) -> String,
+    describe: fn(&RulesView) -> String,
 ) -> Result<(), CommandError> {
     let (client, id) = (&connection.client, connection.application(name).await?.id);
     let (verb, rules) = match &change {
@@ -35,7 +35,7 @@ async fn apply(
             .progress
             .line("warning: a router has not confirmed the change yet: see `pm cluster status`");
     }
-    connection.output.result(&rules, in_words)
+    connection.output.result(&rules, describe)
 }
 
 fn network(text: &str) -> Result<Network, NetworkError> {
@@ -43,7 +43,7 @@ fn network(text: &str) -> Result<Network, NetworkError> {
 }
 
 /// A list with commas, or a word for an empty one.
-fn listed(all: &[impl ToString], empty: &str) -> String {
+fn format_list(all: &[impl ToString], empty: &str) -> String {
     if all.is_empty() {
         return empty.to_owned();
     }

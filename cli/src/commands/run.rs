@@ -54,9 +54,9 @@ pub(crate) struct ExecArguments {
 }
 
 /// The most that is read from standard input at once.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Pieces of input that wait to be sent. When there are more, reading pauses.
-const PIECES_WAITING: usize = 16;
+const QUEUED_CHUNKS: usize = 16;
 
 /// Runs a command in a new instance.
 pub(crate) async fn run(
@@ -70,7 +70,7 @@ pub(crate) async fn run(
         command,
         ..
     } = arguments;
-    let doing = format!("run `{}` in `{name}`", command[0]);
+    let action = format!("run `{}` in `{name}`", command[0]);
     if matches!(&command[..], [line] if line.contains(' ')) {
         connection.progress.line(
             "notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`",
@@ -82,9 +82,9 @@ pub(crate) async fn run(
             instance_type: instance_type.clone(),
         };
         let started = connection
-            .change(&START, application.id, &wanted, &doing)
+            .change(&START, application.id, &wanted, &action)
             .await?;
-        return finish(connection, &started, &doing, true).await;
+        return finish(connection, &started, &action, true).await;
     }
     let request = RunRequest {
         command: command.clone(),
@@ -94,7 +94,7 @@ pub(crate) async fn run(
         skips_startup: false,
         terminal: terminal(),
     };
-    attend(connection, application.id, request, doing).await
+    run_attached(connection, application.id, request, action).await
 }
 
 /// Runs a command inside a running instance.
@@ -103,19 +103,19 @@ pub(crate) async fn exec(
     arguments: &ExecArguments,
 ) -> Result<(), CommandError> {
     let instance = arguments.instance;
-    let doing = format!("run `{}` in instance {instance}", arguments.command[0]);
+    let action = format!("run `{}` in instance {instance}", arguments.command[0]);
     let applications = connection.client.applications(None, None).await;
-    let applications = applications.map_err(connection.failed(doing.clone()))?;
-    let has_it = |view: &&ApplicationView| {
+    let applications = applications.map_err(connection.failed(action.clone()))?;
+    let has_instance = |view: &&ApplicationView| {
         let types = view.versions.iter().flat_map(|one| &one.instance_types);
         types
             .flat_map(|one| &one.instances)
             .any(|one| one.id == instance)
     };
-    let Some(application) = applications.iter().find(has_it) else {
-        let why =
+    let Some(application) = applications.iter().find(has_instance) else {
+        let reason =
             "there is no such instance, or you may not see it; `pm status APP` lists the instances";
-        return Err(CommandError::new(code::FAILED, doing, why));
+        return Err(CommandError::new(code::FAILED, action, reason));
     };
     let request = RunRequest {
         command: arguments.command.clone(),
@@ -125,7 +125,7 @@ pub(crate) async fn exec(
         skips_startup: false,
         terminal: terminal(),
     };
-    attend(connection, application.id, request, doing).await
+    run_attached(connection, application.id, request, action).await
 }
 
 /// The user's terminal, unless input or output is redirected.
@@ -138,16 +138,16 @@ pub(crate) fn terminal() -> Option<Terminal> {
 }
 
 /// Runs a command with the input and output of this process, and returns its outcome.
-pub(crate) async fn attend(
+pub(crate) async fn run_attached(
     connection: &Connection,
     application: ApplicationId,
     request: RunRequest,
-    doing: String,
+    action: String,
 ) -> Result<(), CommandError> {
     let has_terminal = request.terminal.is_some();
     let request = serde_json::to_vec(&request)
-        .map_err(|error| CommandError::new(code::FAILED, &doing, error.to_string()))?;
-    let (sender, frames) = mpsc::channel(PIECES_WAITING);
+        .map_err(|error| CommandError::new(code::FAILED, &action, error.to_string()))?;
+    let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let begin = frame(FrameKind::Begin, &request).into();
     sender.send(begin).await.unwrap_or_default();
     let frames = stream::unfold(frames, |mut frames| async move {
@@ -157,10 +157,10 @@ pub(crate) async fn attend(
         .client
         .stream(&RUN, application, Some(frames.boxed()))
         .await
-        .map_err(connection.failed(&doing))?;
-    let raw = has_terminal.then(Raw::begin).flatten();
-    type_into(sender, has_terminal);
-    let end = show(output, connection, &doing).await;
+        .map_err(connection.failed(&action))?;
+    let raw = has_terminal.then(RawMode::enable).flatten();
+    forward_input(sender, has_terminal);
+    let end = show(output, connection, &action).await;
     drop(raw);
     match end? {
         RunEnd {
@@ -170,28 +170,28 @@ pub(crate) async fn attend(
         RunEnd {
             code: Some(exit_code),
             message: None,
-        } => Err(CommandError::told(exit_code)),
+        } => Err(CommandError::silent_exit(exit_code)),
         RunEnd { message, .. } => {
-            let why = message.unwrap_or_else(|| "the command did not start".to_owned());
-            Err(CommandError::new(code::FAILED, doing, why))
+            let reason = message.unwrap_or_else(|| "the command did not start".to_owned());
+            Err(CommandError::new(code::FAILED, action, reason))
         }
     }
 }
 
 /// Sends the user's input, and the terminal's size whenever that changes.
-fn type_into(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
-    let typing = sender.clone();
+fn forward_input(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
+    let input_sender = sender.clone();
     // Not a thread of the runtime, which would wait for a key at the end.
     std::thread::spawn(move || {
-        let mut buffer = vec![0; PIECE_BYTES];
+        let mut buffer = vec![0; CHUNK_BYTES];
         let mut input = io::stdin();
         loop {
-            let piece = match input.read(&mut buffer) {
+            let chunk = match input.read(&mut buffer) {
                 Ok(0) | Err(_) => frame(FrameKind::InputEnd, &[]),
                 Ok(count) => frame(FrameKind::Input, &buffer[..count]),
             };
-            let is_over = piece.len() == frame(FrameKind::InputEnd, &[]).len();
-            if typing.blocking_send(piece.into()).is_err() || is_over {
+            let is_eof = chunk.len() == frame(FrameKind::InputEnd, &[]).len();
+            if input_sender.blocking_send(chunk.into()).is_err() || is_eof {
                 break;
             }
         }
@@ -219,16 +219,16 @@ fn type_into(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
 async fn show(
     output: impl futures_util::Stream<Item = Result<Bytes, pacemaker_client::Error>>,
     connection: &Connection,
-    doing: &str,
+    action: &str,
 ) -> Result<RunEnd, CommandError> {
     let mut output = pin!(output);
     let mut frames = Frames::default();
-    let broken = |why: &str| CommandError::new(code::FAILED, doing, why);
-    while let Some(piece) = output.next().await {
-        frames.push(&piece.map_err(connection.failed(doing))?);
+    let stream_error = |reason: &str| CommandError::new(code::FAILED, action, reason);
+    while let Some(chunk) = output.next().await {
+        frames.push(&chunk.map_err(connection.failed(action))?);
         while let Some((kind, content)) = frames
             .next_frame()
-            .map_err(|error| broken(&error.to_string()))?
+            .map_err(|error| stream_error(&error.to_string()))?
         {
             let written = match kind {
                 FrameKind::Output => {
@@ -238,7 +238,7 @@ async fn show(
                 FrameKind::Errors => io::stderr().lock().write_all(&content),
                 FrameKind::End => {
                     return serde_json::from_slice(&content)
-                        .map_err(|error| broken(&error.to_string()));
+                        .map_err(|error| stream_error(&error.to_string()));
                 }
                 FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {
                     Ok(())
@@ -246,18 +246,18 @@ async fn show(
             };
             if let Err(error) = written {
                 // The reader closed stdout, as `head -1` does, so the command ends too.
-                let is_left = error.kind() == io::ErrorKind::BrokenPipe;
-                return match is_left {
+                let is_closed = error.kind() == io::ErrorKind::BrokenPipe;
+                return match is_closed {
                     true => Ok(RunEnd {
                         code: Some(141),
                         message: None,
                     }),
-                    false => Err(CommandError::file(doing, &error)),
+                    false => Err(CommandError::file(action, &error)),
                 };
             }
         }
     }
-    Err(broken(
+    Err(stream_error(
         "the connection to the node was lost, which ended the command",
     ))
 }
@@ -274,11 +274,11 @@ fn size() -> TerminalSize {
 }
 
 /// The terminal in raw mode, which passes on every key. Dropping this restores it.
-pub(crate) struct Raw(Termios);
+pub(crate) struct RawMode(Termios);
 
-impl Raw {
+impl RawMode {
     /// Returns `None` if standard input is not a terminal.
-    pub(crate) fn begin() -> Option<Self> {
+    pub(crate) fn enable() -> Option<Self> {
         let before = tcgetattr(io::stdin().as_fd()).ok()?;
         let mut raw = before.clone();
         cfmakeraw(&mut raw);
@@ -287,7 +287,7 @@ impl Raw {
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawMode {
     fn drop(&mut self) {
         tcsetattr(io::stdin().as_fd(), SetArg::TCSANOW, &self.0).unwrap_or_default();
     }

@@ -58,9 +58,9 @@ const WAIT_LIMIT: Duration = Duration::from_secs(120);
 /// When to print a hint: later than most applications need to start.
 const HINT_AFTER: Duration = Duration::from_secs(5);
 /// The time between two requests for the state of the application, which cannot be watched.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this many restarts, an instance is considered unable to start.
-const HOPELESS_RESTARTS: u32 = 2;
+const CRASH_LOOP_RESTARTS: u32 = 2;
 
 /// Changes the quantities, and waits until they are reached unless `--detach` is given.
 pub(crate) async fn run(
@@ -73,7 +73,7 @@ pub(crate) async fn run(
         .iter()
         .map(|quantity| format!("{}={}", quantity.instance_type, quantity.quantity))
         .collect();
-    let doing = format!("scale `{}` to {}", application.name, wanted.join(" "));
+    let action = format!("scale `{}` to {}", application.name, wanted.join(" "));
     let quantities: BTreeMap<InstanceTypeName, u32> = arguments
         .quantities
         .iter()
@@ -81,11 +81,11 @@ pub(crate) async fn run(
         .collect();
     let request = ScaleRequest { quantities };
     let mut view = connection
-        .change(&SCALE, application.id, &request, &doing)
+        .change(&SCALE, application.id, &request, &action)
         .await?;
     if !arguments.detach {
-        connection.progress.spin(&doing);
-        view = wait(connection, view, &request, &doing).await?;
+        connection.progress.spin(&action);
+        view = wait(connection, view, &request, &action).await?;
         connection.progress.clear();
     }
     connection.output.result(&view, |view| {
@@ -102,7 +102,7 @@ pub(crate) async fn run(
 
 /// Reports types whose number of instances differs from the previous version. A manifest that sets one overrides `pm
 /// scale`, and nobody should learn that from an overload.
-pub(crate) async fn tell_changes(connection: &Connection, application: &ApplicationName) {
+pub(crate) async fn report_changes(connection: &Connection, application: &ApplicationName) {
     // The request itself has succeeded, so failures of this extra information are ignored.
     let Ok(view) = connection.application(application).await else {
         return;
@@ -138,20 +138,22 @@ async fn wait(
     connection: &Connection,
     mut view: ApplicationView,
     request: &ScaleRequest,
-    doing: &str,
+    action: &str,
 ) -> Result<ApplicationView, CommandError> {
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
     let deadline = tokio::time::Instant::now() + WAIT_LIMIT;
     let mut hint_at = Some(tokio::time::Instant::now() + HINT_AFTER);
     loop {
-        let asked = || {
+        let requested = || {
             current_types(&view)
                 .filter(|instance_type| request.quantities.contains_key(&instance_type.name))
         };
-        if asked().all(is_reached) {
+        if requested().all(is_reached) {
             return Ok(view);
         }
-        if let Some(error) = asked().find_map(|instance_type| hopeless(instance_type, doing)) {
+        if let Some(error) =
+            requested().find_map(|instance_type| start_failure(instance_type, action))
+        {
             return Err(error);
         }
         if hint_at.is_some_and(|at| at <= tokio::time::Instant::now()) {
@@ -164,7 +166,7 @@ async fn wait(
         if tokio::time::Instant::now() >= deadline {
             return Err(CommandError::new(
                 code::FAILED,
-                doing,
+                action,
                 format!(
                     "it took longer than {}s; the cluster keeps trying",
                     WAIT_LIMIT.as_secs()
@@ -180,7 +182,7 @@ async fn wait(
             .client
             .application(view.id)
             .await
-            .map_err(connection.failed(doing))?;
+            .map_err(connection.failed(action))?;
     }
 }
 
@@ -192,18 +194,18 @@ fn is_reached(instance_type: &InstanceTypeView) -> bool {
 
 /// The error of an instance that cannot start. While there are more instances than wanted, it may be the one that is
 /// removed, so there is no error yet.
-fn hopeless(instance_type: &InstanceTypeView, doing: &str) -> Option<CommandError> {
+fn start_failure(instance_type: &InstanceTypeView, action: &str) -> Option<CommandError> {
     let count = u32::try_from(instance_type.instances.len());
     if count.is_ok_and(|count| count > instance_type.quantity) {
         return None;
     }
     let instance = instance_type.instances.iter().find(|instance| {
-        instance.state == InstanceState::Failed && instance.restarts >= HOPELESS_RESTARTS
+        instance.state == InstanceState::Failed && instance.restarts >= CRASH_LOOP_RESTARTS
     })?;
     let failure = instance.failure.as_ref()?;
     let mut error = CommandError::new(
         code::FAILED,
-        doing,
+        action,
         format!(
             "instance {} of `{}` does not start: {}; the cluster keeps trying",
             instance.id, instance_type.name, failure.message
@@ -234,7 +236,7 @@ mod tests {
             state: InstanceState::Failed,
             port: None,
             pid: None,
-            restarts: HOPELESS_RESTARTS,
+            restarts: CRASH_LOOP_RESTARTS,
             failure: Some(Failure {
                 code: FailureCode::Exited,
                 message: "exited with code 7".to_owned(),
@@ -258,11 +260,11 @@ mod tests {
             hostnames: Vec::new(),
             instances: vec![failing],
         };
-        assert!(hopeless(&web, "scale").is_some());
+        assert!(start_failure(&web, "scale").is_some());
 
         web.quantity = 0;
 
-        assert!(hopeless(&web, "scale").is_none());
+        assert!(start_failure(&web, "scale").is_none());
     }
 
     #[test]

@@ -33,14 +33,14 @@ use common::id::{ApplicationName, ServiceName};
 use common::manifest::service::PARAMETERS;
 use service_tools::ClientTask;
 
-use super::run::{attend, terminal};
+use super::run::{run_attached, terminal};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 
 pub(crate) use self::backup::follow as follow_order;
 pub(crate) use self::change::has_final_backup;
 pub(crate) use self::clone::copy_data;
-pub(crate) use self::restore::{describe_restore, order as order_restore};
+pub(crate) use self::restore::{describe_restore, run_restore as order_restore};
 pub(crate) use self::sets::make_set;
 pub(crate) use self::standby::force as force_primary;
 pub(crate) use self::transfer::write_out;
@@ -130,21 +130,21 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
         ServiceVerb::Show(target) => list::show(connection, target).await,
         ServiceVerb::Shell(target) => copy::shell(connection, target).await,
         ServiceVerb::Tunnel(arguments) => tunnel::run(connection, arguments).await,
-        ServiceVerb::Connect(target) => enter(connection, target, ClientTask::Connect).await,
+        ServiceVerb::Connect(target) => run_client(connection, target, ClientTask::Connect).await,
         ServiceVerb::Export(target) => {
             if io::stdout().is_terminal() {
-                let why = "the data would fill the terminal: redirect it to a file with `>`";
-                let doing = format!("export a service of `{}`", target.application);
-                return Err(CommandError::new(code::USAGE, doing, why));
+                let reason = "the data would fill the terminal: redirect it to a file with `>`";
+                let action = format!("export a service of `{}`", target.application);
+                return Err(CommandError::new(code::USAGE, action, reason));
             }
             transfer::export(connection, target).await
         }
         ServiceVerb::Import(arguments) => {
             let target = &arguments.target;
             if io::stdin().is_terminal() {
-                let why = "the data is read from standard input: redirect a file to it with `<`";
-                let doing = format!("import into a service of `{}`", target.application);
-                return Err(CommandError::new(code::USAGE, doing, why));
+                let reason = "the data is read from standard input: redirect a file to it with `<`";
+                let action = format!("import into a service of `{}`", target.application);
+                return Err(CommandError::new(code::USAGE, action, reason));
             }
             if !arguments.no_backup {
                 transfer::back_up_first(connection, target).await?;
@@ -172,16 +172,16 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
     }
 }
 
-async fn enter(
+async fn run_client(
     connection: &Connection,
     target: &ServiceTarget,
     task: ClientTask,
 ) -> Result<(), CommandError> {
-    enter_with(connection, target, task, &[]).await
+    run_client_with(connection, target, task, &[]).await
 }
 
 /// Runs the client with further options.
-async fn enter_with(
+async fn run_client_with(
     connection: &Connection,
     target: &ServiceTarget,
     task: ClientTask,
@@ -189,7 +189,7 @@ async fn enter_with(
 ) -> Result<(), CommandError> {
     let name = &target.application;
     let application = connection.application(name).await?;
-    let doing = match task {
+    let action = match task {
         ClientTask::Export => "export",
         ClientTask::Import => "import into",
         ClientTask::Connect => "connect to",
@@ -202,15 +202,15 @@ async fn enter_with(
     };
     let options = options.iter().copied().map(str::to_owned);
     request.command.extend(options);
-    let doing = format!("{doing} a service of `{name}`");
-    attend(connection, application.id, request, doing).await
+    let action = format!("{action} a service of `{name}`");
+    run_attached(connection, application.id, request, action).await
 }
 
 /// The request that runs a task of a service's client.
 fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
-    let word = task.to_possible_value().unwrap_or_default();
+    let task_name = task.to_possible_value().unwrap_or_default();
     let mut command = vec![PM.to_owned()];
-    command.extend(["service", "client", word.get_name()].map(str::to_owned));
+    command.extend(["service", "client", task_name.get_name()].map(str::to_owned));
     command.extend(target.service.iter().map(ToString::to_string));
     RunRequest {
         command,
@@ -227,33 +227,34 @@ fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
 async fn find(
     connection: &Connection,
     target: &ServiceTarget,
-    doing: &str,
+    action: &str,
 ) -> Result<(ApplicationView, ServiceView), CommandError> {
     let application = connection.application(&target.application).await?;
-    choose(application, target.service.as_ref(), doing)
+    choose(application, target.service.as_ref(), action)
 }
 
 /// The same among the services of an application that was already looked up.
 fn choose(
     application: ApplicationView,
     name: Option<&ServiceName>,
-    doing: &str,
+    action: &str,
 ) -> Result<(ApplicationView, ServiceView), CommandError> {
     let services = application.services.iter();
     let mut chosen = services.clone().filter(|service| match name {
         Some(name) => service.name == *name,
         None => service.plugin.as_str() != PARAMETERS,
     });
-    let why = match (chosen.next().cloned(), chosen.next()) {
+    let reason = match (chosen.next().cloned(), chosen.next()) {
         (Some(service), None) => return Ok((application, service)),
         (Some(_), Some(_)) => "it has several services",
         (None, _) if application.services.is_empty() => {
-            let why = "the application has no services: add one to its manifest under `services`";
-            return Err(CommandError::new(code::FAILED, doing, why));
+            let reason =
+                "the application has no services: add one to its manifest under `services`";
+            return Err(CommandError::new(code::FAILED, action, reason));
         }
         (None, _) => "it has no service with that name",
     };
     let names: Vec<&str> = services.map(|service| service.name.as_str()).collect();
-    let why = format!("{why}: choose one of {}", names.join(", "));
-    Err(CommandError::new(code::FAILED, doing, why))
+    let reason = format!("{reason}: choose one of {}", names.join(", "));
+    Err(CommandError::new(code::FAILED, action, reason))
 }

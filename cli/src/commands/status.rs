@@ -12,8 +12,8 @@ use host::printable;
 use super::keep::unkept_files;
 use crate::connection::{Connection, last_output};
 use crate::error::CommandError;
-use crate::terminal::output::{ago, table, word};
-use crate::terminal::suggestion::{typed, typed_application, typed_in};
+use crate::terminal::output::{ago, table, variant_name};
+use crate::terminal::suggestion::{typed, typed_application, with_workspace};
 
 /// Arguments of `pm status`.
 #[derive(Debug, Args)]
@@ -29,13 +29,13 @@ pub(crate) async fn run(
 ) -> Result<(), CommandError> {
     if let Some(name) = &arguments.application {
         let view = connection.application(name).await?;
-        let last_words = match connection.output.is_json() {
+        let last_output = match connection.output.is_json() {
             true => Vec::new(),
-            false => last_output::of(connection, &view, view.last_gone(1)).await,
+            false => last_output::collect(connection, &view, view.last_gone(1)).await,
         };
         return connection
             .output
-            .result(&view, |view| detail(view, &last_words));
+            .result(&view, |view| detail(view, &last_output));
     }
     let views = connection
         .client
@@ -50,7 +50,7 @@ pub(crate) async fn run(
             return format!(
                 "Workspace `{}` has no applications; `pm deploy {}` deploys one.",
                 connection.workspace,
-                typed_in("DIR", &connection.workspace)
+                with_workspace("DIR", &connection.workspace)
             );
         }
         let rows = views.iter().map(overview);
@@ -70,10 +70,10 @@ pub(crate) async fn run(
 /// A line for each service whose data was lost with a removed machine.
 fn missing_data(view: &ApplicationView) -> String {
     let lines = view.services.iter().filter_map(|service| {
-        let why = printable(service.missing.as_ref()?);
+        let reason = printable(service.missing.as_ref()?);
         let (name, application) = (&service.name, &view.name);
         Some(format!(
-            "the data of {name} of {application} is missing: {why}\n"
+            "the data of {name} of {application} is missing: {reason}\n"
         ))
     });
     lines.collect()
@@ -108,7 +108,7 @@ fn unreachable_instances(view: &ApplicationView) -> String {
         .iter()
         .flat_map(|version| &version.instance_types);
     let instances = types.flat_map(|instance_type| &instance_type.instances);
-    let cut_off = instances.filter(|instance| !instance.unreachable_from.is_empty());
+    let unreachable = instances.filter(|instance| !instance.unreachable_from.is_empty());
     let line = |instance: &InstanceView| {
         let from = instance.unreachable_from.iter();
         let from: Vec<String> = from.map(ToString::to_string).collect();
@@ -121,11 +121,11 @@ fn unreachable_instances(view: &ApplicationView) -> String {
             instance.id
         )
     };
-    cut_off.map(line).collect()
+    unreachable.map(line).collect()
 }
 
 /// A line for each version that was rolled back automatically, until a newer one is current.
-fn retreats(view: &ApplicationView) -> String {
+fn auto_rollbacks(view: &ApplicationView) -> String {
     let current = view.versions.iter().find(|version| version.is_current);
     let newer = view
         .versions
@@ -210,12 +210,12 @@ fn backups(view: &ApplicationView) -> String {
     let (name, typed) = (&view.name, typed_application(view));
     let failing = view.failing_backups.iter();
     let failing =
-        failing.map(|one| format!("{name}: {}\n", printable(&one.in_words(&typed, now()))));
+        failing.map(|one| format!("{name}: {}\n", printable(&one.describe(&typed, now()))));
     let services = view.services.iter();
-    let under_way = services.filter(|service| service.under_way == Some(OrderView::BackUp));
-    let under_way =
-        under_way.map(|one| format!("{name}: A backup of `{}` is in progress.\n", one.name));
-    failing.chain(under_way).collect()
+    let in_progress = services.filter(|service| service.under_way == Some(OrderView::BackUp));
+    let in_progress =
+        in_progress.map(|one| format!("{name}: A backup of `{}` is in progress.\n", one.name));
+    failing.chain(in_progress).collect()
 }
 
 fn overview(view: &ApplicationView) -> Vec<String> {
@@ -254,8 +254,8 @@ pub(crate) fn optional<T: std::fmt::Display>(value: Option<&T>) -> String {
     value.map_or_else(|| "-".to_owned(), ToString::to_string)
 }
 
-/// `last_words` is the last output of instances that are gone.
-fn detail(view: &ApplicationView, last_words: &[String]) -> String {
+/// `last_output` is the last output of instances that are gone.
+fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     let mut text = format!(
         "application  {} in workspace {}\ncurrent      {}\nprevious     {}\n",
         view.name,
@@ -292,7 +292,7 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
         text.push_str(&table(&header, rows));
     }
     text.push_str(&missing_data(view));
-    text.push_str(&retreats(view));
+    text.push_str(&auto_rollbacks(view));
     text.extend(
         view.routing
             .iter()
@@ -303,7 +303,7 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
     text.push_str(&unready_instances(view));
     text.push_str(&killed_processes(view));
     text.push_str(&unkept_files(view));
-    for line in last_words {
+    for line in last_output {
         text.push_str(&printable(line));
         text.push('\n');
     }
@@ -359,7 +359,7 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
                 let mut state = if instance.is_asleep {
                     "asleep".to_owned()
                 } else {
-                    word(&instance.state)
+                    variant_name(&instance.state)
                 };
                 let stays_stopped = matches!(
                     instance.state,
@@ -433,7 +433,7 @@ mod tests {
 
         let text = detail(&view, &[]);
 
-        let said = "cron web/clean of chores failed 4 times in a row: answered 500 \u{fffd}[2J; `pm cron history chores web/clean` shows details\n";
-        assert!(text.ends_with(said), "{text}");
+        let expected = "cron web/clean of chores failed 4 times in a row: answered 500 \u{fffd}[2J; `pm cron history chores web/clean` shows details\n";
+        assert!(text.ends_with(expected), "{text}");
     }
 }

@@ -66,15 +66,15 @@ pub(crate) struct CreateArguments {
 }
 
 /// The prefix of all secrets, by which scanners recognize leaked ones.
-pub(crate) const MARK: &str = "pm_";
+pub(crate) const PREFIX: &str = "pm_";
 
 pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> Result<(), CommandError> {
     match verb {
         TokenVerb::List => {
             let tokens = list(connection).await?;
             connection.output.result(&tokens, |tokens| {
-                let head = ["TOKEN", "ROLE", "FOR", "CREATED", "BY", "ENDS", "LAST USED"];
-                table(&head, tokens.iter().map(row))
+                let header = ["TOKEN", "ROLE", "FOR", "CREATED", "BY", "ENDS", "LAST USED"];
+                table(&header, tokens.iter().map(row))
             })
         }
         TokenVerb::Create(arguments) => create(connection, arguments).await,
@@ -95,9 +95,9 @@ struct TokenOutput {
 }
 
 async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<(), CommandError> {
-    let doing = format!("create token `{}`", arguments.name);
+    let action = format!("create token `{}`", arguments.name);
     let application = connection.application_id(arguments.app.as_ref()).await?;
-    let token = format!("{MARK}{}", random_text()?);
+    let token = format!("{PREFIX}{}", random_text()?);
     let request = CreateToken {
         name: arguments.name.clone(),
         hash: Digest::of(token.as_bytes()),
@@ -106,34 +106,34 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
         application,
         ttl: arguments.ttl.map(|time| time.0),
     };
-    let view = connection.change(&CREATE, (), &request, &doing).await?;
+    let view = connection.change(&CREATE, (), &request, &action).await?;
     let created = TokenOutput { token, view };
     connection.output.result(&created, |TokenOutput { token, view }| {
         format!(
             "{token}\n\nThis is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {} --token-stdin\n",
             view.name,
             view.role,
-            place(view),
+            scope(view),
  connection.first_url()
         )
     })
 }
 
 async fn revoke(connection: &Connection, name: &str) -> Result<(), CommandError> {
-    let doing = format!("revoke token `{name}`");
+    let action = format!("revoke token `{name}`");
     let tokens = list(connection).await?;
     let Some(token) = tokens.iter().find(|token| token.name == name) else {
-        let why = "there is no token with this name";
-        return Err(CommandError::new(code::NOT_FOUND, doing, why)
+        let reason = "there is no token with this name";
+        return Err(CommandError::new(code::NOT_FOUND, action, reason)
             .next("`pm user token list` lists the tokens"));
     };
-    connection.change(&REVOKE, token.id, &(), &doing).await?;
+    connection.change(&REVOKE, token.id, &(), &action).await?;
     connection
         .output
         .result(token, |token| format!("Revoked token `{}`.", token.name))
 }
 
-fn place(token: &TokenView) -> String {
+fn scope(token: &TokenView) -> String {
     match (&token.workspace, &token.application) {
         (Some(workspace), Some(application)) => {
             format!("`{application}` in workspace `{workspace}`")

@@ -7,7 +7,7 @@ use std::io::IsTerminal as _;
 
 use clap::Args;
 use common::api::statistics::{
-    APPLICATIONS, NODES, NodeStatistics, SeriesOf, Statistics, StatisticsQuery,
+    APPLICATIONS, NODES, NodeStatistics, SeriesGrouping, Statistics, StatisticsQuery,
 };
 use common::id::{ApplicationId, ApplicationName};
 use serde::Serialize;
@@ -60,14 +60,14 @@ pub(crate) async fn run(
         None => View::Applications,
     };
     let is_once = arguments.once || connection.output.is_json();
-    let shown = view.look(connection).await?;
+    let shown = view.fetch(connection).await?;
     if is_once || !std::io::stdout().is_terminal() {
         return connection.output.result(&shown, TopSelection::text);
     }
     let mut screen = Screen::open();
     screen.show(&shown.text())?;
-    while !screen.is_left().await {
-        let text = match view.look(connection).await {
+    while !screen.wait_or_quit().await {
+        let text = match view.fetch(connection).await {
             Ok(shown) => shown.text(),
             // Errors are shown too: people watch this when something fails.
             Err(error) => error.human(),
@@ -78,7 +78,7 @@ pub(crate) async fn run(
 }
 
 impl View {
-    async fn look(self, connection: &Connection) -> Result<TopSelection, CommandError> {
+    async fn fetch(self, connection: &Connection) -> Result<TopSelection, CommandError> {
         let client = &connection.client;
         let mut query = StatisticsQuery {
             last: Some(SECONDS),
@@ -92,7 +92,7 @@ impl View {
             }
             Self::Instances(application) => {
                 query.application = Some(application);
-                query.by = Some(SeriesOf::Instance);
+                query.by = Some(SeriesGrouping::Instance);
                 let seen = client.get(&APPLICATIONS, (), &query).await;
                 seen.map(TopSelection::Instances)
             }

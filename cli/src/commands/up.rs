@@ -76,13 +76,13 @@ pub(crate) struct UpArguments {
     ssh_config: Option<PathBuf>,
 }
 
-const DOING: &str = "set up the cluster";
+const ACTION: &str = "set up the cluster";
 /// Machines become pacemakers until there are this many: enough for one to fail.
 const PACEMAKERS: usize = 3;
 /// How long a join token is valid. It is used at once, and again if the join was interrupted.
 const JOIN_TOKEN_TTL: Span = Span::seconds(3600);
 /// How long a new pacemaker may take to catch up with the state.
-const GROUP_PATIENCE: Duration = Duration::from_secs(60);
+const GROUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time between two questions to the cluster while waiting for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -104,7 +104,7 @@ pub(crate) async fn run(
     }
     let servers = destinations
         .into_iter()
-        .map(|one| uploader.reach(one, progress));
+        .map(|one| uploader.connect(one, progress));
     let mut servers: Vec<Server<'_>> = servers.collect::<Result<_, _>>()?;
     if let Some(restore) = &restore {
         restore.check(&servers, arguments, progress).await?;
@@ -117,7 +117,7 @@ pub(crate) async fn run(
         log_in(&servers, global).await?
     };
     let cluster = connection.client.cluster().await;
-    check_cluster(&servers, &cluster.map_err(connection.failed(DOING))?.id)?;
+    check_cluster(&servers, &cluster.map_err(connection.failed(ACTION))?.id)?;
     let lost = restore.as_ref().map(Restore::nodes).unwrap_or_default();
     for server in &mut servers {
         if server.facts.node.is_none() {
@@ -130,7 +130,7 @@ pub(crate) async fn run(
     wait_for_pacemakers(&connection, &servers).await?;
     access::refresh(&connection.client, &connection.url).await;
 
-    let hostname = names::settle(&connection, &servers[0], arguments).await?;
+    let hostname = names::configure(&connection, &servers[0], arguments).await?;
     let is_complete = match &restore {
         Some(restore) => restore.recover_data(&connection, &servers).await?,
         None => true,
@@ -138,7 +138,9 @@ pub(crate) async fn run(
     advise_on_software(&servers, progress);
     ports::advise(&servers, &hostname, progress).await;
     names::report(&connection, &servers[0], &hostname).await?;
-    is_complete.then_some(()).ok_or_else(CommandError::bad_news)
+    is_complete
+        .then_some(())
+        .ok_or_else(CommandError::problems_found)
 }
 
 /// Starts the machines that are nodes. If there are none, the first one creates or restores the cluster.
@@ -159,7 +161,7 @@ async fn start_first(
             } else {
                 progress.line(&format!("{first}: creating the cluster"));
                 let hostname = names::hostname(first, arguments).await?.to_string();
-                first.ask::<()>(&Step::Create { hostname })?;
+                first.run_step::<()>(&Step::Create { hostname })?;
             }
             first.inspect()?;
         }
@@ -179,11 +181,11 @@ fn check_cluster(servers: &[Server<'_>], cluster: &str) -> Result<(), CommandErr
             .as_ref()
             .filter(|node| node.cluster != cluster)
         {
-            let why = format!(
+            let reason = format!(
                 "{server} belongs to cluster {}, not to {cluster}",
                 node.cluster
             );
-            return Err(CommandError::new(code::OTHER_CLUSTER, DOING, why)
+            return Err(CommandError::new(code::OTHER_CLUSTER, ACTION, reason)
                 .next("leave it out; to use it again, move its data directory away"));
         }
     }
@@ -195,7 +197,7 @@ fn start(server: &mut Server<'_>, progress: &Progress) -> Result<(), CommandErro
     if server.facts.program.version.is_none() {
         progress.line(&format!("{server}: starting the agent"));
         server.install()?;
-        server.ask::<()>(&Step::Start)?;
+        server.run_step::<()>(&Step::Start)?;
         server.inspect()?;
     }
     Ok(())
@@ -210,7 +212,7 @@ async fn log_in(
         .iter()
         .filter_map(|server| Some((server, server.facts.node.as_ref()?)));
     let (server, node) = nodes.find(|(_, node)| node.is_pacemaker()).ok_or_else(|| {
-        CommandError::new(code::USAGE, DOING, "none of these machines is a pacemaker")
+        CommandError::new(code::USAGE, ACTION, "none of these machines is a pacemaker")
             .next("name one too, or use --add")
     })?;
     ports::check_api(server, node).await?;
@@ -250,7 +252,7 @@ async fn log_in(
     }
     let machine = nix::unistd::gethostname().unwrap_or_default();
     let name = format!("pm-up-{}-{:.6}", machine.display(), random_text()?);
-    let token: Secret = server.ask(&Step::CreateToken { name })?;
+    let token: Secret = server.run_step(&Step::CreateToken { name })?;
     init::log_in(&url, token.reveal(), &node.authority)?;
     connect(token.reveal())
 }
@@ -262,13 +264,13 @@ async fn join(
     lost: &BTreeSet<u64>,
 ) -> Result<(), CommandError> {
     let client = &connection.client;
-    let mut nodes = client.nodes().await.map_err(connection.failed(DOING))?;
+    let mut nodes = client.nodes().await.map_err(connection.failed(ACTION))?;
     nodes.retain(|node| {
         node.description.roles.contains(&Role::Pacemaker) && !lost.contains(&node.id.0)
     });
     let down = nodes.iter().find(|node| node.state == NodeState::Down);
     if let Some(down) = down.filter(|_| nodes.len() == PACEMAKERS) {
-        let why = format!(
+        let reason = format!(
             "node {} is down, but keeps the place of a pacemaker that {server} could take",
             down.id
         );
@@ -276,7 +278,7 @@ async fn join(
             "start that machine, or if it is gone, run `pm node remove {}`",
             down.id
         );
-        return Err(CommandError::new(code::PROBLEMS, DOING, why).next(next));
+        return Err(CommandError::new(code::PROBLEMS, ACTION, reason).next(next));
     }
     let mut roles = vec![Role::Heart, Role::Router];
     roles.extend((nodes.len() < PACEMAKERS).then_some(Role::Pacemaker));
@@ -287,10 +289,10 @@ async fn join(
     let created = client
         .create_join_token(roles, JOIN_TOKEN_TTL, &idempotency_key()?)
         .await;
-    let token = Secret::new(created.map_err(connection.failed(DOING))?.token);
+    let token = Secret::new(created.map_err(connection.failed(ACTION))?.token);
     nodes.retain(|node| node.state != NodeState::Down);
     ports::check_pacemakers(server, &nodes)?;
-    server.ask::<()>(&Step::Join { token })?;
+    server.run_step::<()>(&Step::Join { token })?;
     server.inspect()
 }
 
@@ -314,17 +316,17 @@ async fn wait_for_pacemakers(
     let nodes = servers
         .iter()
         .filter_map(|server| server.facts.node.as_ref());
-    let own: Vec<_> = nodes
+    let pacemakers: Vec<_> = nodes
         .filter(|node| node.is_pacemaker())
         .map(|node| node.id)
         .collect();
-    let deadline = Instant::now() + GROUP_PATIENCE;
+    let deadline = Instant::now() + GROUP_TIMEOUT;
     loop {
         let status = connection.client.cluster_status().await;
-        let mut status = status.map_err(connection.failed(DOING))?;
-        status
-            .members
-            .retain(|member| member.part != MemberPart::Joining || own.contains(&member.node));
+        let mut status = status.map_err(connection.failed(ACTION))?;
+        status.members.retain(|member| {
+            member.part != MemberPart::Joining || pacemakers.contains(&member.node)
+        });
         let waiting = status
             .members
             .iter()
@@ -333,19 +335,19 @@ async fn wait_for_pacemakers(
         let mut members = status
             .members
             .iter()
-            .filter(|member| own.contains(&member.node));
-        let are_in =
+            .filter(|member| pacemakers.contains(&member.node));
+        let have_joined =
             members.all(|member| member.is_reachable && member.part != MemberPart::Joining);
         // With an even number of pacemakers, one stands by.
-        if are_in && waiting <= 1 - status.members.len() % 2 {
+        if have_joined && waiting <= 1 - status.members.len() % 2 {
             break;
         }
         if Instant::now() >= deadline {
-            let why = format!(
+            let reason = format!(
                 "the pacemakers did not form a group in time.\n{}",
                 status.problems.join("\n")
             );
-            return Err(CommandError::new(code::PROBLEMS, DOING, why)
+            return Err(CommandError::new(code::PROBLEMS, ACTION, reason)
                 .next("`pm cluster status` shows their state"));
         }
         tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;

@@ -8,7 +8,7 @@ use crate::error::CommandError;
 use crate::terminal::output::table;
 
 /// The columns of the table, and of the CSV.
-const HEAD: [&str; 6] = [
+const HEADER: [&str; 6] = [
     "WORKSPACE",
     "APPLICATION",
     "CPU HOURS",
@@ -16,7 +16,7 @@ const HEAD: [&str; 6] = [
     "DISK GIB-HOURS",
     "REQUESTS",
 ];
-const CSV_HEAD: &str =
+const CSV_HEADER: &str =
     "month,workspace,application,cpu_hours,memory_gib_hours,disk_gib_hours,requests\n";
 
 const HOUR_MS: u64 = 3_600_000;
@@ -44,7 +44,7 @@ pub(crate) async fn run(
     let usage = usage.map_err(connection.failed("read the usage"))?;
     connection
         .output
-        .result(&usage, if arguments.csv { csv } else { in_words })
+        .result(&usage, if arguments.csv { csv } else { describe })
 }
 
 /// Names contain neither commas nor quotes, and cannot begin a formula.
@@ -60,10 +60,10 @@ fn csv(
             row([one.workspace.as_str(), one.name.as_str()], one.used, 6).join(",")
         )
     });
-    [CSV_HEAD.to_owned()].into_iter().chain(lines).collect()
+    [CSV_HEADER.to_owned()].into_iter().chain(lines).collect()
 }
 
-fn in_words(
+fn describe(
     MonthlyUsage {
         month,
         applications,
@@ -85,7 +85,7 @@ fn in_words(
         }
         rows.push(row([workspace[0].workspace.as_str(), "(all)"], total, 2));
     }
-    format!("Usage in {month}:\n{}", table(&HEAD, rows))
+    format!("Usage in {month}:\n{}", table(&HEADER, rows))
 }
 
 fn row(names: [&str; 2], used: Consumption, decimals: u32) -> Vec<String> {

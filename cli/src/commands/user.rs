@@ -6,10 +6,10 @@ mod provider;
 mod role;
 
 use clap::Subcommand;
-use common::api::sessions::{WHO, WhoView};
-use common::api::users::{GROUPS, GroupView, LIST, LoginKind, PersonView, RoleView};
+use common::api::sessions::{WHOAMI, WhoamiView};
+use common::api::users::{GROUPS, GroupView, LIST, LoginKind, RoleView, UserView};
 use common::time::Timestamp;
-use common::user::PersonName;
+use common::user::UserName;
 
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
@@ -25,7 +25,7 @@ pub(crate) enum UserVerb {
     /// Show what you, or another person, may do.
     Show {
         /// The person's name [default: you].
-        name: Option<PersonName>,
+        name: Option<UserName>,
     },
     /// Give a role to a person or to a group of the provider, or take it away.
     Role(role::RoleArguments),
@@ -39,7 +39,7 @@ pub(crate) enum UserVerb {
     /// What they did stays in `pm user audit`.
     Remove {
         /// The person's name.
-        name: PersonName,
+        name: UserName,
         /// Keep the tokens that they made for programs, instead of revoking those too.
         #[arg(long)]
         keep_tokens: bool,
@@ -55,16 +55,16 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), 
     match verb {
         UserVerb::Invite(arguments) => invite::run(connection, arguments).await,
         UserVerb::List => {
-            let people = people(connection).await?;
-            connection.output.result(&people, |people| {
-                let head = ["NAME", "ROLES", "LOGS IN WITH", "LAST LOGIN"];
-                table(&head, people.iter().map(row))
+            let accounts = users(connection).await?;
+            connection.output.result(&accounts, |accounts| {
+                let header = ["NAME", "ROLES", "LOGS IN WITH", "LAST LOGIN"];
+                table(&header, accounts.iter().map(row))
             })
         }
-        UserVerb::Show { name: None } => who(connection).await,
+        UserVerb::Show { name: None } => whoami(connection).await,
         UserVerb::Show { name: Some(name) } => {
-            let person = person(connection, name, format!("show `{name}`")).await?;
-            connection.output.result(&person, describe)
+            let account = user(connection, name, format!("show `{name}`")).await?;
+            connection.output.result(&account, describe)
         }
         UserVerb::Role(arguments) => role::run(connection, arguments).await,
         UserVerb::Key(verb) => key::run(connection, verb).await,
@@ -78,36 +78,38 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), 
     }
 }
 
-async fn people(connection: &Connection) -> Result<Vec<PersonView>, CommandError> {
+async fn users(connection: &Connection) -> Result<Vec<UserView>, CommandError> {
     connection.get(&LIST, (), LIST.action).await
 }
 
-async fn person(
+async fn user(
     connection: &Connection,
-    name: &PersonName,
-    doing: String,
-) -> Result<PersonView, CommandError> {
-    let mut people = people(connection).await?.into_iter();
-    people.find(|person| person.name == *name).ok_or_else(|| {
-        let why = "there is no user with this name";
-        CommandError::new(code::NOT_FOUND, doing, why).next("`pm user list` lists the users")
+    name: &UserName,
+    action: String,
+) -> Result<UserView, CommandError> {
+    let mut accounts = users(connection).await?.into_iter();
+    accounts.find(|user| user.name == *name).ok_or_else(|| {
+        let reason = "there is no user with this name";
+        CommandError::new(code::NOT_FOUND, action, reason).next("`pm user list` lists the users")
     })
 }
 
-async fn who(connection: &Connection) -> Result<(), CommandError> {
-    let who = connection.get(&WHO, (), WHO.action).await?;
-    connection.output.result(&who, |who: &WhoView| {
-        let kind = if who.is_person { "" } else { "token " };
-        let end = who
-            .expires
-            .map_or_else(String::new, |end| format!(" ({})", in_future(end)));
-        format!("{kind}{}{end}\n{}", who.name, lines(&who.roles))
-    })
+async fn whoami(connection: &Connection) -> Result<(), CommandError> {
+    let identity = connection.get(&WHOAMI, (), WHOAMI.action).await?;
+    connection
+        .output
+        .result(&identity, |identity: &WhoamiView| {
+            let kind = if identity.is_person { "" } else { "token " };
+            let end = identity
+                .expires
+                .map_or_else(String::new, |end| format!(" ({})", in_future(end)));
+            format!("{kind}{}{end}\n{}", identity.name, lines(&identity.roles))
+        })
 }
 
-fn describe(person: &PersonView) -> String {
+fn describe(user: &UserView) -> String {
     let time = |time: Option<Timestamp>| time.map_or_else(|| "never".to_owned(), ago);
-    let by = person.created_by.as_ref();
+    let by = user.created_by.as_ref();
     let by = by.map_or_else(String::new, |by| format!(" by `{by}`"));
     let list = |names: &[String]| match names.is_empty() {
         true => "none".to_owned(),
@@ -115,14 +117,14 @@ fn describe(person: &PersonView) -> String {
     };
     format!(
         "{}\n{}known since {}{by}\nlogs in with {}, last {}; logged in on {} machines\ngroups: {}\ntokens: {}\n",
-        person.name,
-        lines(&person.roles),
-        ago(person.created),
-        logs_in(person),
-        time(person.last_login),
-        person.sessions,
-        list(&person.groups),
-        list(&person.tokens),
+        user.name,
+        lines(&user.roles),
+        ago(user.created),
+        login_method(user),
+        time(user.last_login),
+        user.sessions,
+        list(&user.groups),
+        list(&user.tokens),
     )
 }
 
@@ -136,16 +138,16 @@ fn lines(roles: &[RoleView]) -> String {
 
 /// `developer of live/shop`.
 fn in_words(role: &RoleView) -> String {
-    let place = match (&role.workspace, &role.application) {
+    let scope = match (&role.workspace, &role.application) {
         (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
         (Some(workspace), None) => workspace.to_string(),
         (None, Some(gone)) => gone.clone(),
         (None, None) => "everything".to_owned(),
     };
-    format!("{} of {place}", role.role)
+    format!("{} of {scope}", role.role)
 }
 
-fn all_in_words(roles: &[RoleView]) -> String {
+fn describe_roles(roles: &[RoleView]) -> String {
     let all: Vec<String> = roles.iter().map(in_words).collect();
     match all.is_empty() {
         true => "-".to_owned(),
@@ -153,64 +155,64 @@ fn all_in_words(roles: &[RoleView]) -> String {
     }
 }
 
-fn logs_in(person: &PersonView) -> String {
-    match (person.logs_in, person.invited_until) {
+fn login_method(user: &UserView) -> String {
+    match (user.logs_in, user.invited_until) {
         (LoginKind::Invited, Some(end)) => format!("an invitation ({})", in_future(end)),
         (LoginKind::Invited, None) => "nothing yet".to_owned(),
-        (LoginKind::Password, _) if person.has_second_factor => "a password and a code".to_owned(),
+        (LoginKind::Password, _) if user.has_second_factor => "a password and a code".to_owned(),
         (LoginKind::Password, _) => "a password".to_owned(),
         (LoginKind::Provider, _) => "the browser".to_owned(),
     }
 }
 
-fn row(person: &PersonView) -> Vec<String> {
+fn row(user: &UserView) -> Vec<String> {
     vec![
-        person.name.to_string(),
-        all_in_words(&person.roles),
-        logs_in(person),
-        person.last_login.map_or_else(|| "-".to_owned(), ago),
+        user.name.to_string(),
+        describe_roles(&user.roles),
+        login_method(user),
+        user.last_login.map_or_else(|| "-".to_owned(), ago),
     ]
 }
 
 async fn groups(connection: &Connection) -> Result<(), CommandError> {
     let groups = connection.get(&GROUPS, (), GROUPS.action).await?;
     connection.output.result(&groups, |groups| {
-        let row = |group: &GroupView| vec![group.name.clone(), all_in_words(&group.roles)];
+        let row = |group: &GroupView| vec![group.name.clone(), describe_roles(&group.roles)];
         table(&["GROUP", "ROLES"], groups.iter().map(row))
     })
 }
 
 async fn remove(
     connection: &Connection,
-    name: &PersonName,
+    name: &UserName,
     keeps_tokens: bool,
-    is_sure: bool,
+    is_confirmed: bool,
 ) -> Result<(), CommandError> {
-    let doing = format!("remove `{name}`");
-    let person = person(connection, name, doing.clone()).await?;
-    if !is_sure {
-        let tokens = match (person.tokens.is_empty(), keeps_tokens) {
+    let action = format!("remove `{name}`");
+    let account = user(connection, name, action.clone()).await?;
+    if !is_confirmed {
+        let tokens = match (account.tokens.is_empty(), keeps_tokens) {
             (true, _) => String::new(),
-            (false, true) => format!(" These tokens remain valid: {}.", person.tokens.join(", ")),
+            (false, true) => format!(" These tokens remain valid: {}.", account.tokens.join(", ")),
             (false, false) => format!(
                 " These tokens are revoked too, unless you use --keep-tokens: {}.",
-                person.tokens.join(", ")
+                account.tokens.join(", ")
             ),
         };
-        let groups = match person.groups.is_empty() {
+        let groups = match account.groups.is_empty() {
             true => "",
             false => {
                 " Remove them from their groups at the provider first: anyone in a group with a role can log in again."
             }
         };
-        let happens =
+        let warning =
             format!("`{name}` will be logged out everywhere and lose all roles.{groups}{tokens}");
-        let sure = format!("pm user remove {name} --yes");
-        confirm::ask(&happens, name.as_str(), &doing, &sure)?;
+        let yes_command = format!("pm user remove {name} --yes");
+        confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
     let key = idempotency_key()?;
-    let removed = connection.client.remove_person(name, keeps_tokens, &key);
-    removed.await.map_err(connection.failed(doing))?;
+    let removed = connection.client.remove_user(name, keeps_tokens, &key);
+    removed.await.map_err(connection.failed(action))?;
     let output = connection.output;
-    output.result(&person, |person| format!("Removed `{}`.", person.name))
+    output.result(&account, |account| format!("Removed `{}`.", account.name))
 }

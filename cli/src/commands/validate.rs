@@ -41,7 +41,7 @@ struct DueCron {
     next: Vec<String>,
     /// The same times, formatted for people.
     #[serde(skip)]
-    in_words: Vec<String>,
+    describe: Vec<String>,
 }
 
 /// Checks a manifest, or prints the schema of manifests.
@@ -63,31 +63,31 @@ pub(crate) fn run(arguments: &ValidateArguments, output: Output) -> Result<(), C
             "notices": manifest.checked.notices,
             "refusals": refusals,
         }),
-        |_| for_people(&manifest, &crons, &refusals),
+        |_| human(&manifest, &crons, &refusals),
     )
 }
 
 /// What a cluster of this release would refuse in the version.
 fn refusals(spec: &VersionSpec) -> Vec<String> {
-    let of_types = spec.instance_types.iter().map(|instance_type| {
+    let type_runtimes = spec.instance_types.iter().map(|instance_type| {
         let subject = format!("instance type `{}`", instance_type.name);
         (subject, &instance_type.runtime)
     });
-    let of_prepare = spec.prepare.iter().filter_map(|prepare| {
+    let build_runtimes = spec.prepare.iter().filter_map(|prepare| {
         let runtime = prepare.runtime.as_ref()?;
         Some(("`prepare`".to_owned(), runtime))
     });
     let is_offered = |runtime: &RuntimeSpec| {
-        heart::runtimes::of_this_release().any(|(name, version)| {
+        heart::runtimes::built_in().any(|(name, version)| {
             // Only the nodes know what is installed on them.
             name == runtime.plugin.as_str() && version.is_none_or(|own| own == runtime.version)
         })
     };
-    let names: Vec<String> = heart::runtimes::of_this_release()
+    let names: Vec<String> = heart::runtimes::built_in()
         .map(|(name, version)| format!("{name} ({})", version.unwrap_or("as installed")))
         .collect();
-    let not_offered = of_types
-        .chain(of_prepare)
+    let not_offered = type_runtimes
+        .chain(build_runtimes)
         .filter(|(_, runtime)| !is_offered(runtime))
         .map(|(subject, runtime)| {
             format!(
@@ -107,11 +107,11 @@ fn packing_refusal(directory: &Path) -> Option<String> {
     if !directory.is_dir() {
         return None;
     }
-    let contents = package::Contents::of_source(directory);
+    let contents = package::Contents::from_source(directory);
     contents.err().map(|error| host::error_chain(&error))
 }
 
-fn for_people(manifest: &Manifest, crons: &[DueCron], refusals: &[String]) -> String {
+fn human(manifest: &Manifest, crons: &[DueCron], refusals: &[String]) -> String {
     let application = &manifest.checked.spec.application;
     let mut text = format!(
         "{}: application `{application}` is valid.\n",
@@ -125,10 +125,10 @@ fn for_people(manifest: &Manifest, crons: &[DueCron], refusals: &[String]) -> St
             "cron {}/{}, {} in {}:\n",
             cron.instance_type, cron.name, cron.runspec, cron.timezone
         ));
-        if cron.in_words.is_empty() {
+        if cron.describe.is_empty() {
             text.push_str("  never again\n");
         }
-        for time in &cron.in_words {
+        for time in &cron.describe {
             text.push_str(&format!("  {time}\n"));
         }
     }
@@ -159,9 +159,9 @@ fn due_crons(instance_types: &[InstanceTypeSpec], now: Timestamp) -> Vec<DueCron
                     .iter()
                     .map(|time| cron.timezone.rfc3339(*time))
                     .collect(),
-                in_words: times
+                describe: times
                     .iter()
-                    .map(|time| cron.timezone.in_words(*time))
+                    .map(|time| cron.timezone.describe(*time))
                     .collect(),
             }
         })
@@ -193,9 +193,9 @@ mod tests {
         };
         let fortran = runtime("plugin: paasmaker.runtime.fortran, version: 2023");
         assert_eq!(fortran.len(), 1);
-        let said =
+        let expected =
             "instance type `web` asks for paasmaker.runtime.fortran version 2023, but nodes offer";
-        assert!(fortran[0].starts_with(said), "{}", fortran[0]);
+        assert!(fortran[0].starts_with(expected), "{}", fortran[0]);
         let shell = "plugin: paasmaker.runtime.shell, parameters: {launch_command: run}, version: ";
         assert_eq!(runtime(&format!("{shell}2")).len(), 1);
         assert_eq!(runtime(&format!("{shell}1")), [""; 0]);
@@ -241,6 +241,6 @@ instances:
                 "2026-04-01T02:30:00+02:00",
             ]
         );
-        assert_eq!(crons[0].in_words[1], "Sun 2026-03-29 03:00 +02:00");
+        assert_eq!(crons[0].describe[1], "Sun 2026-03-29 03:00 +02:00");
     }
 }

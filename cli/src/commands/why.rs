@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::api::why::EXPLAIN;
-use common::api::{Explanation, WhyQuery};
+use common::api::{Explanation, ReasonQuery};
 use common::id::{ApplicationName, InstanceId, JobId};
 use host::printable;
 
@@ -60,8 +60,8 @@ pub(crate) async fn run(
 
 async fn explain(connection: &Connection, arguments: &WhyArguments) -> Result<(), CommandError> {
     let mut application = None;
-    let mut query = WhyQuery::default();
-    let doing = match &arguments.subject {
+    let mut query = ReasonQuery::default();
+    let action = match &arguments.subject {
         Subject::Application(name) => {
             let view = application.insert(connection.application(name).await?);
             query.application = Some(view.id);
@@ -80,13 +80,13 @@ async fn explain(connection: &Connection, arguments: &WhyArguments) -> Result<()
         .client
         .get(&EXPLAIN, (), &query)
         .await
-        .map_err(connection.failed(doing))?;
+        .map_err(connection.failed(action))?;
     if let Some(view) = &application {
         // The last output of a newer version that failed to start is shown with its deployment.
         let current = view.current.unwrap_or_default();
         let gone = view.last_gone(1).into_iter();
         let gone = gone.filter(|gone| gone.version <= current);
-        let lines = last_output::of(connection, view, gone).await;
+        let lines = last_output::collect(connection, view, gone).await;
         explanation.lines.extend(lines);
     }
     connection.output.result(&explanation, human)

@@ -125,7 +125,7 @@ async fn set(
     }
     connection
         .output
-        .result(&change::find(connection, stub).await?, change::in_words)
+        .result(&change::find(connection, stub).await?, change::describe)
 }
 
 async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<(), CommandError> {
@@ -146,7 +146,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
             );
             return Err(error.next("change it with `pm workspace set` and `pm workspace limit`"));
         }
-        model = Some(change::like(connection, like).await?);
+        model = Some(change::load_template(connection, like).await?);
     }
     let mut workspace = connection
         .client
@@ -197,10 +197,10 @@ async fn delete(connection: &Connection, stub: &WorkspaceStub) -> Result<(), Com
 /// Changes the given limits, and shows all of them.
 async fn limit(connection: &Connection, arguments: &LimitArguments) -> Result<(), CommandError> {
     let stub = &arguments.stub;
-    let doing = format!("limit workspace `{stub}`");
+    let action = format!("limit workspace `{stub}`");
     let client = &connection.client;
-    let ask = || client.get(&QUOTA, stub.clone(), &NoQuery {});
-    let mut quota = ask().await.map_err(connection.failed(doing.clone()))?;
+    let fetch = || client.get(&QUOTA, stub.clone(), &NoQuery {});
+    let mut quota = fetch().await.map_err(connection.failed(action.clone()))?;
     let LimitArguments {
         stub: _,
         instances,
@@ -215,7 +215,7 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> Result<()
     };
     if limits != before {
         connection
-            .change(&LIMIT, stub.clone(), &limits, &doing)
+            .change(&LIMIT, stub.clone(), &limits, &action)
             .await?;
         quota.limits = limits;
     }
@@ -229,9 +229,9 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> Result<()
                 ("memory", size(used.memory), size(limits.memory)),
                 ("services", count(used.services), count(limits.services)),
             ];
-            let row = |(what, used, most): (&str, Option<String>, Option<String>)| {
-                let most = most.unwrap_or_else(|| "-".to_owned());
-                vec![what.to_owned(), used.unwrap_or_default(), most]
+            let row = |(what, used, maximum): (&str, Option<String>, Option<String>)| {
+                let maximum = maximum.unwrap_or_else(|| "-".to_owned());
+                vec![what.to_owned(), used.unwrap_or_default(), maximum]
             };
             table(&["OF", "USED", "AT MOST"], rows.map(row))
         })

@@ -17,7 +17,7 @@ use crate::error::{CommandError, code};
 use crate::terminal::output::Format;
 use crate::terminal::value;
 
-pub(crate) use url::meant_url;
+pub(crate) use url::resolve_url;
 
 /// The flags that every verb takes.
 #[derive(Clone, Debug, Args)]
@@ -76,7 +76,7 @@ pub(crate) struct Access {
 impl Access {
     /// Takes the URL from `--url`, `PM_URL` or the login, and the token from `PM_TOKEN` or the login.
     pub(crate) fn choose(global: &GlobalArguments) -> Result<Self, CommandError> {
-        const DOING: &str = "reach a cluster";
+        const ACTION: &str = "reach a cluster";
         let token = token_variable();
         let logins = match (&global.url, &token) {
             // Nothing is missing: a login could only add the other pacemakers.
@@ -84,11 +84,11 @@ impl Access {
             (Some(_) | None, _) => Logins::load()?,
         };
         let typed = global.url.as_deref();
-        let typed = typed.map(|url| meant_url(url, &logins)).transpose()?;
+        let typed = typed.map(|url| resolve_url(url, &logins)).transpose()?;
         let Some(url) = typed.or_else(|| logins.current.clone()) else {
             return Err(CommandError::new(
                 code::NOT_LOGGED_IN,
-                DOING,
+                ACTION,
                 "no URL was given, and you are not logged in to a cluster",
             )
             .next("start a cluster on this machine with `pm dev`, or log in to one with `pm login URL`"));
@@ -97,7 +97,7 @@ impl Access {
         let Some(token) = token.or_else(|| known.map(|login| login.token.clone())) else {
             return Err(CommandError::new(
                 code::NOT_LOGGED_IN,
-                DOING,
+                ACTION,
                 format!("there is no token for {url}"),
             )
             .next(logins.advice(&url)));
@@ -132,12 +132,12 @@ impl Access {
             authority,
         } = self;
         let is_encrypted = endpoints.iter().all(|url| url.starts_with("https://"));
-        let made = match authority {
+        let result = match authority {
             Some(authority) if is_encrypted => Client::with_authority(endpoints, token, authority),
             // For https, this trusts the authorities of this machine.
             Some(_) | None => Client::new(endpoints, token),
         };
-        made.map_err(|error| {
+        result.map_err(|error| {
             CommandError::api("use the cluster's URL", url, &error)
                 .next("a URL looks like https://10.0.0.1:4250")
         })
@@ -206,7 +206,7 @@ pub(crate) async fn refresh(client: &Client, url: &str) {
     let Ok(Ok(endpoints)) = tokio::time::timeout(REFRESH_LIMIT, client.pacemakers()).await else {
         return;
     };
-    if logins.keep_endpoints(url, endpoints, now()) {
+    if logins.update_endpoints(url, endpoints, now()) {
         // If this fails, the login stays as it was.
         logins.save().map(|_| ()).unwrap_or_default();
     }

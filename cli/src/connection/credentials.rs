@@ -69,27 +69,27 @@ impl Logins {
     }
 
     fn load_from(path: &Path) -> Result<Self, CommandError> {
-        let doing = || format!("read the logins in {}", path.display());
+        let action = || format!("read the logins in {}", path.display());
         let metadata = match fs::metadata(path) {
             Ok(metadata) => metadata,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 return Ok(Self::default());
             }
-            Err(error) => return Err(CommandError::file(doing(), &error)),
+            Err(error) => return Err(CommandError::file(action(), &error)),
         };
         if metadata.len() > LOGIN_MAX_BYTES {
             return Err(CommandError::new(
                 crate::error::code::FILE,
-                doing(),
+                action(),
                 format!(
                     "the file has {} bytes, which is too large for logins",
                     metadata.len()
                 ),
             ));
         }
-        let text = fs::read(path).map_err(|error| CommandError::file(doing(), &error))?;
+        let text = fs::read(path).map_err(|error| CommandError::file(action(), &error))?;
         serde_json::from_slice(&text).map_err(|error| {
-            CommandError::damaged(doing(), &error).next(format!(
+            CommandError::damaged(action(), &error).next(format!(
                 "correct or remove {}, and log in again",
                 path.display()
             ))
@@ -100,7 +100,7 @@ impl Logins {
     ///
     /// Returns the previous cluster, if it was another one.
     pub(crate) fn choose(&mut self, url: &str, login: Option<Login>) -> Option<String> {
-        let url = normal_url(url);
+        let url = normalize_url(url);
         if let Some(login) = login {
             self.clusters.insert(url.clone(), login);
         }
@@ -111,7 +111,7 @@ impl Logins {
 
     /// Forgets a cluster.
     pub(crate) fn forget(&mut self, url: &str) {
-        let url = normal_url(url);
+        let url = normalize_url(url);
         self.clusters.remove(&url);
         if self.current.as_ref() == Some(&url) {
             self.current = None;
@@ -121,7 +121,7 @@ impl Logins {
     /// The login for a URL; for a comma-separated list, the first one found.
     pub(crate) fn get(&self, url: &str) -> Option<&Login> {
         url.split(',')
-            .find_map(|url| self.clusters.get(&normal_url(url.trim())))
+            .find_map(|url| self.clusters.get(&normalize_url(url.trim())))
     }
 
     /// What to do about a URL without a token. Using another port of a known machine is an easy mistake.
@@ -142,7 +142,7 @@ impl Logins {
     }
 
     /// Stores the URLs of a login's pacemakers. Returns false if there is no such login.
-    pub(crate) fn keep_endpoints(
+    pub(crate) fn update_endpoints(
         &mut self,
         url: &str,
         endpoints: Vec<String>,
@@ -150,7 +150,7 @@ impl Logins {
     ) -> bool {
         let found = url
             .split(',')
-            .map(|url| normal_url(url.trim()))
+            .map(|url| normalize_url(url.trim()))
             .find(|url| self.clusters.contains_key(url));
         let Some(login) = found.and_then(|url| self.clusters.get_mut(&url)) else {
             return false;
@@ -162,7 +162,7 @@ impl Logins {
 
     /// The login for exactly this URL, to change it.
     pub(crate) fn get_mut(&mut self, url: &str) -> Option<&mut Login> {
-        self.clusters.get_mut(&normal_url(url))
+        self.clusters.get_mut(&normalize_url(url))
     }
 
     /// Replaces the file.
@@ -177,7 +177,7 @@ impl Logins {
 }
 
 /// `url` as it is stored: without a final slash, and with scheme and host in lower case.
-fn normal_url(url: &str) -> String {
+fn normalize_url(url: &str) -> String {
     url.trim_end_matches('/').to_ascii_lowercase()
 }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
-use crate::terminal::output::word;
+use crate::terminal::output::variant_name;
 use crate::terminal::suggestion::typed_application;
 
 /// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
@@ -22,13 +22,13 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The exit code of an interrupted process, by the convention of shells.
 pub(crate) const INTERRUPTED: u8 = 130;
 
-/// Follows a job to its end. `doing` completes "could not …".
+/// Follows a job to its end. `action` completes "could not …".
 ///
 /// If the job fails or is aborted, the error has the step, the reason and the output.
 pub(crate) async fn follow(
     connection: &Connection,
     job: JobId,
-    doing: &str,
+    action: &str,
 ) -> Result<JobView, CommandError> {
     let output = JobOutput {
         connection,
@@ -38,12 +38,12 @@ pub(crate) async fn follow(
         last: RefCell::new(None),
     };
     let view = tokio::select! {
-        view = follow_steps(connection, job, doing) => view?,
+        view = follow_steps(connection, job, action) => view?,
         () = output.stream() => unreachable_stream(),
         interrupted = tokio::signal::ctrl_c() => {
             connection.progress.clear();
             return Err(match interrupted {
-                Ok(()) => interruption(job, doing),
+                Ok(()) => interruption(job, action),
                 Err(error) => CommandError::file("wait for signals", &error),
             });
         }
@@ -53,11 +53,11 @@ pub(crate) async fn follow(
     match view.job.state {
         JobState::Succeeded => Ok(view),
         JobState::Failed => {
-            let mut error = failure(&view, doing);
-            if let Some(command) = whole_output(connection, &view.job).await {
+            let mut error = failure(&view, action);
+            if let Some(command) = full_output(connection, &view.job).await {
                 error.next = Some(format!(
                     "`{command}` shows its whole output, and `pm why job:{job}` explains the failure; {}",
-                    view.job.aftermath()
+                    view.job.describe_leftovers()
                 ));
             }
             let mut tail = error.output.lines().rev();
@@ -67,21 +67,21 @@ pub(crate) async fn follow(
         }
         JobState::Aborted => Err(CommandError::new(
             code::JOB_ABORTED,
-            doing,
-            format!("job {job} was aborted; {}", view.job.aftermath()),
+            action,
+            format!("job {job} was aborted; {}", view.job.describe_leftovers()),
         )
         .job(job)),
-        JobState::Waiting | JobState::Running => {
-            Err(
-                CommandError::new(code::FAILED, doing, "the job stopped without a final state")
-                    .job(job),
-            )
-        }
+        JobState::Waiting | JobState::Running => Err(CommandError::new(
+            code::FAILED,
+            action,
+            "the job stopped without a final state",
+        )
+        .job(job)),
     }
 }
 
 /// The command that shows the whole output of a failed instance, if its log is readable.
-async fn whole_output(connection: &Connection, job: &Job) -> Option<String> {
+async fn full_output(connection: &Connection, job: &Job) -> Option<String> {
     let instance = job.failure.as_ref()?.instance?;
     let view = connection.client.application(job.application).await.ok()?;
     let types = view.versions.iter().flat_map(|one| &one.instance_types);
@@ -94,10 +94,10 @@ async fn whole_output(connection: &Connection, job: &Job) -> Option<String> {
         .then(|| format!("pm logs {} --instance {instance}", typed_application(&view)))
 }
 
-fn interruption(job: JobId, doing: &str) -> CommandError {
+fn interruption(job: JobId, action: &str) -> CommandError {
     CommandError::new(
         "interrupted",
-        format!("wait to {doing}"),
+        format!("wait to {action}"),
         "it was interrupted; the job continues in the cluster",
     )
     .next(format!(
@@ -108,24 +108,24 @@ fn interruption(job: JobId, doing: &str) -> CommandError {
 }
 
 /// The failure of a job, with its last output.
-fn failure(view: &JobView, doing: &str) -> CommandError {
+fn failure(view: &JobView, action: &str) -> CommandError {
     let job = view.job.id;
     let Some(failure) = &view.job.failure else {
-        return CommandError::new(code::JOB_FAILED, doing, format!("job {job} failed")).job(job);
+        return CommandError::new(code::JOB_FAILED, action, format!("job {job} failed")).job(job);
     };
     let mut error = CommandError::new(
         code::JOB_FAILED,
-        doing,
+        action,
         format!(
             "step `{}` failed ({}): {}",
-            step_word(view.job.kind, failure.step),
+            step_label(view.job.kind, failure.step),
             failure.code,
             failure.message
         ),
     )
     .next(format!(
         "`pm why job:{job}` explains the failure; {}",
-        view.job.aftermath()
+        view.job.describe_leftovers()
     ))
     .job(job);
     error.output.clone_from(&failure.output_tail);
@@ -135,7 +135,7 @@ fn failure(view: &JobView, doing: &str) -> CommandError {
 async fn follow_steps(
     connection: &Connection,
     job: JobId,
-    doing: &str,
+    action: &str,
 ) -> Result<JobView, CommandError> {
     let mut after = Generation(0);
     let mut shown = StepsShown::default();
@@ -159,15 +159,15 @@ async fn follow_steps(
                     Instant::now()
                 });
                 if since.elapsed() > UNREACHABLE_LIMIT {
-                    return Err(CommandError::api(doing, &connection.url, &error)
+                    return Err(CommandError::api(action, &connection.url, &error)
                         .next(format!(
                             "run `pm job follow {job}` once the cluster responds again"
                         ))
                         .job(job));
                 }
-                pause().await;
+                delay().await;
             }
-            Err(error) => return Err(CommandError::api(doing, &connection.url, &error).job(job)),
+            Err(error) => return Err(CommandError::api(action, &connection.url, &error).job(job)),
         }
     }
 }
@@ -176,7 +176,7 @@ async fn follow_steps(
     clippy::disallowed_methods,
     reason = "the loop that polls an unreachable cluster: no event says when it is back"
 )]
-async fn pause() {
+async fn delay() {
     tokio::time::sleep(RETRY_INTERVAL).await;
 }
 
@@ -184,7 +184,7 @@ async fn pause() {
 #[derive(Default)]
 struct StepsShown {
     ended: Vec<StepName>,
-    under_way: Option<StepName>,
+    current_step: Option<StepName>,
 }
 
 impl StepsShown {
@@ -203,20 +203,20 @@ impl StepsShown {
             .iter()
             .find(|step| step.state == JobState::Running);
         if let Some(step) = current
-            && self.under_way != Some(step.name)
+            && self.current_step != Some(step.name)
         {
-            self.under_way = Some(step.name);
-            progress.spin(&step_word(view.job.kind, step.name));
+            self.current_step = Some(step.name);
+            progress.spin(&step_label(view.job.kind, step.name));
         }
     }
 }
 
 /// The name of a step for users.
-fn step_word(kind: JobKind, step: StepName) -> String {
+fn step_label(kind: JobKind, step: StepName) -> String {
     match (kind, step) {
         (JobKind::Delete, StepName::Package) => "backup".to_owned(),
-        _ if kind.is_about_data() => word(&kind),
-        _ => word(&step),
+        _ if kind.is_about_data() => variant_name(&kind),
+        _ => variant_name(&step),
     }
 }
 
@@ -233,7 +233,7 @@ pub(crate) fn step_line(kind: JobKind, step: &Step) -> String {
         (Some(started), Some(ended)) => ended.since(started).rounded(),
         (Some(_) | None, _) => String::new(),
     };
-    format!("  {:<10} {mark:<8}{took}", step_word(kind, step.name))
+    format!("  {:<10} {mark:<8}{took}", step_label(kind, step.name))
         .trim_end()
         .to_owned()
 }
@@ -278,7 +278,7 @@ impl JobOutput<'_> {
                 chunk.is_end || (!follow && chunk.bytes.is_empty())
             }
             Err(error) if follow && error.is_unreachable() => {
-                pause().await;
+                delay().await;
                 false
             }
             // Some jobs have no log, only steps.
@@ -300,7 +300,7 @@ impl JobOutput<'_> {
     }
 
     fn show(&self, line: &[u8]) {
-        let line = heart::process::last_output::on_terminal(line);
+        let line = heart::process::last_output::render(line);
         self.connection.progress.line(&format!("    | {line}"));
         if !line.trim().is_empty() {
             self.last.replace(Some(line));

@@ -21,27 +21,27 @@ const LINE_MAX_CHARACTERS: usize = 300;
 /// The most instances whose output is shown; people would not read more.
 const INSTANCES_MAX: usize = 3;
 /// How long to wait for each: an unreachable node must not block the other output.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The last output of these instances, as lines of an explanation. Leaves out what cannot be read; `pm logs` says why.
-pub(crate) async fn of(
+pub(crate) async fn collect(
     connection: &Connection,
     view: &ApplicationView,
     all: impl IntoIterator<Item = &GoneInstance>,
 ) -> Vec<String> {
     let mut lines = Vec::new();
     for gone in all.into_iter().take(INSTANCES_MAX) {
-        let asked = tokio::time::timeout(PATIENCE, read(connection, gone.id));
-        let Some(words) = asked.await.ok().flatten() else {
+        let request = tokio::time::timeout(TIMEOUT, read(connection, gone.id));
+        let Some(text) = request.await.ok().flatten() else {
             continue;
         };
-        lines.push(introduction(gone, view));
-        lines.extend(words.into_iter().map(|line| format!("    | {line}")));
+        lines.push(heading(gone, view));
+        lines.extend(text.into_iter().map(|line| format!("    | {line}")));
     }
     lines
 }
 
-fn introduction(gone: &GoneInstance, view: &ApplicationView) -> String {
+fn heading(gone: &GoneInstance, view: &ApplicationView) -> String {
     format!(
         "instance {} of `{}` (release {}) left node {} {}; its last output (`pm logs {} --instance {}` shows more):",
         gone.id,
@@ -75,7 +75,7 @@ async fn read(connection: &Connection, instance: InstanceId) -> Option<Vec<Strin
 fn shown(output: &Bytes) -> Vec<String> {
     let lines = output.split(|byte| *byte == b'\n');
     lines
-        .map(heart::process::last_output::on_terminal)
+        .map(heart::process::last_output::render)
         .filter(|line| !line.is_empty())
         .map(|line| match line.char_indices().nth(LINE_MAX_CHARACTERS) {
             Some((end, _)) => format!("{} …", &line[..end]),

@@ -6,13 +6,13 @@ use common::id::ApplicationName;
 use common::manifest::nearest;
 
 use crate::connection::Connection;
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 
 /// Warns that an application does not exist yet, suggests a similar name, and says how to undo the change that
 /// follows.
 ///
 /// This never refuses or asks: scripts prepare applications in this way, and `shop-2` resembles `shop-1`.
-pub(crate) async fn mention(connection: &Connection, name: &ApplicationName) {
+pub(crate) async fn warn_if_new(connection: &Connection, name: &ApplicationName) {
     let workspace = &connection.workspace;
     let list = async |name: Option<&ApplicationName>| {
         let name = name.map(ApplicationName::as_str);
@@ -20,22 +20,22 @@ pub(crate) async fn mention(connection: &Connection, name: &ApplicationName) {
         // If the applications cannot be listed, the change that follows reports the error.
         found.await.ok()
     };
-    let is_it = |view: &ApplicationView| name.is_same(&view.name);
+    let is_match = |view: &ApplicationView| name.is_same(&view.name);
     if list(Some(name))
         .await
-        .is_none_or(|found| found.iter().any(is_it))
+        .is_none_or(|found| found.iter().any(is_match))
     {
         return;
     }
-    let Some(all) = list(None).await.filter(|all| !all.iter().any(is_it)) else {
+    let Some(all) = list(None).await.filter(|all| !all.iter().any(is_match)) else {
         return;
     };
     let names = all.iter().map(|view| view.name.as_str());
-    let meant = nearest(name.as_str(), names).map_or_else(String::new, |meant| {
-        let typed = typed_in(name.as_str(), workspace);
-        format!(" Did you mean `{meant}`? Then undo this with `pm app delete {typed}`.")
+    let suggestion = nearest(name.as_str(), names).map_or_else(String::new, |suggestion| {
+        let typed = with_workspace(name.as_str(), workspace);
+        format!(" Did you mean `{suggestion}`? Then undo this with `pm app delete {typed}`.")
     });
     connection.progress.line(&format!(
-        "There is no application `{name}` in workspace `{workspace}` yet.{meant}"
+        "There is no application `{name}` in workspace `{workspace}` yet.{suggestion}"
     ));
 }

@@ -7,14 +7,14 @@ use crate::error::CommandError;
 
 /// Requests a change. If another change of the application is in progress, this prints a message, waits for its end,
 /// and tries again.
-pub(crate) async fn in_turn<T>(
+pub(crate) async fn when_idle<T>(
     connection: &Connection,
     name: &ApplicationName,
 
-    ask: impl AsyncFn() -> Result<T, CommandError>,
+    send: impl AsyncFn() -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
     loop {
-        let answer = ask().await;
+        let answer = send().await;
         if !answer.as_ref().is_err_and(|error| error.code == "busy") {
             return answer;
         }

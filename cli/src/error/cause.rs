@@ -29,11 +29,11 @@ pub(crate) fn cause_of(error: &(dyn Error + 'static)) -> String {
         causes.push(cause);
         next = cause.source();
     }
-    let known = causes.iter().rev().find_map(|cause| known(*cause));
+    let known = causes.iter().rev().find_map(|cause| explain_known(*cause));
     known.unwrap_or_else(|| causes.last().map(ToString::to_string).unwrap_or_default())
 }
 
-fn known(cause: &(dyn Error + 'static)) -> Option<String> {
+fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
     if let Some(error) = cause.downcast_ref::<hyper::Error>() {
         let is_other_protocol = error.is_parse() || error.is_incomplete_message();
         return is_other_protocol.then(|| {
@@ -42,16 +42,19 @@ fn known(cause: &(dyn Error + 'static)) -> Option<String> {
         });
     }
     if let Some(error) = cause.downcast_ref::<rustls::Error>() {
-        return encryption(error);
+        return explain_tls(error);
     }
     let error = cause.downcast_ref::<io::Error>()?;
     // An error that is wrapped in an IO error is not among its sources.
     let mut inner = error.get_ref();
-    while let Some(packed) = inner {
-        if let Some(reason) = packed.downcast_ref::<rustls::Error>().and_then(encryption) {
+    while let Some(wrapped) = inner {
+        if let Some(reason) = wrapped
+            .downcast_ref::<rustls::Error>()
+            .and_then(explain_tls)
+        {
             return Some(reason);
         }
-        inner = packed
+        inner = wrapped
             .downcast_ref::<io::Error>()
             .and_then(io::Error::get_ref);
     }
@@ -71,7 +74,7 @@ fn known(cause: &(dyn Error + 'static)) -> Option<String> {
     }
 }
 
-fn encryption(error: &rustls::Error) -> Option<String> {
+fn explain_tls(error: &rustls::Error) -> Option<String> {
     match error {
         rustls::Error::InvalidMessage(_) => Some(
             "the server does not speak TLS: the URL of `pm dev` begins with http://".to_owned(),
@@ -93,7 +96,7 @@ mod tests {
 
     use super::*;
 
-    async fn asked(url: String) -> String {
+    async fn request_error(url: String) -> String {
         let client = Client::new(&[url], "token").unwrap();
         cause_of(&client.cluster().await.unwrap_err())
     }
@@ -102,7 +105,7 @@ mod tests {
     async fn who_cannot_be_reached_is_explained() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let answering = std::thread::spawn(move || {
+        let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             // A TLS server responds to plain HTTP with an alert.
             let read = stream.read(&mut [0; 1024]).unwrap();
@@ -110,28 +113,32 @@ mod tests {
             read
         });
 
-        assert!(asked(url.clone()).await.contains("begins with https://"));
-        assert!(answering.join().unwrap() > 0);
-        assert_eq!(asked(url).await, "nothing listens on that port");
+        assert!(
+            request_error(url.clone())
+                .await
+                .contains("begins with https://")
+        );
+        assert!(server.join().unwrap() > 0);
+        assert_eq!(request_error(url).await, "nothing listens on that port");
     }
 
     #[test]
     fn encryption_that_fails_is_explained() {
-        let packed = |error: rustls::Error| io::Error::new(ErrorKind::InvalidData, error);
-        let not_tls = packed(rustls::Error::InvalidMessage(
+        let wrapped = |error: rustls::Error| io::Error::new(ErrorKind::InvalidData, error);
+        let not_tls = wrapped(rustls::Error::InvalidMessage(
             rustls::InvalidMessage::InvalidContentType,
         ));
-        let stranger = packed(rustls::Error::InvalidCertificate(
+        let untrusted = wrapped(rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer,
         ));
 
-        let twice = io::Error::other(packed(rustls::Error::InvalidCertificate(
+        let nested = io::Error::other(wrapped(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName,
         )));
 
-        assert!(cause_of(&twice).contains("another hostname"));
+        assert!(cause_of(&nested).contains("another hostname"));
         assert!(cause_of(&not_tls).contains("begins with http://"));
-        assert!(cause_of(&stranger).contains("authority"));
+        assert!(cause_of(&untrusted).contains("authority"));
     }
 
     #[test]

@@ -7,25 +7,25 @@ use pacemaker_client::tls::TlsError;
 use super::{CommandError, cause_of, code};
 
 impl From<Error> for CommandError {
-    fn from(Error { doing, reason }: Error) -> Self {
+    fn from(Error { action, reason }: Error) -> Self {
         match &reason {
-            Reason::System(error) => return Self::file(doing, error),
+            Reason::System(error) => return Self::file(action, error),
             Reason::Listen(error) => {
-                return Self::file(doing, error)
+                return Self::file(action, error)
                     .next("choose an address of this machine with --listen IP:PORT");
             }
-            Reason::Damaged(error) => return Self::damaged(doing, error),
-            Reason::Api { url, source } => return Self::api(doing, url, source),
+            Reason::Damaged(error) => return Self::damaged(action, error),
+            Reason::Api { url, source } => return Self::api(action, url, source),
             Reason::Join { endpoints, source } => {
-                return not_joined(doing, &endpoints.join(", "), source);
+                return join_error(action, &endpoints.join(", "), source);
             }
             _ => {}
         }
-        let why = match &reason {
+        let cause = match &reason {
             Reason::Lookup(error) => cause_of(error),
             other => host::error_chain(other),
         };
-        let error = Self::new(code_of(&reason), doing, why);
+        let error = Self::new(code_of(&reason), action, cause);
         match next(&reason) {
             Some(next) => error.next(next),
             None => error,
@@ -112,25 +112,25 @@ fn next(reason: &Reason) -> Option<String> {
     Some(next.to_owned())
 }
 
-fn not_joined(doing: String, endpoints: &str, error: &JoinError) -> CommandError {
+fn join_error(action: String, endpoints: &str, error: &JoinError) -> CommandError {
     match error {
         JoinError::Authority(TlsError::OtherAuthority { endpoint, .. }) => CommandError::new(
             code::OTHER_CLUSTER,
-            doing,
+            action,
             format!("{endpoint} does not belong to the cluster of this token, so the secret was not sent"),
         )
         .next("check the address; if the cluster was created again, get a new token from `pm cluster token`"),
         JoinError::Authority(error) => CommandError::new(
             code::UNREACHABLE,
-            doing,
+            action,
             format!("could not reach a pacemaker at {endpoints}: {}", cause_of(error)),
         )
         .next("check that a pacemaker is running there and that this machine can reach it"),
-        JoinError::Refused(error) => CommandError::api(doing, endpoints, error).next(
+        JoinError::Refused(error) => CommandError::api(action, endpoints, error).next(
             "create a new token with `pm cluster token --roles ROLES`, on a machine where you are logged in",
         ),
         JoinError::Key(error) | JoinError::Identity(error) => {
-            CommandError::new(code::FAILED, doing, host::error_chain(error))
+            CommandError::new(code::FAILED, action, host::error_chain(error))
         }
     }
 }
@@ -146,7 +146,7 @@ mod tests {
             (&["router_port"], "--router-port"),
         ] {
             let refused = CommandError::from(Error {
-                doing: "listen".to_owned(),
+                action: "listen".to_owned(),
                 reason: Reason::PortInUse {
                     port: 4253,
                     settings,
@@ -154,7 +154,7 @@ mod tests {
             });
 
             assert_eq!(refused.code, code::IN_USE);
-            assert_eq!(refused.why, "port 4253 is in use by another process");
+            assert_eq!(refused.reason, "port 4253 is in use by another process");
             assert!(refused.next.as_deref().unwrap().ends_with(flags));
         }
     }
@@ -162,11 +162,11 @@ mod tests {
     #[test]
     fn the_system_is_quoted_without_its_number() {
         let refused = CommandError::from(Error {
-            doing: "write a file".to_owned(),
+            action: "write a file".to_owned(),
             reason: std::io::Error::from_raw_os_error(28).into(),
         });
 
         assert_eq!(refused.code, code::FILE);
-        assert_eq!(refused.why, "No space left on device");
+        assert_eq!(refused.reason, "No space left on device");
     }
 }

@@ -9,7 +9,7 @@ use super::manifest;
 use super::origin::Project;
 use crate::error::{CommandError, code};
 
-const DOING: &str = "find the application of this directory";
+const ACTION: &str = "find the application of this directory";
 
 /// The application of the nearest project: the one that was deployed from it, or else the one that `pm deploy` would
 /// create. `existing` are those of the workspace.
@@ -37,7 +37,7 @@ pub(crate) fn application(
             .filter(is_from_here)
             .map(|view| view.name.as_str())
             .collect();
-        if let Ok(Some(_)) = manifest::find(DOING, directory) {
+        if let Ok(Some(_)) = manifest::find(ACTION, directory) {
             let name = default_name(directory)?;
             if deployed.is_empty() || find(&name).is_some() {
                 return Ok(Some(name));
@@ -68,14 +68,14 @@ fn choose(directory: &Path, deployed: &[&str]) -> Result<String, CommandError> {
     default
         .filter(|name| deployed.contains(&name.as_str()))
         .ok_or_else(|| {
-            let why = format!("several were deployed from it: {}", deployed.join(", "));
-            CommandError::new(code::USAGE, DOING, why).next("name one of them in the command")
+            let reason = format!("several were deployed from it: {}", deployed.join(", "));
+            CommandError::new(code::USAGE, ACTION, reason).next("name one of them in the command")
         })
 }
 
 /// The name that `pm deploy` uses.
 fn default_name(directory: &Path) -> Result<String, CommandError> {
-    let manifest = manifest::read(DOING, directory, None)?;
+    let manifest = manifest::read(ACTION, directory, None)?;
     Ok(manifest.checked.spec.application.to_string())
 }
 

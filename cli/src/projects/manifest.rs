@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
-use common::manifest::{self, Checked, Fault, MANIFEST_MAX_BYTES, Notice};
+use common::manifest::{self, CheckedManifest, Fault, MANIFEST_MAX_BYTES, Notice};
 use project::{Approach, ComposeSettings};
 
 use super::recognition::recognise;
@@ -26,7 +26,7 @@ pub(crate) struct Manifest {
     /// Its text.
     pub(crate) text: String,
     /// Its parsed content.
-    pub(crate) checked: Checked,
+    pub(crate) checked: CheckedManifest,
     /// What was concluded from which file, if the project has no manifest.
     pub(crate) reasons: Vec<String>,
     /// The settings that its compose file needs.
@@ -35,7 +35,11 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     /// The same manifest for an application with another name.
-    pub(crate) fn renamed(self, name: &ApplicationName, doing: &str) -> Result<Self, CommandError> {
+    pub(crate) fn renamed(
+        self,
+        name: &ApplicationName,
+        action: &str,
+    ) -> Result<Self, CommandError> {
         let text = manifest::renamed(&self.text, name).unwrap_or_default();
         let checked = manifest::parse(&text)
             .ok()
@@ -43,7 +47,7 @@ impl Manifest {
         let checked = checked.ok_or_else(|| {
             CommandError::new(
                 code::MANIFEST_INVALID,
-                doing,
+                action,
                 "could not replace the name in the manifest",
             )
             .next("write it there without escapes or aliases")
@@ -59,28 +63,28 @@ impl Manifest {
 /// Reads and checks the manifest at `path`, which is a file or a directory with a `manifest.yml`. `name` is the name
 /// that the application must have, if one was given.
 pub(crate) fn read(
-    doing: &str,
+    action: &str,
     path: &Path,
     name: Option<&ApplicationName>,
 ) -> Result<Manifest, CommandError> {
     let failed = |error: &std::io::Error| {
-        let doing = format!("{doing} ({})", path.display());
-        CommandError::file(doing, error)
+        let action = format!("{action} ({})", path.display());
+        CommandError::file(action, error)
     };
     let is_directory = match fs::metadata(path) {
         Ok(metadata) => metadata.is_dir(),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let why = format!("there is no {}", path.display());
-            return Err(CommandError::new(code::FILE, doing, why));
+            let reason = format!("there is no {}", path.display());
+            return Err(CommandError::new(code::FILE, action, reason));
         }
         Err(error) => return Err(failed(&error)),
     };
     let (path, notice) = if is_directory {
-        match find(doing, path)? {
+        match find(action, path)? {
             Some(found) => found,
             None => {
-                return take(
-                    doing,
+                return detect(
+                    action,
                     path,
                     name,
                     RecognitionOptions {
@@ -96,25 +100,26 @@ pub(crate) fn read(
     let length = fs::metadata(&path).map_err(|error| failed(&error))?.len();
     if length > MANIFEST_MAX_BYTES as u64 {
         let path = path.display();
-        let why = format!("{path} has {length} bytes; a manifest has at most {MANIFEST_MAX_BYTES}");
-        return Err(CommandError::new(code::MANIFEST_INVALID, doing, why));
+        let reason =
+            format!("{path} has {length} bytes; a manifest has at most {MANIFEST_MAX_BYTES}");
+        return Err(CommandError::new(code::MANIFEST_INVALID, action, reason));
     }
     let bytes = fs::read(&path).map_err(|error| failed(&error))?;
     let refused = |text: &str, faults: Vec<Fault>| {
-        CommandError::faults(code::MANIFEST_INVALID, doing, &path, text, faults)
+        CommandError::faults(code::MANIFEST_INVALID, action, &path, text, faults)
     };
     let text = common::text::decode(&bytes)
         .map_err(|unread| refused(&unread.readable.clone(), vec![unread.into()]))?;
     let mut checked = manifest::parse(&text).map_err(|faults| refused(&text, faults))?;
     checked.notices.splice(0..0, notice);
-    let own = &checked.spec.application;
-    if let Some(name) = name.filter(|name| !name.is_same(own.as_str())) {
-        let why = format!(
-            "{} is the manifest of `{own}`, not of `{name}`",
+    let declared = &checked.spec.application;
+    if let Some(name) = name.filter(|name| !name.is_same(declared.as_str())) {
+        let reason = format!(
+            "{} is the manifest of `{declared}`, not of `{name}`",
             path.display()
         );
         let next = format!("change the `name` in it, or run `pm deploy --as {name}`");
-        return Err(CommandError::new(code::MANIFEST_INVALID, doing, why).next(next));
+        return Err(CommandError::new(code::MANIFEST_INVALID, action, reason).next(next));
     }
     Ok(Manifest {
         path,
@@ -133,48 +138,49 @@ pub(crate) struct RecognitionOptions<'a> {
 }
 
 /// The manifest that fits a project without one, and the cluster's `runtimes` if they are known.
-pub(crate) fn take(
-    doing: &str,
+pub(crate) fn detect(
+    action: &str,
     directory: &Path,
     name: Option<&ApplicationName>,
     RecognitionOptions { runtimes, approach }: RecognitionOptions<'_>,
 ) -> Result<Manifest, CommandError> {
-    let taken = recognise(directory, name, runtimes, approach);
-    let taken = taken.map_err(|error| CommandError::new(code::FILE, doing, error.to_string()))?;
+    let detected = recognise(directory, name, runtimes, approach);
+    let detected =
+        detected.map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
-    let mut checked = manifest::parse(&taken.manifest).map_err(|faults| {
+    let mut checked = manifest::parse(&detected.manifest).map_err(|faults| {
         CommandError::faults(
             code::MANIFEST_INVALID,
-            doing,
+            action,
             &path,
-            &taken.manifest,
+            &detected.manifest,
             faults,
         )
     })?;
     checked
         .notices
-        .extend(taken.notices.into_iter().map(|message| Notice {
+        .extend(detected.notices.into_iter().map(|message| Notice {
             line: 1,
             path: String::new(),
             message,
         }));
     Ok(Manifest {
         path: directory.to_owned(),
-        text: taken.manifest,
+        text: detected.manifest,
         checked,
-        reasons: taken.reasons,
-        settings: taken.settings,
+        reasons: detected.reasons,
+        settings: detected.settings,
     })
 }
 
 /// Finds the manifest in a directory, with a notice if there are two.
 pub(crate) fn find(
-    doing: &str,
+    action: &str,
     directory: &Path,
 ) -> Result<Option<(PathBuf, Option<Notice>)>, CommandError> {
-    let (usual, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
-    match (usual.exists(), other.exists()) {
-        (true, false) => Ok(Some((usual, None))),
+    let (default, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
+    match (default.exists(), other.exists()) {
+        (true, false) => Ok(Some((default, None))),
         (false, true) => Ok(Some((other, None))),
         (true, true) => {
             let message =
@@ -184,27 +190,27 @@ pub(crate) fn find(
                 path: String::new(),
                 message,
             };
-            Ok(Some((usual, Some(notice))))
+            Ok(Some((default, Some(notice))))
         }
         (false, false) => {
-            let Some(name) = similar(directory) else {
+            let Some(name) = similar_file(directory) else {
                 return Ok(None);
             };
-            let why = format!("there is no {}", usual.display());
+            let reason = format!("there is no {}", default.display());
             let next = format!("rename {name} to {MANIFEST_FILE}");
-            Err(CommandError::new(code::FILE, doing, why).next(next))
+            Err(CommandError::new(code::FILE, action, reason).next(next))
         }
     }
 }
 
 /// A file with a similar name, such as `Manifest.yml` or `manifest.yml.txt`.
-fn similar(directory: &Path) -> Option<String> {
+fn similar_file(directory: &Path) -> Option<String> {
     let entries = fs::read_dir(directory).ok()?;
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let is_similar = |name: &String| {
         let name = name.to_ascii_lowercase();
-        let ending = Path::new(&name).extension().and_then(OsStr::to_str);
-        name.starts_with("manifest") && matches!(ending, None | Some("yml" | "yaml" | "txt"))
+        let extension = Path::new(&name).extension().and_then(OsStr::to_str);
+        name.starts_with("manifest") && matches!(extension, None | Some("yml" | "yaml" | "txt"))
     };
     names.filter(is_similar).min()
 }
@@ -278,7 +284,11 @@ instances: []
             assert!(next.starts_with(&format!("rename {name} to")), "{next}");
         }
         let error = read("test", directory(&["manifest.json", "app.py"]).path(), None).unwrap_err();
-        assert!(error.why.contains("write a Procfile"), "{}", error.why);
+        assert!(
+            error.reason.contains("write a Procfile"),
+            "{}",
+            error.reason
+        );
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::terminal::confirm;
 
 /// Lets git read the settings of a repository that belongs to another user, as in containers of continuous
 /// integration. Only for commands that do not run programs named in those settings.
-const FOREIGN: &[&str] = &["-c", "safe.directory=*"];
+const TRUST_ANY_OWNER: &[&str] = &["-c", "safe.directory=*"];
 
 /// A project to deploy.
 #[derive(Debug)]
@@ -30,28 +30,28 @@ impl Project<'_> {
         &self,
         connection: &Connection,
         name: &ApplicationName,
-        doing: &str,
+        action: &str,
     ) -> Result<(), CommandError> {
         let workspace = Some(&connection.workspace);
         let applications = connection
             .client
             .applications(workspace, Some(name.as_str()));
-        let applications = applications.await.map_err(connection.failed(doing))?;
+        let applications = applications.await.map_err(connection.failed(action))?;
         let known = applications.into_iter().next().map(|found| found.origins);
         let known = known.unwrap_or_default();
-        let (Some(last), Some(own)) = (known.last(), self.origin()) else {
+        let (Some(last), Some(current)) = (known.last(), self.origin()) else {
             return Ok(());
         };
         if self.is_known(&known) {
             return Ok(());
         }
-        let happens = format!(
-            "`{name}` was deployed from {last}. This is another project, {own}, and would replace it."
+        let warning = format!(
+            "`{name}` was deployed from {last}. This is another project, {current}, and would replace it."
         );
         let next = format!(
             "choose another name with --name, or replace the application with `--name {name}`"
         );
-        confirm::ask(&happens, name.as_str(), doing, &next)
+        confirm::ask(&warning, name.as_str(), action, &next)
     }
 
     /// The most reliable origin.
@@ -87,9 +87,9 @@ impl Project<'_> {
                 directory: String::new(),
             });
         }
-        let directory = self.inside()?;
+        let directory = self.repository_path()?;
         let remotes = ["config", "--get-regexp", r"^remote\..*\.url$"];
-        let remotes = self.git(&[FOREIGN, &remotes].concat())?;
+        let remotes = self.git(&[TRUST_ANY_OWNER, &remotes].concat())?;
         let remotes = remotes.lines().filter_map(|line| line.split_once(' '));
         let mut remotes: Vec<_> = remotes
             .filter_map(|(name, url)| Some((name != "remote.origin.url", address(url)?)))
@@ -100,7 +100,7 @@ impl Project<'_> {
     }
 
     fn first_commit(&self) -> Option<Origin> {
-        let directory = self.inside()?;
+        let directory = self.repository_path()?;
         if self.is_shallow() {
             return None;
         }
@@ -122,8 +122,8 @@ impl Project<'_> {
     }
 
     /// The directory's path within its repository.
-    fn inside(&self) -> Option<String> {
-        let prefix = self.git(&[FOREIGN, &["rev-parse", "--show-prefix"]].concat())?;
+    fn repository_path(&self) -> Option<String> {
+        let prefix = self.git(&[TRUST_ANY_OWNER, &["rev-parse", "--show-prefix"]].concat())?;
         Some(prefix.trim().to_owned())
     }
 
@@ -194,12 +194,12 @@ mod tests {
     #[test]
     fn a_new_checkout_is_the_same_project() {
         let projects = Projects(tempfile::tempdir().unwrap());
-        let own = projects.repository("own");
-        let project_before = project(&own);
+        let current = projects.repository("own");
+        let project_before = project(&current);
         // Knows the first commit, and the path from before it was a repository.
         let before: Vec<Origin> = project_before.origins().collect();
         assert_eq!(before.len(), 2);
-        let clone = projects.shallow_clone("ci", &own);
+        let clone = projects.shallow_clone("ci", &current);
         git(
             &clone,
             &["remote", "set-url", "origin", "git@A.example:acme/shop.git"],
@@ -208,7 +208,7 @@ mod tests {
         // A shallow clone cannot know the first commit.
         assert!(project(&clone).is_known(&before));
         git(
-            &own,
+            &current,
             &[
                 "remote",
                 "add",
@@ -216,8 +216,8 @@ mod tests {
                 "https://me:x@a.example/acme/shop",
             ],
         );
-        let after = [project(&own).origin().unwrap()];
-        assert!(project(&own).is_known(&before));
+        let after = [project(&current).origin().unwrap()];
+        assert!(project(&current).is_known(&before));
         assert!(project(&clone).is_known(&after));
         assert_eq!(after[0].to_string(), "a.example/acme/shop");
     }

@@ -20,7 +20,7 @@ const PATHS_MAX: usize = 20_000;
 /// The most that is read of a file.
 const TEXT_MAX_BYTES: u64 = 1024 * 1024;
 /// Directories with installed or built files, which are skipped.
-const PASSED_OVER: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv", "target"];
+const SKIPPED: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv", "target"];
 
 /// Finds out how to build and run the project in a directory. By default, it has the name of the directory.
 pub(crate) fn recognise(
@@ -55,12 +55,12 @@ pub(crate) fn recognise(
         parse_variables,
         approach,
     };
-    let whole = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
-    let own = whole.file_name().unwrap_or_default().to_string_lossy();
-    let name = name.map_or(&*own, ApplicationName::as_str);
-    let mut taken = project::recognise(name, &source)?;
-    taken.notices.extend(unreadable.into_inner());
-    Ok(taken)
+    let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
+    let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
+    let name = name.map_or(&*dir_name, ApplicationName::as_str);
+    let mut detected = project::recognise(name, &source)?;
+    detected.notices.extend(unreadable.into_inner());
+    Ok(detected)
 }
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
@@ -99,8 +99,8 @@ fn list(top: &Path) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     let mut directories = VecDeque::from([(String::new(), 1)]);
     let mut entries_left = PATHS_MAX;
-    while let Some((above, depth)) = directories.pop_front() {
-        for entry in fs::read_dir(top.join(&above))
+    while let Some((parent, depth)) = directories.pop_front() {
+        for entry in fs::read_dir(top.join(&parent))
             .into_iter()
             .flatten()
             .flatten()
@@ -109,12 +109,9 @@ fn list(top: &Path) -> BTreeSet<String> {
             entries_left -= 1;
             let name = entry.file_name().to_string_lossy().into_owned();
             if !entry.path().is_dir() {
-                paths.insert(format!("{above}{name}"));
-            } else if depth < DEPTH
-                && !PASSED_OVER.contains(&name.as_str())
-                && !name.starts_with('.')
-            {
-                directories.push_back((format!("{above}{name}/"), depth + 1));
+                paths.insert(format!("{parent}{name}"));
+            } else if depth < DEPTH && !SKIPPED.contains(&name.as_str()) && !name.starts_with('.') {
+                directories.push_back((format!("{parent}{name}/"), depth + 1));
             }
         }
     }

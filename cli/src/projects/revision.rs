@@ -9,11 +9,11 @@ use common::revision::{Revision, TEXT_MAX_CHARACTERS};
 use super::source;
 
 /// The commit of a directory; `None` without a repository or its program.
-pub(crate) fn of(directory: &Path) -> Option<Revision> {
+pub(crate) fn detect(directory: &Path) -> Option<Revision> {
     // Mercurial starts slowly, even to report that there is no repository.
     match directory.join(".hg").is_dir() {
-        true => of_mercurial(directory),
-        false => of_git(directory),
+        true => from_mercurial(directory),
+        false => from_git(directory),
     }
 }
 
@@ -21,10 +21,10 @@ pub(crate) fn of(directory: &Path) -> Option<Revision> {
 pub(crate) fn hg(directory: &Path, arguments: &[&str]) -> Option<String> {
     let mut command = Command::new("hg");
     command.arg("--cwd").arg(directory).args(arguments);
-    told(command.env("HGPLAIN", "1"))
+    capture_stdout(command.env("HGPLAIN", "1"))
 }
 
-fn of_mercurial(directory: &Path) -> Option<Revision> {
+fn from_mercurial(directory: &Path) -> Option<Revision> {
     let hg = |arguments: &[&str]| hg(directory, arguments);
     let template = "{node}\n{author|person}\n{desc|firstline}";
     let log = hg(&["log", "--rev", ".", "--template", template])?;
@@ -34,7 +34,7 @@ fn of_mercurial(directory: &Path) -> Option<Revision> {
     )
 }
 
-fn of_git(directory: &Path) -> Option<Revision> {
+fn from_git(directory: &Path) -> Option<Revision> {
     let top = git(directory, &["rev-parse", "--show-prefix"])?;
     let format = ["--no-show-signature", "--format=%H%n%an%n%s"];
     let log = match top.trim() {
@@ -80,11 +80,11 @@ pub(crate) fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
     let mut command = source::git();
     command.arg("-C").arg(directory).args(arguments);
     // A lock would interfere with the user's own commands.
-    told(command.env("GIT_OPTIONAL_LOCKS", "0"))
+    capture_stdout(command.env("GIT_OPTIONAL_LOCKS", "0"))
 }
 
-fn told(command: &mut Command) -> Option<String> {
+fn capture_stdout(command: &mut Command) -> Option<String> {
     let output = command.stdin(Stdio::null()).output().ok()?;
-    let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    output.status.success().then_some(told)
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    output.status.success().then_some(stdout)
 }

@@ -46,19 +46,19 @@ pub(crate) struct Repository {
 
 impl Source {
     /// Checks out a commit of a repository, into a directory with the application's name.
-    pub(crate) fn of_commit(
+    pub(crate) fn from_commit(
         repository: &Repository,
         commit: &str,
         application: &str,
     ) -> Result<Self, CommandError> {
-        let doing = format!("check out commit {commit}");
-        let fetched = place(&doing)?;
+        let action = format!("check out commit {commit}");
+        let fetched = create_temp_dir(&action)?;
         let directory = fetched.path().join(application);
         let mut command = git();
         command.args(["clone", "--quiet", "--shared", "--no-checkout"]);
         command.arg(&repository.path).arg(&directory);
         // Quiet, because git warns about repositories without a branch.
-        run_quietly(command, "git", &doing)?;
+        run_quietly(command, "git", &action)?;
         if let Some(quarantine) = &repository.quarantine {
             let alternates = directory.join(".git/objects/info/alternates");
             let line = format!("{}\n", quarantine.display());
@@ -68,12 +68,12 @@ impl Source {
                 .open(alternates);
             added
                 .and_then(|mut file| file.write_all(line.as_bytes()))
-                .map_err(|error| CommandError::file(&doing, &error))?;
+                .map_err(|error| CommandError::file(&action, &error))?;
         }
         let mut command = git();
         command.arg("-C").arg(&directory);
         command.args(["checkout", "--quiet", "--detach", commit]);
-        run(command, "git", &doing)?;
+        run(command, "git", &action)?;
         // Sets the remote of the original repository, because submodules with relative addresses depend on it.
         let mut command = git();
         command.arg("-C").arg(&repository.path);
@@ -84,13 +84,13 @@ impl Source {
             command.arg("-C").arg(&directory);
             command.args(["remote", "set-url", "origin"]);
             command.arg(String::from_utf8_lossy(&origin.stdout).trim());
-            run(command, "git", &doing)?;
+            run(command, "git", &action)?;
         }
         if directory.join(".gitmodules").exists() {
             let mut command = git();
             command.arg("-C").arg(&directory);
             command.args(["submodule", "--quiet", "update", "--init", "--recursive"]);
-            run(command, "git", &doing)?;
+            run(command, "git", &action)?;
         }
         Ok(Self {
             directory,
@@ -100,21 +100,21 @@ impl Source {
     }
 
     /// Refuses links to files outside. Fetched files may be from strangers, and error messages quote manifests.
-    pub(crate) fn check_links(&self, doing: &str) -> Result<(), CommandError> {
+    pub(crate) fn check_links(&self, action: &str) -> Result<(), CommandError> {
         let Some(fetched) = &self.fetched else {
             return Ok(());
         };
-        let failed = |error: io::Error| CommandError::file(doing, &error);
-        let whole = fetched.path().canonicalize().map_err(failed)?;
+        let failed = |error: io::Error| CommandError::file(action, &error);
+        let absolute = fetched.path().canonicalize().map_err(failed)?;
         for entry in fs::read_dir(&self.directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if path.is_symlink()
                 && path.is_file()
-                && !path.canonicalize().map_err(failed)?.starts_with(&whole)
+                && !path.canonicalize().map_err(failed)?.starts_with(&absolute)
             {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
-                let why = format!("`{name}` is a link to a file outside the fetched source");
-                return Err(CommandError::new(code::FILE, doing, why));
+                let reason = format!("`{name}` is a link to a file outside the fetched source");
+                return Err(CommandError::new(code::FILE, action, reason));
             }
         }
         Ok(())
@@ -122,11 +122,11 @@ impl Source {
 
     /// Fetches a repository, or unpacks an archive. Directories are used as they are.
     pub(crate) fn open(
-        given: &Path,
+        location: &Path,
         branch: Option<&str>,
         commit: Option<&str>,
     ) -> Result<Self, CommandError> {
-        let text = given.to_string_lossy();
+        let text = location.to_string_lossy();
         if is_repository(&text) {
             let wanted = RemoteRevision {
                 address: &text,
@@ -137,20 +137,20 @@ impl Source {
             return wanted.fetch();
         }
         if branch.is_some() || commit.is_some() {
-            let why = "--branch and --commit need the address of a repository: give that, or check out the branch or commit yourself";
+            let reason = "--branch and --commit need the address of a repository: give that, or check out the branch or commit yourself";
             return Err(CommandError::new(
                 code::USAGE,
                 format!("deploy {text}"),
-                why,
+                reason,
             ));
         }
         let name = text.to_ascii_lowercase();
         // This also matches `.tar.gz`, which has two extensions.
         let archive = ARCHIVES.iter().find(|(end, _)| name.ends_with(end));
         match archive {
-            Some((end, unpack)) if given.is_file() => unpacked(given, end, unpack),
+            Some((end, unpack)) if location.is_file() => unpacked(location, end, unpack),
             _ => Ok(Self {
-                directory: given.to_owned(),
+                directory: location.to_owned(),
                 is_repository: false,
                 fetched: None,
             }),
@@ -186,16 +186,16 @@ pub(crate) fn is_repository(text: &str) -> bool {
 impl RemoteRevision<'_> {
     /// Fetches the repository with git or Mercurial.
     pub(crate) fn fetch(&self) -> Result<Source, CommandError> {
-        let doing = format!("fetch {}", without_password(self.address));
-        let fetched = place(&doing)?;
+        let action = format!("fetch {}", without_password(self.address));
+        let fetched = create_temp_dir(&action)?;
         let address = self.address.trim_end_matches('/');
         let name = address.rsplit(['/', ':']).next().unwrap_or_default();
         let name = name.trim_end_matches(".git");
         let name = if name.is_empty() { "source" } else { name };
         let directory = fetched.path().join(name);
         match self.address.strip_prefix(MERCURIAL) {
-            Some(address) => self.fetch_by_mercurial(address, &directory, &doing)?,
-            None => self.fetch_by_git(&directory, &doing)?,
+            Some(address) => self.fetch_by_mercurial(address, &directory, &action)?,
+            None => self.fetch_by_git(&directory, &action)?,
         }
         Ok(Source {
             directory,
@@ -204,7 +204,7 @@ impl RemoteRevision<'_> {
         })
     }
 
-    fn fetch_by_git(&self, directory: &Path, doing: &str) -> Result<(), CommandError> {
+    fn fetch_by_git(&self, directory: &Path, action: &str) -> Result<(), CommandError> {
         let git = || {
             let mut command = git();
             self.credentials.add_to(&mut command);
@@ -224,7 +224,7 @@ impl RemoteRevision<'_> {
             command.args(["--branch", branch]);
         }
         command.arg("--").arg(self.address).arg(directory);
-        run(command, "git", doing)?;
+        run(command, "git", action)?;
         let Some(commit) = self.commit else {
             return Ok(());
         };
@@ -237,14 +237,14 @@ impl RemoteRevision<'_> {
             "--detach",
             commit,
         ]);
-        run(command, "git", doing)
+        run(command, "git", action)
     }
 
     fn fetch_by_mercurial(
         &self,
         address: &str,
         directory: &Path,
-        doing: &str,
+        action: &str,
     ) -> Result<(), CommandError> {
         let mut command = Command::new("hg");
         command.args(["clone", "--quiet"]).env("HGPLAIN", "1");
@@ -252,26 +252,26 @@ impl RemoteRevision<'_> {
             command.args(["--updaterev", revision]);
         }
         command.arg("--").arg(address).arg(directory);
-        run(command, "hg", doing)
+        run(command, "hg", action)
     }
 }
 
 fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> Result<Source, CommandError> {
-    let doing = format!("unpack {}", archive.display());
-    let fetched = place(&doing)?;
+    let action = format!("unpack {}", archive.display());
+    let fetched = create_temp_dir(&action)?;
     let name = archive.file_name().unwrap_or_default().to_string_lossy();
     let name = name
         .get(..name.len().saturating_sub(end.len()))
         .unwrap_or("source");
     let directory = fetched.path().join(name);
-    let archive = fs::canonicalize(archive).map_err(|error| CommandError::file(&doing, &error))?;
-    fs::create_dir(&directory).map_err(|error| CommandError::file(&doing, &error))?;
+    let archive = fs::canonicalize(archive).map_err(|error| CommandError::file(&action, &error))?;
+    fs::create_dir(&directory).map_err(|error| CommandError::file(&action, &error))?;
     let (program, options) = unpack.split_first().unwrap_or((&"tar", &[]));
     let mut command = Command::new(program);
     command.args(options).arg(archive).current_dir(&directory);
-    run(command, program, &doing)?;
+    run(command, program, &action)?;
     // Archives of forges have a single directory at the top.
-    let entries = fs::read_dir(&directory).map_err(|error| CommandError::file(&doing, &error))?;
+    let entries = fs::read_dir(&directory).map_err(|error| CommandError::file(&action, &error))?;
     // Archives made on a Mac have another one with metadata.
     let entries = entries
         .flatten()
@@ -290,7 +290,7 @@ fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> Result<Source, Comman
 
 /// Variables with which git describes its repository to the programs that it starts. For another repository, they
 /// would be wrong.
-const OF_REPOSITORY: [&str; 16] = [
+const GIT_VARIABLES: [&str; 16] = [
     "GIT_ALTERNATE_OBJECT_DIRECTORIES",
     "GIT_COMMON_DIR",
     "GIT_CONFIG",
@@ -312,50 +312,50 @@ const OF_REPOSITORY: [&str; 16] = [
 /// Git without the variables of a repository whose git may have started this process.
 pub(crate) fn git() -> Command {
     let mut command = Command::new("git");
-    for name in OF_REPOSITORY {
+    for name in GIT_VARIABLES {
         command.env_remove(name);
     }
     command
 }
 
-fn place(doing: &str) -> Result<TemporaryDirectory, CommandError> {
-    TemporaryDirectory::new().map_err(|error| CommandError::file(doing, &error))
+fn create_temp_dir(action: &str) -> Result<TemporaryDirectory, CommandError> {
+    TemporaryDirectory::new().map_err(|error| CommandError::file(action, &error))
 }
 
 /// Runs a program, and shows its messages only if it fails.
-fn run_quietly(mut command: Command, program: &str, doing: &str) -> Result<(), CommandError> {
+fn run_quietly(mut command: Command, program: &str, action: &str) -> Result<(), CommandError> {
     match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => {
-            let said = String::from_utf8_lossy(&output.stderr);
+            let stderr = String::from_utf8_lossy(&output.stderr);
             // Lines of ssh end with `\r\n`.
-            let lines: Vec<&str> = said.lines().map(str::trim_end).collect();
+            let lines: Vec<&str> = stderr.lines().map(str::trim_end).collect();
             Err(CommandError::new(
                 code::FILE,
-                doing,
+                action,
                 lines.join("\n").trim(),
             ))
         }
-        Err(error) => Err(not_started(program, doing, &error)),
+        Err(error) => Err(spawn_error(program, action, &error)),
     }
 }
 
 /// Runs a program that reports its own errors, and may ask for a password.
-fn run(mut command: Command, program: &str, doing: &str) -> Result<(), CommandError> {
+fn run(mut command: Command, program: &str, action: &str) -> Result<(), CommandError> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => {
-            let why = format!("{program} ended with {status}; its own message is above");
-            Err(CommandError::new(code::FILE, doing, why))
+            let reason = format!("{program} ended with {status}; its own message is above");
+            Err(CommandError::new(code::FILE, action, reason))
         }
-        Err(error) => Err(not_started(program, doing, &error)),
+        Err(error) => Err(spawn_error(program, action, &error)),
     }
 }
 
-fn not_started(program: &str, doing: &str, error: &io::Error) -> CommandError {
-    let why = format!("could not start {program}: {error}");
+fn spawn_error(program: &str, action: &str, error: &io::Error) -> CommandError {
+    let reason = format!("could not start {program}: {error}");
     let next = format!("install it: apt-get install {program}");
-    CommandError::new(code::FILE, doing, why).next(next)
+    CommandError::new(code::FILE, action, reason).next(next)
 }
 
 /// The address without its credentials.
@@ -377,19 +377,19 @@ mod tests {
 
     #[test]
     fn what_was_fetched_shows_no_file_of_this_machine() {
-        let place = place("test").unwrap();
-        let directory = place.path().to_owned();
+        let temp_dir = create_temp_dir("test").unwrap();
+        let directory = temp_dir.path().to_owned();
         fs::write(directory.join("own.yml"), "").unwrap();
         symlink("own.yml", directory.join("manifest.yaml")).unwrap();
         let source = Source {
             directory: directory.clone(),
             is_repository: true,
-            fetched: Some(place),
+            fetched: Some(temp_dir),
         };
         source.check_links("deploy").unwrap();
         symlink("/etc/passwd", directory.join("manifest.yml")).unwrap();
         let refused = source.check_links("deploy").unwrap_err();
-        assert!(refused.why.contains("`manifest.yml` is a link"));
+        assert!(refused.reason.contains("`manifest.yml` is a link"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 /// True if this machine has a browser that the user can see.
-pub(crate) fn is_here() -> bool {
+pub(crate) fn is_available() -> bool {
     let has = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     has("BROWSER") || (has("DISPLAY") || has("WAYLAND_DISPLAY")) && !has("SSH_CONNECTION")
 }

@@ -4,20 +4,26 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::error::{CommandError, code};
 
-/// Says what will happen, and asks the user to type `word`. If there is no terminal, or the input differs, this fails
-/// and names `sure`, the command that does not ask.
-pub(crate) fn ask(happens: &str, word: &str, doing: &str, sure: &str) -> Result<(), CommandError> {
-    let refused = |why: String| CommandError::new(code::NOT_CONFIRMED, doing, why).next(sure);
+/// Says what will happen, and asks the user to type `expected`. If there is no terminal, or the input differs, this fails
+/// and names `yes_command`, the command that does not ask.
+pub(crate) fn ask(
+    warning: &str,
+    expected: &str,
+    action: &str,
+    yes_command: &str,
+) -> Result<(), CommandError> {
+    let refused =
+        |reason: String| CommandError::new(code::NOT_CONFIRMED, action, reason).next(yes_command);
     if !io::stdin().is_terminal() {
-        let why =
-            format!("cannot ask for confirmation: standard input is not a terminal. {happens}");
-        return Err(refused(why));
+        let reason =
+            format!("cannot ask for confirmation: standard input is not a terminal. {warning}");
+        return Err(refused(reason));
     }
-    let failed = |error: io::Error| CommandError::file(doing, &error);
-    write!(io::stderr(), "{happens}\nType `{word}` to continue: ").map_err(failed)?;
+    let failed = |error: io::Error| CommandError::file(action, &error);
+    write!(io::stderr(), "{warning}\nType `{expected}` to continue: ").map_err(failed)?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(failed)?;
-    if answer.trim() == word {
+    if answer.trim() == expected {
         Ok(())
     } else {
         Err(refused("the confirmation did not match".to_owned()))

@@ -60,11 +60,11 @@ impl Output {
     }
 
     /// True if the reader closed stdout, as `head -1` does. Detects this without writing.
-    pub(crate) fn is_abandoned(self) -> bool {
+    pub(crate) fn is_closed(self) -> bool {
         let stdout = std::io::stdout();
-        let mut asked = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
-        poll(&mut asked, PollTimeout::ZERO).is_ok_and(|_| {
-            asked[0]
+        let mut poll_fds = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
+        poll(&mut poll_fds, PollTimeout::ZERO).is_ok_and(|_| {
+            poll_fds[0]
                 .revents()
                 .is_some_and(|events| events.contains(PollFlags::POLLERR))
         })
@@ -97,23 +97,23 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
             .max()
             .unwrap_or(0)
     };
-    let mut words: Vec<usize> = header.iter().map(|name| longest_word(name)).collect();
+    let mut widths: Vec<usize> = header.iter().map(|name| longest_word(name)).collect();
     for row in rows {
-        for (longest, cell) in words.iter_mut().zip(&row) {
+        for (longest, cell) in widths.iter_mut().zip(&row) {
             *longest = longest_word(cell).max(*longest);
         }
         table.add_row(row);
     }
-    let needed: usize = words.iter().map(|longest| longest + 2).sum();
+    let needed: usize = widths.iter().map(|longest| longest + 2).sum();
     let margin = u16::from(
         table
             .width()
             .is_none_or(|width| usize::from(width) >= needed),
     );
-    for (column, longest) in table.column_iter_mut().zip(words) {
-        let least = u16::try_from(longest).unwrap_or(u16::MAX).min(WORD_MAX) + 1 + margin;
+    for (column, longest) in table.column_iter_mut().zip(widths) {
+        let min_width = u16::try_from(longest).unwrap_or(u16::MAX).min(WORD_MAX) + 1 + margin;
         column.set_padding((1, margin));
-        column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(least)));
+        column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(min_width)));
     }
     table
         .lines()
@@ -143,7 +143,7 @@ pub(crate) fn until(time: Timestamp) -> String {
 }
 
 /// The name of an enum's variant in snake case, as in the API.
-pub(crate) fn word<T: Serialize>(value: &T) -> String {
+pub(crate) fn variant_name<T: Serialize>(value: &T) -> String {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(text)) => text,
         Ok(other) => other.to_string(),
@@ -184,6 +184,6 @@ mod tests {
 
     #[test]
     fn words_are_those_of_the_api() {
-        assert_eq!(word(&common::job::JobState::Succeeded), "succeeded");
+        assert_eq!(variant_name(&common::job::JobState::Succeeded), "succeeded");
     }
 }

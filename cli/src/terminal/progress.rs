@@ -15,7 +15,7 @@ use super::output::Output;
 const TICK: Duration = Duration::from_millis(120);
 
 /// The time between two progress lines, where a bar cannot be shown.
-const LINE_EVERY: Duration = Duration::from_secs(5);
+const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Prints progress.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ impl Progress {
             }
             if let Some(line) = lines
                 .as_ref()
-                .and_then(|lines| lines.at(position, Instant::now()))
+                .and_then(|lines| lines.line_at(position, Instant::now()))
             {
                 write_stderr(&line);
             }
@@ -132,7 +132,7 @@ impl Progress {
 struct Lines {
     text: String,
     total: u64,
-    begun: Instant,
+    started: Instant,
     /// The number of lines that should have been printed by now.
     due: AtomicU64,
 }
@@ -142,14 +142,14 @@ impl Lines {
         Self {
             text,
             total,
-            begun: Instant::now(),
+            started: Instant::now(),
             due: AtomicU64::new(0),
         }
     }
 
     /// The next line, if it is due.
-    fn at(&self, position: u64, now: Instant) -> Option<String> {
-        let due = now.duration_since(self.begun).as_secs() / LINE_EVERY.as_secs();
+    fn line_at(&self, position: u64, now: Instant) -> Option<String> {
+        let due = now.duration_since(self.started).as_secs() / LINE_INTERVAL.as_secs();
         if self.due.fetch_max(due, Ordering::Relaxed) >= due {
             return None;
         }
@@ -177,12 +177,12 @@ mod tests {
     #[test]
     fn a_line_says_every_few_seconds_how_far_it_is() {
         let lines = Lines::new(("uploading".to_owned(), 200 << 20));
-        let after = |seconds| lines.begun + Duration::from_secs(seconds);
+        let after = |seconds| lines.started + Duration::from_secs(seconds);
 
-        assert_eq!(lines.at(1 << 20, after(4)), None);
+        assert_eq!(lines.line_at(1 << 20, after(4)), None);
         let line = "uploading: 25 % of 200.00 MiB";
-        assert_eq!(lines.at(50 << 20, after(5)).as_deref(), Some(line));
-        assert_eq!(lines.at(51 << 20, after(9)), None);
-        assert!(lines.at(100 << 20, after(11)).is_some());
+        assert_eq!(lines.line_at(50 << 20, after(5)).as_deref(), Some(line));
+        assert_eq!(lines.line_at(51 << 20, after(9)), None);
+        assert!(lines.line_at(100 << 20, after(11)).is_some());
     }
 }

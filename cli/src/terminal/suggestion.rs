@@ -19,11 +19,11 @@ pub(crate) fn typed(word: &str) -> String {
 
 /// An application as an argument: with its workspace, unless that is the default one.
 pub(crate) fn typed_application(view: &ApplicationView) -> String {
-    typed_in(&view.name, &view.workspace)
+    with_workspace(&view.name, &view.workspace)
 }
 
 /// The same for a name.
-pub(crate) fn typed_in(application: &str, workspace: &WorkspaceStub) -> String {
+pub(crate) fn with_workspace(application: &str, workspace: &WorkspaceStub) -> String {
     match workspace.as_str() {
         DEFAULT_WORKSPACE => application.to_owned(),
         workspace => format!("{application} --workspace {workspace}"),
@@ -32,7 +32,7 @@ pub(crate) fn typed_in(application: &str, workspace: &WorkspaceStub) -> String {
 
 /// A command that does not ask for confirmation. It names the default workspace too, because `PM_WORKSPACE` may select
 /// another one where the command is pasted.
-pub(crate) fn without_asking(command: &str, workspace: &WorkspaceStub) -> String {
+pub(crate) fn command_with_yes(command: &str, workspace: &WorkspaceStub) -> String {
     format!("pm {command} --yes --workspace {workspace}")
 }
 
@@ -53,10 +53,10 @@ mod tests {
         let [default, live] =
             [DEFAULT_WORKSPACE, "live"].map(|stub| WorkspaceStub::parse(stub).unwrap());
 
-        assert_eq!(typed_in("shop", &default), "shop");
-        assert_eq!(typed_in("shop", &live), "shop --workspace live");
+        assert_eq!(with_workspace("shop", &default), "shop");
+        assert_eq!(with_workspace("shop", &live), "shop --workspace live");
         for workspace in [default, live] {
-            let command = without_asking("delete shop", &workspace);
+            let command = command_with_yes("delete shop", &workspace);
             assert_eq!(
                 command,
                 format!("pm app delete shop --yes --workspace {workspace}")

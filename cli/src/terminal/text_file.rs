@@ -21,7 +21,7 @@ pub(crate) fn read(path: &Path) -> Result<String, CommandError> {
 /// The same for a page that people will read, where a legacy encoding is an error.
 pub(crate) fn read_page(path: &Path) -> Result<String, CommandError> {
     let refuse =
-        |why: String| CommandError::new(code::FILE, format!("read {}", path.display()), why);
+        |reason: String| CommandError::new(code::FILE, format!("read {}", path.display()), reason);
     match common::text::decode(&bytes(path)?) {
         Ok(text) if text.trim().is_empty() => Err(refuse("it is empty".to_owned())),
         Ok(text) => Ok(text),
@@ -30,18 +30,18 @@ pub(crate) fn read_page(path: &Path) -> Result<String, CommandError> {
 }
 
 fn bytes(path: &Path) -> Result<Vec<u8>, CommandError> {
-    let doing = format!("read {}", path.display());
+    let action = format!("read {}", path.display());
     let mut bytes = Vec::new();
     let read = if path == Path::new(STANDARD_STREAM) {
         io::stdin().take(MAX_BYTES + 1).read_to_end(&mut bytes)
     } else {
         File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes))
     };
-    read.map_err(|error| CommandError::file(&doing, &error))?;
+    read.map_err(|error| CommandError::file(&action, &error))?;
     if bytes.len() as u64 > MAX_BYTES {
         return Err(CommandError::new(
             code::FILE,
-            doing,
+            action,
             "it is larger than 1 MiB",
         ));
     }

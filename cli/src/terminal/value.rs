@@ -48,26 +48,26 @@ pub(crate) fn boolean(text: &str) -> Result<bool, String> {
 
 /// A release as `r3`, or `3`.
 pub(crate) fn release(text: &str) -> Result<VersionNumber, NumberError> {
-    numbered(text, &["r", "R", "v", "V", "version:"])
+    parse_prefixed(text, &["r", "R", "v", "V", "version:"])
 }
 
 /// A job as `7`, or `job:7`.
 pub(crate) fn job(text: &str) -> Result<JobId, NumberError> {
-    numbered(text, &["job:"])
+    parse_prefixed(text, &["job:"])
 }
 
 /// An instance as `12`, or `instance:12`.
 pub(crate) fn instance(text: &str) -> Result<InstanceId, NumberError> {
-    numbered(text, &["instance:"])
+    parse_prefixed(text, &["instance:"])
 }
 
 /// A run of a cron as `5`, or `run:5`.
 pub(crate) fn run(text: &str) -> Result<RunId, NumberError> {
-    numbered(text, &["run:"])
+    parse_prefixed(text, &["run:"])
 }
 
 /// A number, with or without the prefix that other commands and messages give it.
-fn numbered<T: FromStr<Err = NumberError>>(
+fn parse_prefixed<T: FromStr<Err = NumberError>>(
     text: &str,
     prefixes: &[&str],
 ) -> Result<T, NumberError> {
@@ -90,7 +90,7 @@ pub(crate) enum NodeArgument {
 }
 
 pub(crate) fn node(text: &str) -> Result<NodeArgument, String> {
-    match numbered(text, &["node:"]) {
+    match parse_prefixed(text, &["node:"]) {
         Ok(number) => Ok(NodeArgument::Number(number)),
         Err(_) if text.trim().is_empty() => Err("expected the number or name of a node".to_owned()),
         Err(_) => Ok(NodeArgument::Name(text.trim().to_owned())),
@@ -103,10 +103,10 @@ pub(crate) const STANDARD_STREAM: &str = "-";
 /// A file or directory. Expands `~/`: a shell leaves it alone in `--data-dir=~/pm`, and `paasmaker.yml` has no shell.
 pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new()
-        .try_map(|path| at_home(path, std::env::var_os("HOME").map(PathBuf::from)))
+        .try_map(|path| expand_tilde(path, std::env::var_os("HOME").map(PathBuf::from)))
 }
 
-fn at_home(path: PathBuf, home: Option<PathBuf>) -> Result<PathBuf, String> {
+fn expand_tilde(path: PathBuf, home: Option<PathBuf>) -> Result<PathBuf, String> {
     let Some(first) = path.iter().next().and_then(|first| first.to_str()) else {
         return Ok(path);
     };
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn a_tilde_is_the_home_directory_and_never_a_name() {
         let home = || Some(PathBuf::from("/home/a"));
-        let found = |path: &str| at_home(PathBuf::from(path), home());
+        let found = |path: &str| expand_tilde(PathBuf::from(path), home());
 
         assert_eq!(found("~/pm"), Ok(PathBuf::from("/home/a/pm")));
         assert_eq!(found("~"), Ok(PathBuf::from("/home/a")));
@@ -240,7 +240,7 @@ mod tests {
         }
         assert!(found("~root/pm").unwrap_err().contains("starts with `/`"));
         assert!(
-            at_home(PathBuf::from("~/pm"), None)
+            expand_tilde(PathBuf::from("~/pm"), None)
                 .unwrap_err()
                 .contains("HOME")
         );

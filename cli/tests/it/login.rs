@@ -7,19 +7,23 @@ use crate::support::{dead_url, pm, pm_with};
 #[test]
 fn without_a_login_the_message_says_how_to_get_one() {
     let home = tempfile::tempdir().unwrap();
-    let said = pm(home.path(), &["status"]);
-    assert_eq!((said.code, said.stdout.as_str()), (1, ""));
-    assert!(said.stderr.contains("error: could not"), "{}", said.stderr);
-    assert!(said.stderr.contains("pm dev"), "{}", said.stderr);
-    assert!(said.stderr.contains("pm login"), "{}", said.stderr);
+    let output = pm(home.path(), &["status"]);
+    assert_eq!((output.code, output.stdout.as_str()), (1, ""));
+    assert!(
+        output.stderr.contains("error: could not"),
+        "{}",
+        output.stderr
+    );
+    assert!(output.stderr.contains("pm dev"), "{}", output.stderr);
+    assert!(output.stderr.contains("pm login"), "{}", output.stderr);
 }
 
 #[test]
 fn errors_are_one_json_object_when_json_is_asked_for() {
     let home = tempfile::tempdir().unwrap();
-    let said = pm(home.path(), &["status", "--format", "json"]);
-    assert_eq!((said.code, said.stdout.as_str()), (1, ""));
-    let error: serde_json::Value = serde_json::from_str(&said.stderr).unwrap();
+    let output = pm(home.path(), &["status", "--format", "json"]);
+    assert_eq!((output.code, output.stdout.as_str()), (1, ""));
+    let error: serde_json::Value = serde_json::from_str(&output.stderr).unwrap();
     assert_eq!(error["error"]["code"], "not_logged_in");
 }
 
@@ -27,25 +31,25 @@ fn errors_are_one_json_object_when_json_is_asked_for() {
 fn a_silent_cluster_is_named() {
     let home = tempfile::tempdir().unwrap();
     let url = dead_url();
-    let said = pm_with(
+    let output = pm_with(
         home.path(),
         &["--url", &url, "status"],
         &[("PM_TOKEN", "x")],
     );
-    assert_eq!(said.code, 1);
-    assert!(said.stderr.contains(&url), "{}", said.stderr);
+    assert_eq!(output.code, 1);
+    assert!(output.stderr.contains(&url), "{}", output.stderr);
     assert!(
-        said.stderr.contains("could not reach a pacemaker"),
+        output.stderr.contains("could not reach a pacemaker"),
         "{}",
-        said.stderr
+        output.stderr
     );
 }
 
 #[test]
 fn a_token_that_was_not_tried_is_not_kept() {
     let home = tempfile::tempdir().unwrap();
-    let said = pm(home.path(), &["login", &dead_url(), "--token-stdin"]);
-    assert_eq!(said.code, 1);
+    let output = pm(home.path(), &["login", &dead_url(), "--token-stdin"]);
+    assert_eq!(output.code, 1);
     assert!(!home.path().join("paasmaker").exists());
 }
 
@@ -57,7 +61,7 @@ fn a_damaged_login_file_is_named() {
     let file = directory.join("login.json");
     std::fs::write(&file, "{").unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
-    let said = pm(home.path(), &["status"]);
-    assert_eq!(said.code, 1);
-    assert!(said.stderr.contains("login.json"), "{}", said.stderr);
+    let output = pm(home.path(), &["status"]);
+    assert_eq!(output.code, 1);
+    assert!(output.stderr.contains("login.json"), "{}", output.stderr);
 }

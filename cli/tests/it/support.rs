@@ -4,19 +4,23 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// What a command said.
-pub(crate) struct Said {
+pub(crate) struct PmOutput {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
 /// Runs `pm` with no login but what is in `config_home`.
-pub(crate) fn pm(config_home: &Path, arguments: &[&str]) -> Said {
+pub(crate) fn pm(config_home: &Path, arguments: &[&str]) -> PmOutput {
     pm_with(config_home, arguments, &[])
 }
 
 /// As [`pm`], with variables.
-pub(crate) fn pm_with(config_home: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Said {
+pub(crate) fn pm_with(
+    config_home: &Path,
+    arguments: &[&str],
+    variables: &[(&str, &str)],
+) -> PmOutput {
     let output = Command::new(env!("CARGO_BIN_EXE_pm"))
         .args(arguments)
         .env_remove("PM_URL")
@@ -27,7 +31,7 @@ pub(crate) fn pm_with(config_home: &Path, arguments: &[&str], variables: &[(&str
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    Said {
+    PmOutput {
         code: output.status.code().unwrap(),
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),

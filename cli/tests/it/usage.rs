@@ -16,9 +16,9 @@ fn wrong_usage_ends_with_two() {
         &["dev", "--stop", "--deploy", "x"],
         &["version", "promote", "hello"],
     ] {
-        let said = pm(home.path(), arguments);
-        assert_eq!(said.code, 2, "{arguments:?}: {}", said.stderr);
-        assert_eq!(said.stdout, "", "{arguments:?}");
+        let output = pm(home.path(), arguments);
+        assert_eq!(output.code, 2, "{arguments:?}: {}", output.stderr);
+        assert_eq!(output.stdout, "", "{arguments:?}");
     }
 }
 
@@ -65,8 +65,8 @@ fn no_flag_takes_a_secret() {
 fn completions_exist_for_the_usual_shells() {
     let home = tempfile::tempdir().unwrap();
     for shell in ["bash", "zsh", "fish"] {
-        let said = pm(home.path(), &["completions", shell]);
-        assert_eq!(said.code, 0);
-        assert!(said.stdout.contains("rollback"), "{shell}");
+        let output = pm(home.path(), &["completions", shell]);
+        assert_eq!(output.code, 0);
+        assert!(output.stdout.contains("rollback"), "{shell}");
     }
 }

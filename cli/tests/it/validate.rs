@@ -2,7 +2,7 @@
 
 use crate::support::pm;
 
-const GOOD: &str = "\
+const VALID: &str = "\
 manifest: {format: 1}
 application: {name: hello}
 instances:
@@ -10,7 +10,7 @@ instances:
     runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
 ";
 
-const BAD: &str = "\
+const INVALID: &str = "\
 manifest: {format: 1}
 application: {nam: hello}
 instances:
@@ -27,11 +27,15 @@ fn directory_with(manifest: &str) -> tempfile::TempDir {
 
 #[test]
 fn a_good_manifest_is_valid() {
-    let directory = directory_with(GOOD);
+    let directory = directory_with(VALID);
     let path = directory.path().to_str().unwrap();
-    let said = pm(directory.path(), &["validate", path]);
-    assert_eq!(said.code, 0, "{}", said.stderr);
-    assert!(said.stdout.contains("`hello` is valid"), "{}", said.stdout);
+    let output = pm(directory.path(), &["validate", path]);
+    assert_eq!(output.code, 0, "{}", output.stderr);
+    assert!(
+        output.stdout.contains("`hello` is valid"),
+        "{}",
+        output.stdout
+    );
 
     let json = pm(directory.path(), &["validate", path, "--format", "json"]);
     let value: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
@@ -40,14 +44,22 @@ fn a_good_manifest_is_valid() {
 
 #[test]
 fn all_faults_are_shown_at_their_places() {
-    let directory = directory_with(BAD);
+    let directory = directory_with(INVALID);
     let path = directory.path().to_str().unwrap();
     for verb in ["validate", "deploy"] {
-        let said = pm(directory.path(), &[verb, path]);
-        assert_eq!((said.code, said.stdout.as_str()), (1, ""), "{verb}");
-        assert!(said.stderr.contains("manifest.yml:2:"), "{}", said.stderr);
-        assert!(said.stderr.contains("manifest.yml:5:"), "{}", said.stderr);
-        assert!(said.stderr.contains("name"), "{}", said.stderr);
+        let output = pm(directory.path(), &[verb, path]);
+        assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{verb}");
+        assert!(
+            output.stderr.contains("manifest.yml:2:"),
+            "{}",
+            output.stderr
+        );
+        assert!(
+            output.stderr.contains("manifest.yml:5:"),
+            "{}",
+            output.stderr
+        );
+        assert!(output.stderr.contains("name"), "{}", output.stderr);
     }
     let json = pm(directory.path(), &["validate", path, "--format", "json"]);
     let error: serde_json::Value = serde_json::from_str(&json.stderr).unwrap();
@@ -60,39 +72,43 @@ fn a_missing_manifest_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
     for verb in ["validate", "deploy"] {
-        let said = pm(directory.path(), &[verb, path]);
-        assert_eq!(said.code, 1);
-        assert!(said.stderr.contains("a Procfile"), "{}", said.stderr);
+        let output = pm(directory.path(), &[verb, path]);
+        assert_eq!(output.code, 1);
+        assert!(output.stderr.contains("a Procfile"), "{}", output.stderr);
     }
 }
 
 #[test]
 fn what_has_no_effect_yet_is_said() {
-    let text = GOOD.replace("{name: hello}", "{name: hello, tags: {a: 1}}");
+    let text = VALID.replace("{name: hello}", "{name: hello, tags: {a: 1}}");
     let directory = directory_with(&text);
     let path = directory.path().to_str().unwrap();
-    let said = pm(directory.path(), &["validate", path]);
-    assert_eq!(said.code, 0, "{}", said.stderr);
-    assert!(said.stdout.contains("notice:"), "{}", said.stdout);
-    assert!(said.stdout.contains("application.tags"), "{}", said.stdout);
+    let output = pm(directory.path(), &["validate", path]);
+    assert_eq!(output.code, 0, "{}", output.stderr);
+    assert!(output.stdout.contains("notice:"), "{}", output.stdout);
+    assert!(
+        output.stdout.contains("application.tags"),
+        "{}",
+        output.stdout
+    );
 }
 
 #[test]
 fn the_next_times_of_each_cron_are_printed() {
     let directory = directory_with(&format!(
-        "{GOOD}    crons:
+        "{VALID}    crons:
       - {{name: clean, runspec: '*/5 * * * *', uri: /clean, timezone: Asia/Kathmandu}}
       - {{runspec: '@yearly', uri: /greet}}
 "
     ));
     let path = directory.path().to_str().unwrap();
 
-    let said = pm(directory.path(), &["validate", path]);
-    assert_eq!(said.code, 0, "{}", said.stderr);
+    let output = pm(directory.path(), &["validate", path]);
+    assert_eq!(output.code, 0, "{}", output.stderr);
     let expected = "cron web/clean, */5 * * * * in Asia/Kathmandu:";
-    assert!(said.stdout.contains(expected), "{}", said.stdout);
-    assert_eq!(said.stdout.matches(" +05:45\n").count(), 5);
-    assert_eq!(said.stdout.matches("-01-01 00:00 +00:00\n").count(), 5);
+    assert!(output.stdout.contains(expected), "{}", output.stdout);
+    assert_eq!(output.stdout.matches(" +05:45\n").count(), 5);
+    assert_eq!(output.stdout.matches("-01-01 00:00 +00:00\n").count(), 5);
 
     let json = pm(directory.path(), &["validate", path, "--format", "json"]);
     let value: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
@@ -114,33 +130,37 @@ fn the_next_times_of_each_cron_are_printed() {
 #[test]
 fn a_cron_that_is_never_due_is_a_fault_at_its_place() {
     let directory = directory_with(&format!(
-        "{GOOD}    crons:
+        "{VALID}    crons:
       - {{runspec: '0 0 30 2 *', uri: /clean}}
       - {{runspec: '@daily', uri: /clean, timezone: Europe/Belin}}
 "
     ));
     let path = directory.path().to_str().unwrap();
-    let said = pm(directory.path(), &["validate", path]);
-    assert_eq!((said.code, said.stdout.as_str()), (1, ""));
+    let output = pm(directory.path(), &["validate", path]);
+    assert_eq!((output.code, output.stdout.as_str()), (1, ""));
     assert!(
-        said.stderr.contains("manifest.yml:7:19:"),
+        output.stderr.contains("manifest.yml:7:19:"),
         "{}",
-        said.stderr
+        output.stderr
     );
-    assert!(said.stderr.contains("never matches"), "{}", said.stderr);
+    assert!(output.stderr.contains("never matches"), "{}", output.stderr);
     assert!(
-        said.stderr.contains("manifest.yml:8:52:"),
+        output.stderr.contains("manifest.yml:8:52:"),
         "{}",
-        said.stderr
+        output.stderr
     );
-    assert!(said.stderr.contains("`Europe/Berlin`?"), "{}", said.stderr);
+    assert!(
+        output.stderr.contains("`Europe/Berlin`?"),
+        "{}",
+        output.stderr
+    );
 }
 
 #[test]
 fn the_schema_is_a_json_schema() {
     let home = tempfile::tempdir().unwrap();
-    let said = pm(home.path(), &["validate", "--schema"]);
-    assert_eq!(said.code, 0);
-    let schema: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
+    let output = pm(home.path(), &["validate", "--schema"]);
+    assert_eq!(output.code, 0);
+    let schema: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
     assert!(schema["$schema"].as_str().unwrap().contains("json-schema"));
 }

@@ -58,13 +58,13 @@ pub fn create_private_directory(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }
-    let above = parent(directory);
-    create_private_directory(above)?;
+    let parent_dir = parent(directory);
+    create_private_directory(parent_dir)?;
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && directory.is_dir() => {}
         created => created?,
     }
-    sync_directory(above)
+    sync_directory(parent_dir)
 }
 
 /// Writes the names in a directory to the disk, after files in it were created, renamed or removed.
@@ -90,7 +90,7 @@ fn is_sync_unsupported(error: &io::Error) -> bool {
 
 /// Gives a file, a directory or a link to an application's user and group. Does nothing without a user, where the
 /// heart cannot change owners.
-pub fn own(path: &Path, user: Option<u32>) -> io::Result<()> {
+pub fn set_owner(path: &Path, user: Option<u32>) -> io::Result<()> {
     match user {
         Some(_) => lchown(path, user, user),
         None => Ok(()),
@@ -99,7 +99,7 @@ pub fn own(path: &Path, user: Option<u32>) -> io::Result<()> {
 
 fn parent(path: &Path) -> &Path {
     match path.parent() {
-        Some(above) if !above.as_os_str().is_empty() => above,
+        Some(parent_dir) if !parent_dir.as_os_str().is_empty() => parent_dir,
         Some(_) | None => Path::new("."),
     }
 }

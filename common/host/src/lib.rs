@@ -17,7 +17,9 @@ mod terminal;
 pub use backoff::Backoff;
 pub use disk::{free_bytes, is_full, used_bytes};
 pub use error::error_chain;
-pub use file::{create_private, create_private_directory, own, sync_directory, write_private};
+pub use file::{
+    create_private, create_private_directory, set_owner, sync_directory, write_private,
+};
 pub use listeners::listeners_of;
 pub use mount::check_mounted;
 pub use removal::remove_if_present;

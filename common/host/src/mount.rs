@@ -32,8 +32,8 @@ pub fn check_mounted(path: &Path) -> io::Result<()> {
         Err(Errno::XDEV) => Ok(()),
         Err(error) => Err(failed(error)),
         Ok(_) => {
-            let why = format!("nothing is mounted at {}", path.display());
-            Err(io::Error::new(io::ErrorKind::NotFound, why))
+            let reason = format!("nothing is mounted at {}", path.display());
+            Err(io::Error::new(io::ErrorKind::NotFound, reason))
         }
     }
 }

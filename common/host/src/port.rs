@@ -45,7 +45,7 @@ impl Reservation {
 /// True if no process listens on `port`. Connections of an earlier listener may remain: most servers can listen
 /// anyway.
 #[must_use]
-pub fn is_silent(port: u16) -> bool {
+pub fn has_no_listener(port: u16) -> bool {
     bind_both_families(port, true).is_ok()
 }
 

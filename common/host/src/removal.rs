@@ -28,11 +28,11 @@ pub fn remove_if_present(path: &Path) -> io::Result<()> {
     if !metadata.is_dir() {
         return fs::remove_file(path);
     }
-    let mut doomed = TreeRemoval {
-        top: open_doomed(CWD, path)?,
+    let mut target = TreeRemoval {
+        top: open_for_removal(CWD, path)?,
         moved: 0,
     };
-    while doomed.remove_level()? {}
+    while target.remove_level()? {}
     fs::remove_dir(path)
 }
 
@@ -68,7 +68,7 @@ impl TreeRemoval {
 
     /// Removes the files of a top-level directory, and moves its directories up.
     fn empty(&mut self, name: &std::ffi::CStr) -> io::Result<()> {
-        let directory = match open_doomed(&self.top, name) {
+        let directory = match open_for_removal(&self.top, name) {
             Err(Errno::NOENT) => return Ok(()),
             directory => directory?,
         };
@@ -120,7 +120,7 @@ fn unlink(directory: BorrowedFd<'_>, name: &std::ffi::CStr) -> io::Result<bool> 
 ///
 /// Applications leave directories that even their owner may not read or change, such as the cache of Go's modules.
 /// Without root, they must be made writable first.
-fn open_doomed(parent: impl AsFd, name: impl Arg + Copy) -> Result<OwnedFd, Errno> {
+fn open_for_removal(parent: impl AsFd, name: impl Arg + Copy) -> Result<OwnedFd, Errno> {
     let directory = match open_directory(&parent, name) {
         Err(Errno::ACCESS) => {
             chmodat(&parent, name, Mode::RWXU, AtFlags::empty())?;
@@ -175,36 +175,36 @@ mod tests {
     fn a_tree_of_fifteen_thousand_levels_is_removed() {
         // In memory, if possible: on a disk, this takes a minute.
         let memory = Path::new("/dev/shm");
-        let place = if memory.is_dir() {
+        let temp_dir = if memory.is_dir() {
             tempfile::tempdir_in(memory).unwrap()
         } else {
             tempfile::tempdir().unwrap()
         };
-        let doomed = place.path().join("doomed");
-        fs::create_dir(&doomed).unwrap();
-        nest(&doomed, 15_000);
+        let target = temp_dir.path().join("doomed");
+        fs::create_dir(&target).unwrap();
+        nest(&target, 15_000);
 
         // Less stack than any thread of the heart has.
-        let path = doomed.clone();
+        let path = target.clone();
         let removing = std::thread::Builder::new()
             .stack_size(128 << 10)
             .spawn(move || remove_if_present(&path));
 
         removing.unwrap().join().unwrap().unwrap();
-        assert!(!doomed.exists());
+        assert!(!target.exists());
     }
 
     #[test]
     fn directories_that_their_owner_may_not_change_are_removed() {
         const NOBODY: u32 = 65_534;
-        let place = tempfile::tempdir().unwrap();
-        fs::set_permissions(place.path(), Permissions::from_mode(0o777)).unwrap();
-        let doomed = place.path().join("doomed");
+        let temp_dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o777)).unwrap();
+        let target = temp_dir.path().join("doomed");
         let removing = std::thread::spawn(move || {
             // Root may do everything. This changes the user of this thread only.
             nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
-            fs::create_dir_all(doomed.join("cache/module/deep"))?;
-            fs::write(doomed.join("cache/module/deep/file"), "")?;
+            fs::create_dir_all(target.join("cache/module/deep"))?;
+            fs::write(target.join("cache/module/deep/file"), "")?;
             for (directory, mode) in [
                 ("cache/module/deep", 0o555),
                 ("cache/module", 0o500),
@@ -212,48 +212,48 @@ mod tests {
                 ("", 0o555),
             ] {
                 let permissions = Permissions::from_mode(mode);
-                fs::set_permissions(doomed.join(directory), permissions)?;
+                fs::set_permissions(target.join(directory), permissions)?;
             }
-            remove_if_present(&doomed)?;
-            doomed.try_exists()
+            remove_if_present(&target)?;
+            target.try_exists()
         });
         assert!(!removing.join().unwrap().unwrap());
     }
 
     #[test]
     fn what_a_symbolic_link_leads_to_stays() {
-        let place = tempfile::tempdir().unwrap();
-        let [outside, doomed] = ["outside", "doomed"].map(|name| place.path().join(name));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let [outside, target] = ["outside", "doomed"].map(|name| temp_dir.path().join(name));
         fs::create_dir_all(outside.join("kept/deep")).unwrap();
         fs::write(outside.join("file"), "kept").unwrap();
-        fs::create_dir_all(doomed.join("a/b/c")).unwrap();
+        fs::create_dir_all(target.join("a/b/c")).unwrap();
         for link in ["link", "a/link", "a/b/link", "a/b/c/link"] {
-            symlink(&outside, doomed.join(link)).unwrap();
+            symlink(&outside, target.join(link)).unwrap();
         }
-        symlink(outside.join("file"), doomed.join("a/file")).unwrap();
-        let link = place.path().join("to-outside");
+        symlink(outside.join("file"), target.join("a/file")).unwrap();
+        let link = temp_dir.path().join("to-outside");
         symlink(&outside, &link).unwrap();
 
-        remove_if_present(&doomed).unwrap();
+        remove_if_present(&target).unwrap();
         remove_if_present(&link).unwrap();
 
-        assert!(!doomed.exists() && link.symlink_metadata().is_err());
+        assert!(!target.exists() && link.symlink_metadata().is_err());
         assert!(outside.join("kept/deep").is_dir());
         assert_eq!(fs::read_to_string(outside.join("file")).unwrap(), "kept");
     }
 
     #[test]
     fn names_that_the_removal_uses_itself_are_no_hindrance() {
-        let place = tempfile::tempdir().unwrap();
-        let doomed = place.path().join("doomed");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let target = temp_dir.path().join("doomed");
         for directory in [".removed-1/x/y", "a/b/c", "a/.removed-2/z", ".removed-4"] {
-            fs::create_dir_all(doomed.join(directory)).unwrap();
+            fs::create_dir_all(target.join(directory)).unwrap();
         }
-        fs::write(doomed.join(".removed-3"), "").unwrap();
+        fs::write(target.join(".removed-3"), "").unwrap();
 
-        remove_if_present(&doomed).unwrap();
-        remove_if_present(&doomed).unwrap();
+        remove_if_present(&target).unwrap();
+        remove_if_present(&target).unwrap();
 
-        assert!(!doomed.exists());
+        assert!(!target.exists());
     }
 }

@@ -32,15 +32,15 @@ mod tests {
 
     #[test]
     fn files_are_counted_and_links_are_not_followed() {
-        let place = tempfile::tempdir().unwrap();
-        let [own, other] = ["own/deep", "other"].map(|name| place.path().join(name));
-        fs::create_dir_all(&own).unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
+        let [measured, other] = ["own/deep", "other"].map(|name| temp_dir.path().join(name));
+        fs::create_dir_all(&measured).unwrap();
         fs::create_dir(&other).unwrap();
-        fs::write(own.join("file"), vec![1; 100_000]).unwrap();
+        fs::write(measured.join("file"), vec![1; 100_000]).unwrap();
         fs::write(other.join("file"), vec![1; 1_000_000]).unwrap();
-        std::os::unix::fs::symlink(&other, own.join("link")).unwrap();
+        std::os::unix::fs::symlink(&other, measured.join("link")).unwrap();
 
-        let found = directory_size(&place.path().join("own"));
+        let found = directory_size(&temp_dir.path().join("own"));
 
         assert!((100_000..500_000).contains(&found), "{found}");
     }

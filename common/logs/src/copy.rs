@@ -7,8 +7,8 @@ use std::path::Path;
 use common::api::logs::{LogOwner, LogTimes};
 
 use crate::filter::Pattern;
-use crate::retention::is_disk_tight;
-use crate::segments::{Chunk, Segment, again_after_rotation, length, segments};
+use crate::retention::is_disk_low;
+use crate::segments::{Chunk, Segment, length, retry_on_rotation, segments};
 use crate::stored::{StoredLog, write_owner};
 use crate::times::{SEGMENT_BYTES, TimeWriter, times_in};
 
@@ -22,7 +22,7 @@ pub fn times_of_lines(
     limit: usize,
 ) -> io::Result<LogTimes> {
     let range = chunk.start()..chunk.next_offset;
-    let all = again_after_rotation(|| times_in(&segments(log_directory)?, range.clone()))?;
+    let all = retry_on_rotation(|| times_in(&segments(log_directory)?, range.clone()))?;
     let every_line = Pattern::default();
     let starts = every_line.lines_in(&chunk.bytes);
     let starts = starts.map(|line| chunk.start() + line.start as u64);
@@ -46,13 +46,13 @@ pub fn append_to_copy(
     chunk: &Chunk,
     times: &LogTimes,
 ) -> io::Result<()> {
-    let directory = StoredLog::place(root, owner);
+    let directory = StoredLog::path_for(root, owner);
     let end = length(&directory)?;
     if chunk.start() < end {
         return Ok(());
     }
     fs::create_dir_all(&directory)?;
-    if is_disk_tight(root) {
+    if is_disk_low(root) {
         return Err(io::ErrorKind::StorageFull.into());
     }
     write_owner(&directory, owner)?;

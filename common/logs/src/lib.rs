@@ -21,7 +21,7 @@ mod times;
 pub use copy::{append_to_copy, times_of_lines};
 pub use filter::{LastLines, Pattern};
 pub use lines::{Line, Lines, read_lines, read_rest};
-pub use retention::{disk_share, enforce_retention, is_disk_tight};
+pub use retention::{disk_share, enforce_retention, is_disk_low};
 pub use search::search;
 pub use segments::{
     Chunk, Segment, length, line_start, offset_of_last_lines, read, segment_path, segments,

@@ -7,7 +7,7 @@ use std::path::Path;
 use common::time::Timestamp;
 
 use crate::filter::{Pattern, after_last_line};
-use crate::segments::{Chunk, Segment, again_after_rotation, read_from, segments};
+use crate::segments::{Chunk, Segment, read_from, retry_on_rotation, segments};
 use crate::times::times_in;
 
 /// A line of a log.
@@ -61,7 +61,7 @@ fn read_with(
     limit: usize,
     trim: impl Fn(&mut Chunk, bool),
 ) -> io::Result<Lines> {
-    again_after_rotation(|| {
+    retry_on_rotation(|| {
         let segments = segments(log_directory)?;
         let mut chunk = read_from(&segments, after, limit)?;
         // A line that ends at a gap will never be finished.

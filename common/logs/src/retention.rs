@@ -31,13 +31,13 @@ pub fn disk_share(directory: &Path) -> u64 {
 
 /// True if logs should not grow on the disk of this directory, because the rest is needed for more important data.
 #[must_use]
-pub fn is_disk_tight(directory: &Path) -> bool {
+pub fn is_disk_low(directory: &Path) -> bool {
     let reserve = disk_share(directory).min(RESERVE_MAX_BYTES);
     host::free_bytes(directory).is_some_and(|free| free < reserve)
 }
 
 /// A segment with its age and size.
-struct WeighedSegment {
+struct SizedSegment {
     segment: Segment,
     time: Timestamp,
     bytes: u64,
@@ -45,12 +45,12 @@ struct WeighedSegment {
     is_open: bool,
 }
 
-/// Applies the limits of each application. If the logs still take more than `room`, the largest
+/// Applies the limits of each application. If the logs still take more than `budget`, the largest
 /// ones shrink to the same size. Copies from different nodes are limited separately, like their originals.
 ///
 /// # Errors
 /// If a log cannot be read or removed.
-pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, room: u64) -> io::Result<()> {
+pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, budget: u64) -> io::Result<()> {
     let mut by_application: BTreeMap<_, Vec<&StoredLog>> = BTreeMap::new();
     for log in logs {
         let key = (log.owner.application, log.owner.node);
@@ -61,7 +61,7 @@ pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, room: u64) -> io::R
         let retention = retention_of(logs);
         let mut all = Vec::new();
         for log in logs {
-            match weigh(log) {
+            match measure(log) {
                 // The log has just moved or rotated; the next round will see it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 weighed => all.extend(weighed?),
@@ -72,10 +72,10 @@ pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, room: u64) -> io::R
         applications.push((bytes.min(retention.bytes), retention.age, all));
     }
     applications.sort_by_key(|(bytes, _, _)| *bytes);
-    let (mut room, mut waiting) = (room, applications.len() as u64);
+    let (mut budget, mut remaining) = (budget, applications.len() as u64);
     for (bytes, age, newest_first) in applications {
-        let allowed = bytes.min(room / waiting);
-        (room, waiting) = (room - allowed, waiting - 1);
+        let allowed = bytes.min(budget / remaining);
+        (budget, remaining) = (budget - allowed, remaining - 1);
         let mut total = 0;
         for one in newest_first {
             total += one.bytes;
@@ -107,17 +107,17 @@ fn retention_of(logs: &[&StoredLog]) -> LogRetention {
     widest.unwrap_or_default()
 }
 
-fn weigh(log: &StoredLog) -> io::Result<Vec<WeighedSegment>> {
+fn measure(log: &StoredLog) -> io::Result<Vec<SizedSegment>> {
     let all = segments(&log.directory)?;
     let open = all.last().map(|last| last.start);
-    let weigh = |segment: Segment| {
+    let measure = |segment: Segment| {
         let marks = fs::metadata(segment.times_path()).map_or(0, |file| file.len());
-        Ok(WeighedSegment {
+        Ok(SizedSegment {
             time: last_time(&segment)?,
             bytes: (fs::metadata(&segment.path)?.len() + marks).max(SEGMENT_MIN_BYTES),
             is_open: log.moves_to.is_some() && open == Some(segment.start),
             segment,
         })
     };
-    all.into_iter().map(weigh).collect()
+    all.into_iter().map(measure).collect()
 }

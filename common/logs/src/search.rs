@@ -13,7 +13,7 @@ use common::time::Timestamp;
 
 use crate::filter::{LastLines, Pattern, after_last_line};
 use crate::lines::{Line, end_with_line, lines_of};
-use crate::segments::{Segment, again_after_rotation, read_from, segments};
+use crate::segments::{Segment, read_from, retry_on_rotation, segments};
 use crate::stored::StoredLog;
 use crate::stream::FoundLines;
 use crate::times::{offset_after, offset_at, times_in};
@@ -70,7 +70,7 @@ struct Cursor {
 impl Cursor {
     fn open(log: StoredLog, search: &LogSearch) -> io::Result<Self> {
         let mut cursor = Self {
-            segments: segments(log.present_directory())?,
+            segments: segments(log.current_directory())?,
             log,
             start: 0,
             end: 0,
@@ -89,10 +89,10 @@ impl Cursor {
 
     /// Reads from the segments, and lists them again only if one was removed or the log has moved.
     fn read<T>(&mut self, read: impl Fn(&[Segment]) -> io::Result<T>) -> io::Result<T> {
-        again_after_rotation(|| {
+        retry_on_rotation(|| {
             let result = read(&self.segments);
             if result.is_err() {
-                self.segments = segments(self.log.present_directory())?;
+                self.segments = segments(self.log.current_directory())?;
             }
             result
         })
@@ -154,8 +154,8 @@ impl Cursor {
 }
 
 /// The bytes of the next block, if this many are left.
-fn block(left: u64) -> usize {
-    usize::try_from(left).map_or(BLOCK_BYTES, |left| left.min(BLOCK_BYTES))
+fn block(remaining: u64) -> usize {
+    usize::try_from(remaining).map_or(BLOCK_BYTES, |remaining| remaining.min(BLOCK_BYTES))
 }
 
 /// The offset at which the line with the byte at `offset` begins, at most one block earlier.
@@ -203,16 +203,16 @@ impl Merge {
 
     /// Takes the next line of a log, if it has one, and reads at most one block.
     fn advance(&mut self, time: Timestamp, index: usize) -> io::Result<Option<LogLine>> {
-        let (cursor, waiting) = &mut self.logs[index];
-        let line = waiting.pop_front();
-        if waiting.is_empty() && cursor.start < cursor.end {
-            *waiting = cursor.take_first(&self.pattern)?.into();
-            waiting.retain(|line| self.search.covers(line.time));
+        let (cursor, pending) = &mut self.logs[index];
+        let line = pending.pop_front();
+        if pending.is_empty() && cursor.start < cursor.end {
+            *pending = cursor.take_first(&self.pattern)?.into();
+            pending.retain(|line| self.search.covers(line.time));
         }
-        match waiting.front() {
+        match pending.front() {
             Some(next) => self.queue.push(Reverse((next.time, index))),
             None if cursor.start < cursor.end => self.queue.push(Reverse((time, index))),
-            None => waiting.shrink_to_fit(),
+            None => pending.shrink_to_fit(),
         }
         Ok(line.map(|line| cursor.describe(line)))
     }

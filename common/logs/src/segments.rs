@@ -90,11 +90,11 @@ impl Segment {
 /// # Errors
 /// If a segment is unreadable.
 pub fn read(log_directory: &Path, after: u64, limit: usize) -> io::Result<Chunk> {
-    again_after_rotation(|| read_from(&segments(log_directory)?, after, limit))
+    retry_on_rotation(|| read_from(&segments(log_directory)?, after, limit))
 }
 
 /// Repeats a read if a segment was removed between listing and opening it.
-pub(crate) fn again_after_rotation<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub(crate) fn retry_on_rotation<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     for _ in 0..ROTATION_RETRIES {
         match read() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -111,7 +111,7 @@ pub(crate) fn again_after_rotation<T>(mut read: impl FnMut() -> io::Result<T>) -
 /// # Errors
 /// If a segment is unreadable.
 pub fn offset_of_last_lines(log_directory: &Path, lines: u64) -> io::Result<u64> {
-    again_after_rotation(|| search_lines(log_directory, lines))
+    retry_on_rotation(|| search_lines(log_directory, lines))
 }
 
 /// The logical offset of the end: how many bytes the instance has written since its first start.
@@ -119,7 +119,7 @@ pub fn offset_of_last_lines(log_directory: &Path, lines: u64) -> io::Result<u64>
 /// # Errors
 /// If the directory or its last segment is unreadable.
 pub fn length(log_directory: &Path) -> io::Result<u64> {
-    again_after_rotation(|| match segments(log_directory)?.last() {
+    retry_on_rotation(|| match segments(log_directory)?.last() {
         Some(last) => Ok(last.start + fs::metadata(&last.path)?.len()),
         None => Ok(0),
     })
@@ -139,14 +139,14 @@ pub fn line_start(log_directory: &Path, offset: u64) -> io::Result<u64> {
         let mut end = file.metadata()?.len().min(offset - segment.start);
         while end > 0 {
             let step = end.min(SEARCH_STEP as u64);
-            let begin = end - step;
-            let piece = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
-            file.read_exact_at(piece, begin)?;
+            let start = end - step;
+            let chunk = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
+            file.read_exact_at(chunk, start)?;
             let line_end = |byte: &u8| matches!(*byte, b'\n' | b'\r');
-            if let Some(position) = piece.iter().rposition(line_end) {
-                return Ok(segment.start + begin + position as u64 + 1);
+            if let Some(position) = chunk.iter().rposition(line_end) {
+                return Ok(segment.start + start + position as u64 + 1);
             }
-            end = begin;
+            end = start;
         }
     }
     Ok(segments.first().map_or(0, |oldest| oldest.start))
@@ -244,21 +244,21 @@ fn search_lines(log_directory: &Path, lines: u64) -> io::Result<u64> {
         }
         while end > 0 {
             let step = end.min(SEARCH_STEP as u64);
-            let begin = end - step;
-            let piece = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
-            file.read_exact_at(piece, begin)?;
-            for (position, byte) in piece.iter().enumerate().rev() {
+            let start = end - step;
+            let chunk = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
+            file.read_exact_at(chunk, start)?;
+            for (position, byte) in chunk.iter().enumerate().rev() {
                 // A line ending at the very end of the log does not begin another line.
                 let begins_a_line = *byte == b'\n' && !is_last_byte;
                 is_last_byte = false;
                 if begins_a_line {
                     wanted -= 1;
                     if wanted == 0 {
-                        return Ok(segment.start + begin + position as u64 + 1);
+                        return Ok(segment.start + start + position as u64 + 1);
                     }
                 }
             }
-            end = begin;
+            end = start;
         }
     }
     Ok(segments.first().map_or(0, |oldest| oldest.start))

@@ -29,7 +29,7 @@ pub struct StoredLog {
 impl StoredLog {
     /// The directory of an instance's log below `root`: `<root>/<application>/<instance>`.
     #[must_use]
-    pub fn place(root: &Path, owner: &LogOwner) -> PathBuf {
+    pub fn path_for(root: &Path, owner: &LogOwner) -> PathBuf {
         let application = root.join(owner.application.to_string());
         application.join(owner.instance.to_string())
     }
@@ -39,7 +39,7 @@ impl StoredLog {
     pub fn live(directory: PathBuf, root: &Path) -> Option<Self> {
         let owner = read_owner(&directory)?;
         Some(Self {
-            moves_to: Some(Self::place(root, &owner)),
+            moves_to: Some(Self::path_for(root, &owner)),
             owner,
             directory,
         })
@@ -69,21 +69,21 @@ impl StoredLog {
     ///
     /// # Errors
     /// If a directory is unreadable.
-    pub fn of_application(root: &Path, application: ApplicationId) -> io::Result<Vec<Self>> {
-        let places = list(&root.join(application.to_string()))?;
-        Ok(places.into_iter().filter_map(Self::at).collect())
+    pub fn for_application(root: &Path, application: ApplicationId) -> io::Result<Vec<Self>> {
+        let paths = list(&root.join(application.to_string()))?;
+        Ok(paths.into_iter().filter_map(Self::at).collect())
     }
 
     /// The places of all logs below `root`.
     ///
     /// # Errors
     /// If a directory is unreadable.
-    pub fn places(root: &Path) -> io::Result<Vec<PathBuf>> {
-        let mut places = Vec::new();
+    pub fn all_paths(root: &Path) -> io::Result<Vec<PathBuf>> {
+        let mut paths = Vec::new();
         for application in list(root)? {
-            places.extend(list(&application)?);
+            paths.extend(list(&application)?);
         }
-        Ok(places)
+        Ok(paths)
     }
 
     /// Marks the log of an instance that still exists as [settled](LogOwner::is_settled) when it is old enough.
@@ -101,7 +101,7 @@ impl StoredLog {
 
     /// The directory in which the log is at this moment.
     #[must_use]
-    pub fn present_directory(&self) -> &Path {
+    pub fn current_directory(&self) -> &Path {
         let moved = self.moves_to.as_ref().filter(|_| !self.directory.is_dir());
         moved.unwrap_or(&self.directory)
     }

@@ -9,13 +9,13 @@ use futures_util::{Stream, stream};
 use tokio::sync::Semaphore;
 
 /// The size of the pieces of a response.
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The time after which a search gives way to others, and notices whether its reader is gone.
-const TURN: Duration = Duration::from_millis(50);
+const TIME_SLICE: Duration = Duration::from_millis(50);
 
 /// The threads that search at the same time. The other cores belong to the applications.
-static SEARCHING: Semaphore = Semaphore::const_new(2);
+static SEARCH_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// The result of a search, oldest first. Each step blocks only briefly, so it may end without a line.
 pub type FoundLines = Box<dyn Iterator<Item = io::Result<Option<LogLine>>> + Send>;
@@ -31,31 +31,31 @@ pub fn json_lines(
     let search: Box<dyn FnOnce() -> io::Result<FoundLines> + Send> = Box::new(search);
     let lines: FoundLines = Box::new(std::iter::once(search).flat_map(begin).fuse());
     stream::try_unfold(lines, |lines| async move {
-        let permit = SEARCHING.acquire().await.map_err(io::Error::other)?;
-        let piece = tokio::task::spawn_blocking(move || {
+        let permit = SEARCH_PERMITS.acquire().await.map_err(io::Error::other)?;
+        let chunk = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            next_piece(lines)
+            next_chunk(lines)
         });
-        piece.await.map_err(io::Error::other)?
+        chunk.await.map_err(io::Error::other)?
     })
 }
 
-fn next_piece(mut lines: FoundLines) -> io::Result<Option<(Bytes, FoundLines)>> {
-    let mut piece = Vec::new();
-    let began = Instant::now();
-    while piece.len() < PIECE_BYTES && began.elapsed() < TURN {
+fn next_chunk(mut lines: FoundLines) -> io::Result<Option<(Bytes, FoundLines)>> {
+    let mut chunk = Vec::new();
+    let started = Instant::now();
+    while chunk.len() < CHUNK_BYTES && started.elapsed() < TIME_SLICE {
         match lines.next() {
             Some(Ok(None)) => continue,
-            Some(Ok(Some(line))) => serde_json::to_writer(&mut piece, &line)?,
+            Some(Ok(Some(line))) => serde_json::to_writer(&mut chunk, &line)?,
             Some(Err(error)) => {
                 let warning = format!("could not read a log: {error}");
-                serde_json::to_writer(&mut piece, &LogEntry::Warning { warning })?;
+                serde_json::to_writer(&mut chunk, &LogEntry::Warning { warning })?;
                 lines = Box::new(std::iter::empty());
             }
-            None if piece.is_empty() => return Ok(None),
+            None if chunk.is_empty() => return Ok(None),
             None => break,
         }
-        piece.push(b'\n');
+        chunk.push(b'\n');
     }
-    Ok(Some((piece.into(), lines)))
+    Ok(Some((chunk.into(), lines)))
 }

@@ -14,7 +14,7 @@ use std::time::SystemTime;
 use common::api::logs::LogTimes;
 use common::time::{Span, Timestamp};
 
-use crate::segments::{Segment, again_after_rotation, length, segments};
+use crate::segments::{Segment, length, retry_on_rotation, segments};
 
 /// The length at which a segment ends. Limits remove whole segments, so they are this exact.
 pub const SEGMENT_BYTES: u64 = 4 << 20;
@@ -166,16 +166,16 @@ pub(crate) fn last_time(segment: &Segment) -> io::Result<Timestamp> {
 /// The times of the output in `range`.
 pub(crate) fn times_in(segments: &[Segment], range: Range<u64>) -> io::Result<LogTimes> {
     let first = segments.partition_point(|segment| segment.start <= range.start);
-    let touched = segments.iter().skip(first.saturating_sub(1));
+    let overlapping = segments.iter().skip(first.saturating_sub(1));
     let mut times = Vec::new();
-    for segment in touched.take_while(|segment| segment.start < range.end) {
+    for segment in overlapping.take_while(|segment| segment.start < range.end) {
         let Some(marks) = Marks::open(segment)? else {
             times.push((segment.start, last_time(segment)?));
             continue;
         };
-        let begun = marks.bisect(|(offset, time)| offset <= range.start && time.0 > 0)?;
+        let first_mark = marks.bisect(|(offset, time)| offset <= range.start && time.0 > 0)?;
         let end = marks.bisect(|(offset, time)| offset < range.end && time.0 > 0)?;
-        times.extend(marks.range(begun.saturating_sub(1)..end.max(begun))?);
+        times.extend(marks.range(first_mark.saturating_sub(1)..end.max(first_mark))?);
     }
     Ok(LogTimes(times))
 }
@@ -186,7 +186,7 @@ pub(crate) fn times_in(segments: &[Segment], range: Range<u64>) -> io::Result<Lo
 /// If a segment is unreadable.
 pub fn offset_since(log_directory: &Path, time: Timestamp) -> io::Result<u64> {
     let end = length(log_directory)?;
-    let start = again_after_rotation(|| offset_at(&segments(log_directory)?, time))?;
+    let start = retry_on_rotation(|| offset_at(&segments(log_directory)?, time))?;
     Ok(start.unwrap_or(end))
 }
 

@@ -14,7 +14,7 @@ use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, Stat, openat, readli
 use rustix::io::Errno;
 
 use super::error::{LargeFile, PackError};
-use super::left_out::{LeftOut, Reason};
+use super::left_out::{Reason, SkippedFile};
 use super::rules::{Rules, Verdict};
 use super::unpack::Limits;
 
@@ -37,7 +37,7 @@ pub(super) const BLOCK_BYTES: u64 = 512;
 const SHORT_PATH_BYTES: usize = 100;
 
 /// How many files to name if there are too many bytes.
-const LARGEST_NAMED: usize = 5;
+const LARGEST_LISTED: usize = 5;
 
 /// The files of a directory that go into a package.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub struct Contents {
     pub(super) directory: PathBuf,
     pub(super) origin: Origin,
     pub(super) entries: Vec<Entry>,
-    pub(super) left_out: Vec<LeftOut>,
+    pub(super) skipped: Vec<SkippedFile>,
     pub(super) largest: Vec<LargeFile>,
     bytes: u64,
 }
@@ -65,7 +65,7 @@ pub(super) struct Entry {
     pub(super) name: OsString,
     pub(super) kind: EntryKind,
     /// True if `.pmignore` explicitly includes it.
-    pub(super) is_wanted: bool,
+    pub(super) is_included: bool,
 }
 
 /// The type of an entry.
@@ -90,7 +90,7 @@ impl Contents {
     ///
     /// # Errors
     /// Names what is unreadable, or exceeds the limits of a package.
-    pub fn of_source(directory: &Path) -> Result<Self, PackError> {
+    pub fn from_source(directory: &Path) -> Result<Self, PackError> {
         Self::read(directory, Origin::Source, &[PMIGNORE], &BTreeSet::new())
     }
 
@@ -98,8 +98,8 @@ impl Contents {
     /// not concern `tracked` files. Nor does it concern the `.htaccess` of a subdirectory, which may protect its files.
     ///
     /// # Errors
-    /// The same as [`of_source`](Self::of_source).
-    pub fn of_project(directory: &Path, tracked: &BTreeSet<PathBuf>) -> Result<Self, PackError> {
+    /// The same as [`from_source`](Self::from_source).
+    pub fn from_project(directory: &Path, tracked: &BTreeSet<PathBuf>) -> Result<Self, PackError> {
         Self::read(directory, Origin::Source, &[GITIGNORE, PMIGNORE], tracked)
     }
 
@@ -107,7 +107,7 @@ impl Contents {
     ///
     /// # Errors
     /// Names what is unreadable, or exceeds the limits of a package.
-    pub fn of_build(directory: &Path) -> Result<Self, PackError> {
+    pub fn from_build(directory: &Path) -> Result<Self, PackError> {
         Self::read(directory, Origin::Build, &[], &BTreeSet::new())
     }
 
@@ -120,13 +120,13 @@ impl Contents {
     fn read(
         directory: &Path,
         origin: Origin,
-        ignoring: &'static [&'static str],
+        ignore_files: &'static [&'static str],
         tracked: &BTreeSet<PathBuf>,
     ) -> Result<Self, PackError> {
         let limits = Limits::default();
         let mut walk = Walk {
             directory,
-            ignoring,
+            ignore_files,
             limits,
             rules: Rules::default(),
             own_rules: Rules::default(),
@@ -135,8 +135,8 @@ impl Contents {
             bytes: 0,
             count: 0,
             largest: Vec::new(),
-            left_out: Vec::new(),
-            places: BTreeMap::new(),
+            skipped: Vec::new(),
+            entry_counts: BTreeMap::new(),
         };
         let root = open_directory(CWD, directory, OFlags::empty())
             .map_err(|errno| walk.read_error(Path::new(""), errno))?;
@@ -152,7 +152,7 @@ impl Contents {
             directory: directory.to_owned(),
             origin,
             entries,
-            left_out: walk.left_out,
+            skipped: walk.skipped,
             largest: walk.largest,
             bytes: walk.bytes,
         })
@@ -163,7 +163,7 @@ impl Contents {
 struct Walk<'a> {
     directory: &'a Path,
     /// Names of files that list what not to pack. Later ones win.
-    ignoring: &'static [&'static str],
+    ignore_files: &'static [&'static str],
     limits: Limits,
     rules: Rules,
     /// Only those of [`PMIGNORE`], which also apply to tracked files.
@@ -174,23 +174,23 @@ struct Walk<'a> {
     bytes: u64,
     count: u64,
     largest: Vec<LargeFile>,
-    left_out: Vec<LeftOut>,
+    skipped: Vec<SkippedFile>,
     /// How many entries each top-level directory has, and how many are at the top itself.
-    places: BTreeMap<OsString, u64>,
+    entry_counts: BTreeMap<OsString, u64>,
 }
 
 impl Walk<'_> {
-    fn list(&mut self, directory: &OwnedFd, inside: &Path) -> Result<Vec<Entry>, PackError> {
-        let names = names(directory).map_err(|errno| self.read_error(inside, errno))?;
+    fn list(&mut self, directory: &OwnedFd, relative: &Path) -> Result<Vec<Entry>, PackError> {
+        let names = names(directory).map_err(|errno| self.read_error(relative, errno))?;
         let (depth, own_depth) = (self.rules.depth(), self.own_rules.depth());
-        for file in self.ignoring {
+        for file in self.ignore_files {
             if names.iter().any(|name| name == file) {
-                self.add_rules(inside, file)?;
+                self.add_rules(relative, file)?;
             }
         }
         let mut entries = Vec::new();
         for name in names {
-            entries.extend(self.entry(directory, inside.join(&name), name)?);
+            entries.extend(self.entry(directory, relative.join(&name), name)?);
         }
         self.rules.leave(depth);
         self.own_rules.leave(own_depth);
@@ -201,107 +201,107 @@ impl Walk<'_> {
     fn entry(
         &mut self,
         parent: &OwnedFd,
-        inside: PathBuf,
+        relative: PathBuf,
         name: OsString,
     ) -> Result<Option<Entry>, PackError> {
         if EXCLUDED_NAMES.iter().any(|excluded| name == **excluded) {
             return Ok(None);
         }
         let found = match statat(parent, &name, AtFlags::SYMLINK_NOFOLLOW) {
-            Err(Errno::NOENT) => return Ok(self.leave_out(inside, Reason::Vanished)),
-            found => found.map_err(|errno| self.read_error(&inside, errno))?,
+            Err(Errno::NOENT) => return Ok(self.skip(relative, Reason::Vanished)),
+            found => found.map_err(|errno| self.read_error(&relative, errno))?,
         };
         let file_type = FileType::from_raw_mode(found.st_mode);
-        let path = self.directory.join(&inside);
+        let path = self.directory.join(&relative);
         let verdict = self.rules.verdict(&path, file_type == FileType::Directory);
         let is_ignored = verdict == Verdict::Ignored || self.is_in_ignored;
-        if is_ignored && inside != Path::new(MANIFEST) && !self.is_exempt(&inside, file_type) {
+        if is_ignored && relative != Path::new(MANIFEST) && !self.is_exempt(&relative, file_type) {
             return Ok(None);
         }
         let kind = match file_type {
             FileType::Directory => {
                 let outer = std::mem::replace(&mut self.is_in_ignored, is_ignored);
-                let kind = self.subdirectory(parent, &inside, &name, &found)?;
+                let kind = self.subdirectory(parent, &relative, &name, &found)?;
                 self.is_in_ignored = outer;
                 kind
             }
-            FileType::Symlink => self.link(parent, &inside, &name, &found)?,
-            FileType::RegularFile => Some(self.file(&inside, &found)?),
-            FileType::Socket => return Ok(self.leave_out(inside, Reason::Socket)),
-            FileType::Fifo => return Ok(self.leave_out(inside, Reason::Pipe)),
+            FileType::Symlink => self.link(parent, &relative, &name, &found)?,
+            FileType::RegularFile => Some(self.file(&relative, &found)?),
+            FileType::Socket => return Ok(self.skip(relative, Reason::Socket)),
+            FileType::Fifo => return Ok(self.skip(relative, Reason::Pipe)),
             FileType::CharacterDevice | FileType::BlockDevice | FileType::Unknown => {
-                return Ok(self.leave_out(inside, Reason::Device));
+                return Ok(self.skip(relative, Reason::Device));
             }
         };
         let Some(kind) = kind else {
-            return Ok(self.leave_out(inside, Reason::Vanished));
+            return Ok(self.skip(relative, Reason::Vanished));
         };
         Ok(Some(Entry {
             name,
             kind,
-            is_wanted: verdict == Verdict::Wanted,
+            is_included: verdict == Verdict::Wanted,
         }))
     }
 
     /// True if `.gitignore` does not apply to a path, and [`PMIGNORE`] does not list it.
-    fn is_exempt(&self, inside: &Path, file_type: FileType) -> bool {
-        let mut following = self.tracked.range(inside.to_owned()..);
+    fn is_exempt(&self, relative: &Path, file_type: FileType) -> bool {
+        let mut following = self.tracked.range(relative.to_owned()..);
         let is_tracked = following
             .next()
-            .is_some_and(|path| path.starts_with(inside));
+            .is_some_and(|path| path.starts_with(relative));
         let verdict = self.own_rules.verdict(
-            &self.directory.join(inside),
+            &self.directory.join(relative),
             file_type == FileType::Directory,
         );
-        let is_access_rule = inside.ends_with(".htaccess") && inside.components().count() > 1;
+        let is_access_rule = relative.ends_with(".htaccess") && relative.components().count() > 1;
         (is_tracked || is_access_rule) && verdict != Verdict::Ignored
     }
 
     fn subdirectory(
         &mut self,
         parent: &OwnedFd,
-        inside: &Path,
+        relative: &Path,
         name: &OsStr,
         found: &Stat,
     ) -> Result<Option<EntryKind>, PackError> {
-        self.count(inside, 0, 0)?;
+        self.count(relative, 0, 0)?;
         let directory = match open_directory(parent, name, OFlags::NOFOLLOW) {
             Err(errno) if is_gone(errno) => return Ok(None),
-            directory => directory.map_err(|errno| self.read_error(inside, errno))?,
+            directory => directory.map_err(|errno| self.read_error(relative, errno))?,
         };
         Ok(Some(EntryKind::Directory {
             mode: found.st_mode,
             modified: found.st_mtime,
-            entries: self.list(&directory, inside)?,
+            entries: self.list(&directory, relative)?,
         }))
     }
 
     fn link(
         &mut self,
         parent: &OwnedFd,
-        inside: &Path,
+        relative: &Path,
         name: &OsStr,
         found: &Stat,
     ) -> Result<Option<EntryKind>, PackError> {
         let target = match readlinkat(parent, name, Vec::new()) {
             // EINVAL: it is not a link any more.
             Err(errno) if is_gone(errno) || errno == Errno::INVAL => return Ok(None),
-            target => target.map_err(|errno| self.read_error(inside, errno))?,
+            target => target.map_err(|errno| self.read_error(relative, errno))?,
         };
-        self.count(inside, 0, target.as_bytes().len())?;
+        self.count(relative, 0, target.as_bytes().len())?;
         Ok(Some(EntryKind::Link {
             modified: found.st_mtime,
             target,
         }))
     }
 
-    fn file(&mut self, inside: &Path, found: &Stat) -> Result<EntryKind, PackError> {
+    fn file(&mut self, relative: &Path, found: &Stat) -> Result<EntryKind, PackError> {
         let size = u64::try_from(found.st_size).unwrap_or(0);
-        self.count(inside, size, 0)?;
+        self.count(relative, size, 0)?;
         let smallest = self.largest.last().map_or(0, |file| file.bytes);
-        if self.largest.len() < LARGEST_NAMED || size > smallest {
-            self.largest.truncate(LARGEST_NAMED - 1);
-            let path = inside.to_owned();
+        if self.largest.len() < LARGEST_LISTED || size > smallest {
+            self.largest.truncate(LARGEST_LISTED - 1);
+            let path = relative.to_owned();
             self.largest.push(LargeFile { bytes: size, path });
             self.largest.sort_by(|a, b| b.cmp(a));
         }
@@ -310,16 +310,16 @@ impl Walk<'_> {
 
     /// Counts an entry. It continues to count bytes above the limit, so that the error can name the largest files, but
     /// not entries, because there may be millions.
-    fn count(&mut self, inside: &Path, size: u64, target: usize) -> Result<(), PackError> {
-        let path = || self.directory.join(inside);
-        if inside.components().count() > self.limits.depth {
+    fn count(&mut self, relative: &Path, size: u64, target: usize) -> Result<(), PackError> {
+        let path = || self.directory.join(relative);
+        if relative.components().count() > self.limits.depth {
             let limit = self.limits.depth;
             return Err(PackError::TooDeep {
                 path: path(),
                 limit,
             });
         }
-        let length = inside.as_os_str().len();
+        let length = relative.as_os_str().len();
         if length.max(target) > self.limits.path_bytes {
             let limit = self.limits.path_bytes;
             return Err(PackError::PathTooLong {
@@ -328,15 +328,16 @@ impl Walk<'_> {
             });
         }
         self.count += 1;
-        let place = inside.parent().and_then(|parent| parent.iter().next());
-        let place = place.unwrap_or_default().to_owned();
-        *self.places.entry(place).or_default() += 1;
+        let top_level = relative.parent().and_then(|parent| parent.iter().next());
+        let top_level = top_level.unwrap_or_default().to_owned();
+        *self.entry_counts.entry(top_level).or_default() += 1;
         if self.count > self.limits.entries {
-            let most = self.places.iter().max_by_key(|(_, count)| **count);
-            let most = most.map_or_else(PathBuf::new, |(place, _)| PathBuf::from(place));
+            let fullest = self.entry_counts.iter().max_by_key(|(_, count)| **count);
+            let fullest =
+                fullest.map_or_else(PathBuf::new, |(top_level, _)| PathBuf::from(top_level));
             return Err(PackError::TooMany {
                 limit: self.limits.entries,
-                most: self.directory.join(most),
+                fullest: self.directory.join(fullest),
             });
         }
         let long: u64 = [length, target]
@@ -351,8 +352,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn add_rules(&mut self, inside: &Path, file: &str) -> Result<(), PackError> {
-        let directory = self.directory.join(inside);
+    fn add_rules(&mut self, relative: &Path, file: &str) -> Result<(), PackError> {
+        let directory = self.directory.join(relative);
         let path = directory.join(file);
         // This follows a link, because a link at this path is meant to apply here.
         let content = match fs::metadata(&path) {
@@ -374,13 +375,13 @@ impl Walk<'_> {
         })
     }
 
-    fn leave_out<Kept>(&mut self, path: PathBuf, reason: Reason) -> Option<Kept> {
-        self.left_out.push(LeftOut { path, reason });
+    fn skip<Kept>(&mut self, path: PathBuf, reason: Reason) -> Option<Kept> {
+        self.skipped.push(SkippedFile { path, reason });
         None
     }
 
-    fn read_error(&self, inside: &Path, errno: Errno) -> PackError {
-        read_error(self.directory, inside, errno.into())
+    fn read_error(&self, relative: &Path, errno: Errno) -> PackError {
+        read_error(self.directory, relative, errno.into())
     }
 }
 
@@ -408,17 +409,17 @@ pub(super) fn is_gone(errno: Errno) -> bool {
 pub(super) fn open_directory(
     parent: impl AsFd,
     name: impl rustix::path::Arg,
-    more: OFlags,
+    extra_flags: OFlags,
 ) -> Result<OwnedFd, Errno> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC | more;
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC | extra_flags;
     openat(parent, name, flags, Mode::empty())
 }
 
-pub(super) fn read_error(directory: &Path, inside: &Path, source: io::Error) -> PackError {
+pub(super) fn read_error(directory: &Path, relative: &Path, source: io::Error) -> PackError {
     PackError::Read {
-        path: match inside.as_os_str().is_empty() {
+        path: match relative.as_os_str().is_empty() {
             true => directory.to_owned(),
-            false => directory.join(inside),
+            false => directory.join(relative),
         },
         source,
     }

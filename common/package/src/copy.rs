@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use common::assignment::Subject;
-use host::own;
+use host::set_owner;
 use rustix::fs::OFlags;
 
 /// The time of all files in a package of a source, and of files without a time: seconds since 1970.
@@ -53,7 +53,7 @@ pub fn copy_tree(
             copy_tree(&entry.path(), &target, deployed, owner)?;
         } else if kind.is_symlink() {
             std::os::unix::fs::symlink(fs::read_link(entry.path())?, &target)?;
-            own(&target, owner)?;
+            set_owner(&target, owner)?;
         } else if kind.is_file() {
             copy_file(&entry.path(), &target, deployed, owner)?;
         } else {
@@ -69,7 +69,7 @@ pub fn copy_tree(
     let metadata = fs::metadata(from)?;
     let directory = File::open(to)?;
     directory.set_modified(modified(&metadata, deployed)?)?;
-    own(to, owner)?;
+    set_owner(to, owner)?;
     // Set the mode last, so that directories without write permission can be filled first.
     directory.set_permissions(metadata.permissions())
 }
@@ -92,7 +92,7 @@ fn copy_file(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -
         io::copy(&mut source, &mut target)?;
     }
     target.set_modified(modified(&metadata, deployed)?)?;
-    own(to, owner)?;
+    set_owner(to, owner)?;
     // The umask was applied to the mode at creation.
     target.set_permissions(fs::Permissions::from_mode(mode))
 }

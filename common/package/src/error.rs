@@ -56,13 +56,13 @@ pub enum PackError {
     /// There are more files and directories than nodes allow when they unpack a package.
     #[error(
         "there are more than {limit} files and directories, most of them in {}",
-        most.display()
+        fullest.display()
     )]
     TooMany {
         /// The most allowed entries.
         limit: u64,
         /// The top-level directory with the most entries.
-        most: PathBuf,
+        fullest: PathBuf,
     },
     /// There are more bytes than nodes allow when they unpack a package.
     #[error(
@@ -92,7 +92,7 @@ pub enum PackError {
 impl PackError {
     /// True if packing less would help.
     #[must_use]
-    pub fn is_too_much(&self) -> bool {
+    pub fn exceeds_limit(&self) -> bool {
         match self {
             Self::Read { .. } | Self::Write { .. } | Self::Pattern { .. } => false,
             Self::TooDeep { .. }
@@ -118,9 +118,4 @@ fn names(files: &[LargeFile]) -> String {
         .iter()
         .map(|file| format!("{} ({})", file.path.display(), ByteSize(file.bytes)));
     names.collect::<Vec<_>>().join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 }

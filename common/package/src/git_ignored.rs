@@ -29,7 +29,7 @@ pub struct GitIgnored {
 
 /// A number of files, their size, and whether git would track any of them.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+struct Totals {
     files: u64,
     bytes: u64,
     is_tracked: bool,
@@ -48,7 +48,7 @@ fn find(directory: &Path, entries: &[Entry]) -> Vec<GitIgnored> {
     let Ok(top) = fs::canonicalize(directory) else {
         return Vec::new();
     };
-    let Some(rules) = rules_above(&top) else {
+    let Some(rules) = ancestor_rules(&top) else {
         // Git ignores the whole directory, so the user deployed it on purpose.
         return Vec::new();
     };
@@ -65,24 +65,24 @@ fn find(directory: &Path, entries: &[Entry]) -> Vec<GitIgnored> {
 }
 
 /// The rules of the repository above `top`; `None` if they ignore `top` itself.
-fn rules_above(top: &Path) -> Option<Rules> {
+fn ancestor_rules(top: &Path) -> Option<Rules> {
     let mut rules = Rules::default();
     let is_repository = |directory: &&Path| directory.join(".git").exists();
     let Some(repository) = top.ancestors().find(is_repository) else {
         return Some(rules);
     };
-    let mut between: Vec<&Path> = top
+    let mut ancestors: Vec<&Path> = top
         .ancestors()
         .take_while(|directory| *directory != repository)
         .collect();
-    between.reverse();
-    let mut above = repository;
-    for directory in between {
-        add(&mut rules, above);
+    ancestors.reverse();
+    let mut parent = repository;
+    for directory in ancestors {
+        add(&mut rules, parent);
         if rules.verdict(directory, true) == Verdict::Ignored {
             return None;
         }
-        above = directory;
+        parent = directory;
     }
     Some(rules)
 }
@@ -101,14 +101,14 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn directory(&mut self, entries: &[Entry], inside: &Path, is_ignored: bool) -> Sum {
+    fn directory(&mut self, entries: &[Entry], relative: &Path, is_ignored: bool) -> Totals {
         let depth = self.rules.depth();
         if entries.iter().any(|entry| entry.name == GITIGNORE) {
-            add(&mut self.rules, &self.top.join(inside));
+            add(&mut self.rules, &self.top.join(relative));
         }
-        let mut sum = Sum::default();
+        let mut sum = Totals::default();
         for entry in entries {
-            let one = self.entry(entry, &inside.join(&entry.name), is_ignored);
+            let one = self.entry(entry, &relative.join(&entry.name), is_ignored);
             sum.files += one.files;
             sum.bytes += one.bytes;
             sum.is_tracked |= one.is_tracked;
@@ -117,35 +117,35 @@ impl Search<'_> {
         sum
     }
 
-    fn entry(&mut self, entry: &Entry, inside: &Path, is_ignored: bool) -> Sum {
+    fn entry(&mut self, entry: &Entry, relative: &Path, is_ignored: bool) -> Totals {
         let is_directory = matches!(entry.kind, EntryKind::Directory { .. });
         let is_ignored = is_ignored
-            || self.rules.verdict(&self.top.join(inside), is_directory) == Verdict::Ignored;
+            || self.rules.verdict(&self.top.join(relative), is_directory) == Verdict::Ignored;
         let known = self.found.len();
         let mut sum = match &entry.kind {
-            EntryKind::Directory { entries, .. } => self.directory(entries, inside, is_ignored),
-            EntryKind::File { size } => Sum {
+            EntryKind::Directory { entries, .. } => self.directory(entries, relative, is_ignored),
+            EntryKind::File { size } => Totals {
                 files: 1,
                 bytes: *size,
                 is_tracked: !is_ignored,
             },
-            EntryKind::Link { .. } => Sum {
+            EntryKind::Link { .. } => Totals {
                 files: 1,
                 bytes: 0,
                 is_tracked: !is_ignored,
             },
         };
         // `.pmignore` explicitly includes it.
-        sum.is_tracked |= entry.is_wanted;
-        if entry.is_wanted {
+        sum.is_tracked |= entry.is_included;
+        if entry.is_included {
             self.found.truncate(known);
         } else if !sum.is_tracked && (sum.bytes > LARGE_BYTES || sum.files > MANY_FILES) {
             self.found.truncate(known);
             self.found.push(GitIgnored {
-                path: inside.to_owned(),
+                path: relative.to_owned(),
                 files: sum.files,
                 bytes: sum.bytes,
-                pattern: pattern(inside, is_directory),
+                pattern: pattern(relative, is_directory),
             });
         }
         sum
@@ -153,9 +153,9 @@ impl Search<'_> {
 }
 
 /// The pattern that matches exactly this path.
-fn pattern(inside: &Path, is_directory: bool) -> String {
+fn pattern(relative: &Path, is_directory: bool) -> String {
     let mut pattern = String::from("/");
-    for character in String::from_utf8_lossy(inside.as_os_str().as_bytes()).chars() {
+    for character in String::from_utf8_lossy(relative.as_os_str().as_bytes()).chars() {
         if matches!(character, '*' | '?' | '[' | '\\') {
             pattern.push('\\');
         }

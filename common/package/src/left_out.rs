@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// A file that cannot be in a package, or that disappeared before it was packed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeftOut {
+pub struct SkippedFile {
     /// Its path in the directory.
     pub path: PathBuf,
     /// Why it is not in the package.
@@ -27,17 +27,21 @@ pub enum Reason {
     Changing,
 }
 
-impl LeftOut {
+impl SkippedFile {
     /// Lists them in one sentence, with the paths of the first ones; `None` if there are none.
     #[must_use]
     pub fn notice(all: &[Self]) -> Option<String> {
         /// More names would not help users.
-        const NAMED: usize = 5;
+        const LISTED_MAX: usize = 5;
         if all.is_empty() {
             return None;
         }
-        let named: Vec<String> = all.iter().take(NAMED).map(ToString::to_string).collect();
-        let more = match all.len().saturating_sub(NAMED) {
+        let named: Vec<String> = all
+            .iter()
+            .take(LISTED_MAX)
+            .map(ToString::to_string)
+            .collect();
+        let more = match all.len().saturating_sub(LISTED_MAX) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
@@ -45,7 +49,7 @@ impl LeftOut {
     }
 }
 
-impl fmt::Display for LeftOut {
+impl fmt::Display for SkippedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reason = match self.reason {
             Reason::Socket => "a socket",

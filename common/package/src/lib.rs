@@ -21,6 +21,6 @@ pub use contents::{Contents, EXCLUDED_NAMES, PMIGNORE};
 pub use copy::{copy_tree, time_of_deployment};
 pub use error::{LargeFile, PackError};
 pub use git_ignored::GitIgnored;
-pub use left_out::{LeftOut, Reason};
+pub use left_out::{Reason, SkippedFile};
 pub use pack::Packed;
 pub use unpack::{ImageTree, Limits, Owners, Summary, UnpackError, unpack};

@@ -23,7 +23,7 @@ use super::contents::{
 };
 use super::copy::NO_TIME;
 use super::error::PackError;
-use super::left_out::{LeftOut, Reason};
+use super::left_out::{Reason, SkippedFile};
 
 /// zstd's default level: 230 MB/s on one core. Higher levels reduce the size by only a few percent.
 const COMPRESSION_LEVEL: i32 = 3;
@@ -33,7 +33,7 @@ const FRAME_MIN_BYTES: usize = 64 << 10;
 /// A larger frame ends, even in the middle of a file.
 const FRAME_MAX_BYTES: usize = 1 << 20;
 /// One in this many files may start a frame.
-const FRAME_BEGINNERS: u8 = 4;
+const FRAME_START_ODDS: u8 = 4;
 
 /// Files up to this size are read before their length is written, so it does not matter if they change.
 const READ_AHEAD_BYTES: u64 = 4 << 20;
@@ -44,7 +44,7 @@ pub struct Packed {
     /// The package.
     pub reference: PackageReference,
     /// Files that are not in it although no rule excludes them.
-    pub left_out: Vec<LeftOut>,
+    pub left_out: Vec<SkippedFile>,
 }
 
 /// Why an attempt ended.
@@ -70,7 +70,7 @@ impl Contents {
     /// # Errors
     /// Names what could not be packed, and why.
     pub fn pack(&self, out: &Path, progress: &dyn Fn(u64)) -> Result<Packed, PackError> {
-        let mut shorter = BTreeSet::new();
+        let mut shrunk = BTreeSet::new();
         let mut skipped = BTreeSet::new();
         let result = loop {
             match self.attempt(out, &skipped, progress) {
@@ -79,7 +79,7 @@ impl Contents {
                 // This may happen once, for example when a log is rotated. But a file that is written all the time is
                 // useless in a package.
                 Err(Stop::Shorter(path)) => {
-                    if !shorter.insert(path.clone()) {
+                    if !shrunk.insert(path.clone()) {
                         skipped.insert(path);
                     }
                 }
@@ -108,21 +108,21 @@ impl Contents {
             size: 0,
         };
         let frames = Frames::new(counted).map_err(write_error)?;
-        let mut packing = Packing {
+        let mut packer = Packer {
             contents: self,
             out,
             skipped,
             progress,
             done: 0,
-            left_out: self.left_out.clone(),
+            left_out: self.skipped.clone(),
             buffer: Vec::new(),
             builder: Builder::new(frames),
         };
         let root = open_directory(CWD, &self.directory, OFlags::empty())
-            .map_err(|errno| packing.read_error(Path::new(""), errno.into()))?;
-        packing.add_all(&root, Path::new(""), &self.entries)?;
-        let left_out = std::mem::take(&mut packing.left_out);
-        let finished = packing
+            .map_err(|errno| packer.read_error(Path::new(""), errno.into()))?;
+        packer.add_all(&root, Path::new(""), &self.entries)?;
+        let left_out = std::mem::take(&mut packer.left_out);
+        let finished = packer
             .builder
             .into_inner()
             .and_then(Frames::finish)
@@ -182,7 +182,7 @@ struct Frames {
     file: CountedFile,
     compressor: zstd::bulk::Compressor<'static>,
     /// The content of the current frame.
-    held: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl Frames {
@@ -190,7 +190,7 @@ impl Frames {
         Ok(Self {
             file,
             compressor: zstd::bulk::Compressor::new(COMPRESSION_LEVEL)?,
-            held: Vec::new(),
+            buffer: Vec::new(),
         })
     }
 
@@ -198,15 +198,15 @@ impl Frames {
     fn begin_at(&mut self, path: &Path) -> io::Result<()> {
         let bytes = path.as_os_str().as_bytes().iter();
         let sum = bytes.fold(0_u8, |sum, byte| sum.wrapping_add(*byte));
-        match self.held.len() >= FRAME_MIN_BYTES && sum.is_multiple_of(FRAME_BEGINNERS) {
+        match self.buffer.len() >= FRAME_MIN_BYTES && sum.is_multiple_of(FRAME_START_ODDS) {
             true => self.end_frame(),
             false => Ok(()),
         }
     }
 
     fn end_frame(&mut self) -> io::Result<()> {
-        let frame = self.compressor.compress(&self.held)?;
-        self.held.clear();
+        let frame = self.compressor.compress(&self.buffer)?;
+        self.buffer.clear();
         self.file.write_all(&frame)
     }
 
@@ -218,13 +218,13 @@ impl Frames {
 
 impl Write for Frames {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let room = FRAME_MAX_BYTES.saturating_sub(self.held.len());
-        let taken = bytes.len().min(room);
-        self.held.extend_from_slice(&bytes[..taken]);
-        if self.held.len() >= FRAME_MAX_BYTES {
+        let space = FRAME_MAX_BYTES.saturating_sub(self.buffer.len());
+        let count = bytes.len().min(space);
+        self.buffer.extend_from_slice(&bytes[..count]);
+        if self.buffer.len() >= FRAME_MAX_BYTES {
             self.end_frame()?;
         }
-        Ok(taken)
+        Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -232,22 +232,27 @@ impl Write for Frames {
     }
 }
 
-struct Packing<'a> {
+struct Packer<'a> {
     contents: &'a Contents,
     out: &'a Path,
     /// Files that are skipped because they change all the time.
     skipped: &'a BTreeSet<PathBuf>,
     progress: &'a dyn Fn(u64),
     done: u64,
-    left_out: Vec<LeftOut>,
+    left_out: Vec<SkippedFile>,
     buffer: Vec<u8>,
     builder: Builder<Frames>,
 }
 
-impl Packing<'_> {
-    fn add_all(&mut self, parent: &OwnedFd, inside: &Path, entries: &[Entry]) -> Result<(), Stop> {
+impl Packer<'_> {
+    fn add_all(
+        &mut self,
+        parent: &OwnedFd,
+        relative: &Path,
+        entries: &[Entry],
+    ) -> Result<(), Stop> {
         for entry in entries {
-            let path = inside.join(&entry.name);
+            let path = relative.join(&entry.name);
             self.builder
                 .get_mut()
                 .begin_at(&path)
@@ -263,7 +268,7 @@ impl Packing<'_> {
                         self.append(&mut header, &path, &[])?;
                         self.add_all(&directory, &path, entries)?;
                     }
-                    Err(errno) => self.not_opened(path, errno)?,
+                    Err(errno) => self.on_open_error(path, errno)?,
                 },
                 EntryKind::Link { modified, target } => self.add_link(&path, *modified, target)?,
                 EntryKind::File { .. } => self.add_file(parent, &entry.name, path)?,
@@ -286,20 +291,20 @@ impl Packing<'_> {
 
     fn add_file(&mut self, parent: &OwnedFd, name: &OsStr, path: PathBuf) -> Result<(), Stop> {
         if self.skipped.contains(&path) {
-            self.leave_out(path, Reason::Changing);
+            self.skip(path, Reason::Changing);
             return Ok(());
         }
         // Non-blocking: if the file has been replaced by a pipe, opening it would wait for the other end.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = match openat(parent, name, flags, Mode::empty()) {
             Ok(file) => File::from(file),
-            Err(errno) => return Ok(self.not_opened(path, errno)?),
+            Err(errno) => return Ok(self.on_open_error(path, errno)?),
         };
         let metadata = file
             .metadata()
             .map_err(|source| self.read_error(&path, source))?;
         if !metadata.is_file() {
-            self.leave_out(path, Reason::Vanished);
+            self.skip(path, Reason::Vanished);
             return Ok(());
         }
         let mode = metadata.permissions().mode();
@@ -377,20 +382,20 @@ impl Packing<'_> {
         header
     }
 
-    fn not_opened(&mut self, path: PathBuf, errno: Errno) -> Result<(), PackError> {
+    fn on_open_error(&mut self, path: PathBuf, errno: Errno) -> Result<(), PackError> {
         if !is_gone(errno) {
             return Err(self.read_error(&path, errno.into()));
         }
-        self.leave_out(path, Reason::Vanished);
+        self.skip(path, Reason::Vanished);
         Ok(())
     }
 
-    fn leave_out(&mut self, path: PathBuf, reason: Reason) {
-        self.left_out.push(LeftOut { path, reason });
+    fn skip(&mut self, path: PathBuf, reason: Reason) {
+        self.left_out.push(SkippedFile { path, reason });
     }
 
-    fn read_error(&self, inside: &Path, source: io::Error) -> PackError {
-        read_error(&self.contents.directory, inside, source)
+    fn read_error(&self, relative: &Path, source: io::Error) -> PackError {
+        read_error(&self.contents.directory, relative, source)
     }
 }
 

@@ -48,7 +48,7 @@ impl Rules {
         for (index, line) in text(content).lines().enumerate() {
             let reason = if line.contains(char::REPLACEMENT_CHARACTER) {
                 "is not UTF-8 text"
-            } else if builder.add_line(None, &without_braces(line)).is_err() {
+            } else if builder.add_line(None, &escape_braces(line)).is_err() {
                 "is not a valid gitignore pattern"
             } else {
                 continue;
@@ -86,10 +86,10 @@ impl Rules {
     /// the caller must handle.
     pub(super) fn verdict(&self, path: &Path, is_directory: bool) -> Verdict {
         for file in self.files.iter().rev() {
-            let Ok(inside) = path.strip_prefix(&file.directory) else {
+            let Ok(relative) = path.strip_prefix(&file.directory) else {
                 continue;
             };
-            match file.patterns.matched(inside, is_directory) {
+            match file.patterns.matched(relative, is_directory) {
                 Match::None => {}
                 Match::Ignore(_) => return Verdict::Ignored,
                 Match::Whitelist(_) => return Verdict::Wanted,
@@ -118,7 +118,7 @@ fn text(content: &[u8]) -> String {
 }
 
 /// Escapes braces, because the library supports `{a,b}`, but git does not.
-fn without_braces(line: &str) -> String {
+fn escape_braces(line: &str) -> String {
     let mut escaped = String::with_capacity(line.len());
     let mut is_escaped = false;
     for character in line.chars() {

@@ -184,12 +184,12 @@ fn unpack_into(
     let mut layout = Layout::new(destination, limits)?;
     while let Some(entry) = archive.next_entry()? {
         match &entry.kind {
-            EntryKind::Directory => layout.add_directory(&entry.path, entry.looks)?,
+            EntryKind::Directory => layout.add_directory(&entry.path, entry.metadata)?,
             EntryKind::File { size } => {
-                let file = layout.add_file(&entry.path, entry.looks, *size)?;
-                let path = layout.on_disk(&entry.path);
+                let file = layout.add_file(&entry.path, entry.metadata, *size)?;
+                let path = layout.disk_path(&entry.path);
                 archive.copy_content(*size, &file, &path)?;
-                file.set_modified(entry.looks.modified())
+                file.set_modified(entry.metadata.modified())
                     .map_err(|source| UnpackError::write(path, source))?;
             }
             EntryKind::SymbolicLink { target } => layout.add_symbolic_link(&entry.path, target)?,

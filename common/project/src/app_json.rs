@@ -11,7 +11,7 @@ use crate::draft::database::Database;
 
 const FILE: &str = "app.json";
 /// Keys without an equivalent in a manifest, or with a different one.
-const UNCARRIED: [(&str, &str); 4] = [
+const UNSUPPORTED: [(&str, &str); 4] = [
     (
         "scripts",
         "run a command with `pm run APP -- COMMAND`, or before each release with `application.release`",
@@ -40,7 +40,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         .flatten()
     {
         let value = match value.as_object() {
-            Some(told) => told.get("value"),
+            Some(declared) => declared.get("value"),
             None => Some(value),
         };
         match value {
@@ -51,15 +51,15 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
                 draft.set(name, value.to_string());
             }
             Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => draft.warn(format!( "{}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with --generate for a random value",
-                place(&text, name)
+                locate(&text, name)
             )),
         }
     }
     let formation = all.get("formation").and_then(Value::as_object);
     for process in &mut draft.processes {
         let mut formation = formation.into_iter().flatten();
-        let told = formation.find(|(name, _)| label(name) == process.name);
-        let quantity = told.and_then(|(_, told)| told.get("quantity"));
+        let declared = formation.find(|(name, _)| label(name) == process.name);
+        let quantity = declared.and_then(|(_, declared)| declared.get("quantity"));
         let quantity = quantity.and_then(|number| {
             number
                 .as_u64()
@@ -70,7 +70,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         }
     }
     add_crons(&all, draft);
-    add_addons(&all, &place(&text, "addons"), draft);
+    add_addons(&all, &locate(&text, "addons"), draft);
     // Such settings choose SQLite here, whatever the variables say.
     let ignores_url = settings_with(source, "\"DYNO\"").is_some()
         || ["DATABASE_URL", "dj_database_url", "django_heroku", "env.db"]
@@ -80,21 +80,21 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         for database in draft
             .databases
             .iter_mut()
-            .filter(|one| one.why.starts_with(FILE))
+            .filter(|one| one.reason.starts_with(FILE))
         {
             database.is_used = false;
         }
     }
-    for (key, why) in UNCARRIED {
+    for (key, reason) in UNSUPPORTED {
         if all.contains_key(key) {
-            let place = place(&text, key);
-            draft.notice(format!("{place}: `{key}` is not carried over: {why}"));
+            let location = locate(&text, key);
+            draft.notice(format!("{location}: `{key}` is not carried over: {reason}"));
         }
     }
 }
 
 /// Add-ons are written `heroku-postgresql:essential-0`, or `{"plan": …, "as": "PREFIX"}`.
-fn add_addons(all: &Map<String, Value>, why: &str, draft: &mut Draft) {
+fn add_addons(all: &Map<String, Value>, reason: &str, draft: &mut Draft) {
     for addon in all
         .get("addons")
         .and_then(Value::as_array)
@@ -107,38 +107,41 @@ fn add_addons(all: &Map<String, Value>, why: &str, draft: &mut Draft) {
             .unwrap_or_default();
         let product = plan.split(':').next().unwrap_or_default();
         if product == "scheduler" {
-            draft.notice(format!("{why}: the jobs of the add-on `scheduler` are not in the project: add them with `pm cron add APP`"));
+            draft.notice(format!("{reason}: the jobs of the add-on `scheduler` are not in the project: add them with `pm cron add APP`"));
             continue;
         }
         let Some(plugin) = Database::plugin_of(product) else {
-            draft.warn(format!("{why}: the add-on `{product}` does not exist here: set its variables with `pm env set APP`"));
+            draft.warn(format!("{reason}: the add-on `{product}` does not exist here: set its variables with `pm env set APP`"));
             continue;
         };
-        let usual = if plugin == REDIS { "cache" } else { "db" };
+        let default_name = if plugin == REDIS { "cache" } else { "db" };
         let prefix = addon.get("as").and_then(Value::as_str);
-        let is_taken = draft.databases.iter().any(|other| other.name == usual);
+        let is_taken = draft
+            .databases
+            .iter()
+            .any(|other| other.name == default_name);
         let mut database = Database::new(
             if is_taken {
                 prefix.unwrap_or(product)
             } else {
-                usual
+                default_name
             },
             plugin,
-            why,
+            reason,
         );
-        let own = match product {
+        let addon_prefix = match product {
             "cleardb" => Some("CLEARDB_DATABASE".to_owned()),
             _ if product.starts_with("heroku-") => None,
             _ => Some(product.to_ascii_uppercase().replace('-', "_")),
         };
-        if let Some(prefix) = prefix.or(own.as_deref()) {
+        if let Some(prefix) = prefix.or(addon_prefix.as_deref()) {
             database.set(&format!("{prefix}_URL"), "{url}");
         }
         // A compose file may have named the same database.
         match draft
             .databases
             .iter_mut()
-            .find(|other| other.plugin == plugin && !other.why.starts_with(FILE))
+            .find(|other| other.plugin == plugin && !other.reason.starts_with(FILE))
         {
             Some(same) => {
                 same.env.extend(database.env);
@@ -150,7 +153,7 @@ fn add_addons(all: &Map<String, Value>, why: &str, draft: &mut Draft) {
 }
 
 /// The file, with the first line that contains a key. JSON parsers do not report lines.
-fn place(text: &str, key: &str) -> String {
+fn locate(text: &str, key: &str) -> String {
     let key = Value::from(key).to_string();
     let line = text.lines().position(|line| line.contains(&key));
     let line = line.map_or(1, |line| line.saturating_add(1));
@@ -171,7 +174,7 @@ fn add_crons(all: &Map<String, Value>, draft: &mut Draft) {
             process.crons.push(Cron {
                 runspec: runspec.to_owned(),
                 command: command.to_owned(),
-                why: FILE.to_owned(),
+                reason: FILE.to_owned(),
             });
         }
     }

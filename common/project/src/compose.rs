@@ -10,12 +10,12 @@ mod variables;
 use std::rc::Rc;
 
 use common::launch::quoted;
-use common::manifest::foreign;
+use common::manifest::parse_foreign;
 use common::manifest::service::POSTGRES;
 use common::manifest::tree::{Entry, Node};
 
 use super::Source;
-use super::docker::{USUAL_PORT, with_port};
+use super::docker::{DEFAULT_PORT, with_port};
 use super::draft::{Draft, Process, Program, WEB};
 use crate::draft::database::Database;
 
@@ -33,7 +33,7 @@ pub(super) const FILES: [&str; 4] = [
 const DIVIO_URL: &str = "DEFAULT_DATABASE_DSN";
 
 /// Keys that have no meaning here, or whose effect is automatic.
-const NEEDLESS: [&str; 17] = [
+const IGNORED_KEYS: [&str; 17] = [
     "build",
     "image",
     "command",
@@ -58,7 +58,8 @@ fn load(source: &Source<'_>) -> Option<(&'static str, Result<Rc<Node>, String>)>
     let (file, text) = FILES
         .iter()
         .find_map(|file| Some((*file, source.text(file)?)))?;
-    let root = foreign(&text).map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message));
+    let root =
+        parse_foreign(&text).map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message));
     Some((file, root.map(|(root, _)| root)))
 }
 
@@ -71,9 +72,9 @@ fn services_of(root: &Node) -> &[Entry] {
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let (file, root) = match load(source) {
         Some((file, Ok(root))) => (file, root),
-        Some((_, Err(why))) => {
-            draft.warn(format!("{why}, so the file is left out"));
-            draft.waiting = Some((Vec::new(), why));
+        Some((_, Err(reason))) => {
+            draft.warn(format!("{reason}, so the file is left out"));
+            draft.pending_workers = Some((Vec::new(), reason));
             return;
         }
         None => return,
@@ -84,16 +85,16 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         .processes
         .iter()
         .position(|process| process.name == WEB);
-    let image = image.map(|place| draft.processes.remove(place));
+    let image = image.map(|directory| draft.processes.remove(directory));
     for entry in services {
         let (name, service) = (entry.key.as_str(), &*entry.value);
-        let why = format!("{file}:{}", entry.place.line);
+        let reason = format!("{file}:{}", entry.position.line);
         if service.get("build").is_none() {
             continue;
         }
-        if let Some(place) = other_directory(service) {
+        if let Some(directory) = other_directory(service) {
             draft.warn(format!(
-                "{why}: `{name}` is built from `{place}`: deploy that directory as a separate application"
+                "{reason}: `{name}` is built from `{directory}`: deploy that directory as a separate application"
             ));
             continue;
         }
@@ -102,21 +103,26 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         // A service that mounts the developer's directory is for development, and so is its command.
         if mounted.any(|volume| volume.starts_with(".:") || volume.starts_with("./:")) {
             draft.notice(format!(
-                "{why}: `{name}` mounts the developer's directory, so its command and variables are for development, and are left out"
+                "{reason}: `{name}` mounts the developer's directory, so its command and variables are for development, and are left out"
             ));
             continue;
         }
         for other in service.entries() {
-            if !NEEDLESS.contains(&other.key.as_str()) {
+            if !IGNORED_KEYS.contains(&other.key.as_str()) {
                 draft.notice(format!(
                     "{file}:{}: `{}` of `{name}` is not carried over",
-                    other.place.line, other.key
+                    other.position.line, other.key
                 ));
             }
         }
-        add_service(NamedService { name, service }, image.as_ref(), &why, draft);
+        add_service(
+            NamedService { name, service },
+            image.as_ref(),
+            &reason,
+            draft,
+        );
     }
-    settle_web(file, services, image, draft);
+    ensure_web(file, services, image, draft);
 }
 
 /// Adds only the databases of the file, if it exists.
@@ -133,28 +139,28 @@ pub(super) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
 }
 
 /// Makes sure that the workers do not run without the service that gets the requests.
-fn settle_web(file: &str, services: &[Entry], image: Option<Process>, draft: &mut Draft) {
+fn ensure_web(file: &str, services: &[Entry], image: Option<Process>, draft: &mut Draft) {
     let public = services
         .iter()
         .find(|entry| entry.value.get("build").is_some() && is_public(&entry.value));
-    if draft.lacks_processes() {
+    if draft.has_no_processes() {
         draft.processes.extend(image);
     } else if let Some(public) =
         public.filter(|_| draft.processes.iter().all(|process| process.is_worker))
     {
-        let why = format!(
+        let reason = format!(
             "{file}:{}: no file says which program `{}` runs in production: write a Procfile with a line such as `web: COMMAND`",
-            public.place.line, public.key
+            public.position.line, public.key
         );
-        draft.waiting = Some((std::mem::take(&mut draft.processes), why));
+        draft.pending_workers = Some((std::mem::take(&mut draft.processes), reason));
         draft.processes.extend(image);
     }
 }
 
 /// Adds the workers of a file whose web service was left out, if another file has named its program since.
-pub(super) fn add_waiting_workers(draft: &mut Draft) {
-    match draft.waiting.take() {
-        Some((_, why)) if draft.lacks_processes() => draft.refuse(why),
+pub(super) fn add_pending_workers(draft: &mut Draft) {
+    match draft.pending_workers.take() {
+        Some((_, reason)) if draft.has_no_processes() => draft.refuse(reason),
         Some((workers, _)) => draft.processes.extend(workers),
         None => {}
     }
@@ -173,14 +179,14 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
         let Some(image) = entry.value.get("image").and_then(Node::text) else {
             continue;
         };
-        let (name, why) = (&entry.key, format!("{file}:{}", entry.place.line));
+        let (name, reason) = (&entry.key, format!("{file}:{}", entry.position.line));
         let product = image
             .rsplit('/')
             .next()
             .and_then(|name| name.split([':', '@']).next())
             .unwrap_or_default();
         let Some(plugin) = Database::plugin_of(product) else {
-            let text = format!("{why}: `{name}` ({image}) does not run here");
+            let text = format!("{reason}: `{name}` ({image}) does not run here");
             // The image of the project itself is replaced by its source.
             if own_images.contains(&image) || draft.name.eq_ignore_ascii_case(product) {
                 draft.notice(text);
@@ -191,13 +197,13 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
         };
         let mut database = Database {
             is_used: false,
-            ..Database::new(name, plugin, &why)
+            ..Database::new(name, plugin, &reason)
         };
-        for own in built
+        for built_service in built
             .iter()
             .filter(|entry| other_directory(&entry.value).is_none())
         {
-            database.adopt(&variables(own.value.get("environment")));
+            database.adopt(&variables(built_service.value.get("environment")));
         }
         if database
             .env
@@ -206,7 +212,7 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
             .count()
             > 1
         {
-            draft.warn(format!("{why}: all URLs of `{name}` lead to one database, even if they named several: clearing one clears all"));
+            draft.warn(format!("{reason}: all URLs of `{name}` lead to one database, even if they named several: clearing one clears all"));
         }
         if plugin == POSTGRES
             && source
@@ -217,7 +223,7 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
             database.is_used = true;
         }
         if ["postgis", "pgvector"].contains(&product) {
-            draft.warn(format!("{why}: `{name}` needs an extension: run `pm init`, and list it under `extensions` of the service"));
+            draft.warn(format!("{reason}: `{name}` needs an extension: run `pm init`, and list it under `extensions` of the service"));
         }
         draft.databases.push(database);
     }
@@ -226,11 +232,11 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
 /// The directory that a service is built from, unless that is the project's own.
 fn other_directory(service: &Node) -> Option<&str> {
     let built = service.get("build")?;
-    let place = built
+    let directory = built
         .text()
         .or_else(|| built.get("context")?.text())?
         .trim_start_matches("./");
-    (!["", "."].contains(&place)).then_some(place)
+    (!["", "."].contains(&directory)).then_some(directory)
 }
 
 fn is_public(service: &Node) -> bool {
@@ -247,7 +253,7 @@ struct NamedService<'a> {
 fn add_service(
     NamedService { name, service }: NamedService<'_>,
     image: Option<&Process>,
-    why: &str,
+    reason: &str,
     draft: &mut Draft,
 ) {
     let port = port(service);
@@ -256,10 +262,12 @@ fn add_service(
         .map(|node| with_port(&command(node), &port).0);
     let named = named.map(Program::Shell);
     let Some(program) = named.or_else(|| Some(image?.program.clone())) else {
-        draft.warn(format!("{why}: `{name}` has no command, and is left out"));
+        draft.warn(format!(
+            "{reason}: `{name}` has no command, and is left out"
+        ));
         return;
     };
-    let mut process = Process::new(name, program, why);
+    let mut process = Process::new(name, program, reason);
     if let Some(image) = image.filter(|_| service.get("command").is_none() && is_public(service)) {
         process.keys.clone_from(&image.keys);
     }
@@ -270,7 +278,7 @@ fn add_service(
                 process.env.insert(name, value);
             }
             _ if draft.databases.iter().any(|database| database.env.contains_key(&name)) => {}
-            _ => draft.warn(format!( "{why}: `{name}` comes from the developer's environment: set it with `pm env set APP {name}`"
+            _ => draft.warn(format!( "{reason}: `{name}` comes from the developer's environment: set it with `pm env set APP {name}`"
             )),
         }
     }
@@ -283,7 +291,7 @@ fn port(service: &Node) -> String {
     let first = ports.and_then(|ports| ports.items().first());
     let first = first.and_then(|port| port.text().or_else(|| port.get("target")?.text()));
     let port = first.and_then(|port| port.split('/').next()?.rsplit(':').next());
-    port.unwrap_or(USUAL_PORT).to_owned()
+    port.unwrap_or(DEFAULT_PORT).to_owned()
 }
 
 /// A command for a shell: text is one already, and the words of a list are quoted.

@@ -18,8 +18,8 @@ pub(super) fn add(
     let files = text.lines().filter_map(|line| {
         let line = line.trim();
         let (before, after) = line.split_once("crontab ")?;
-        let is_remark = before.trim_start().starts_with('#');
-        (!is_remark).then(|| {
+        let is_comment = before.trim_start().starts_with('#');
+        (!is_comment).then(|| {
             after
                 .trim_start()
                 .split([' ', '\t', ';', '&', '|', ')', '>'])
@@ -55,19 +55,19 @@ pub(super) fn add(
 
 fn read(file: &str, text: &str, draft: &mut Draft, process: &mut Process) {
     for (number, line) in (1..).zip(text.lines()) {
-        let (line, why) = (line.trim(), format!("{file}:{number}"));
+        let (line, reason) = (line.trim(), format!("{file}:{number}"));
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let fields = if line.starts_with('@') { 1 } else { 5 };
         let Some((runspec, command)) = split(line, fields) else {
             // MAILTO, PATH and the like. Output is kept anyway, and commands get the variables of their type.
-            draft.notice(format!("{why}: `{line}` is not carried over"));
+            draft.notice(format!("{reason}: `{line}` is not carried over"));
             continue;
         };
         if Schedule::parse(&runspec).is_err() {
             draft.notice(format!(
-                "{why}: `{runspec}` is not a schedule here; put commands that run at each start under `startup`"
+                "{reason}: `{runspec}` is not a schedule here; put commands that run at each start under `startup`"
             ));
             continue;
         }
@@ -76,7 +76,7 @@ fn read(file: &str, text: &str, draft: &mut Draft, process: &mut Process) {
         process.crons.push(Cron {
             runspec,
             command,
-            why,
+            reason,
         });
     }
 }

@@ -4,20 +4,20 @@ use super::draft::Draft;
 use super::{Source, docker, procfile};
 
 /// The files that Divio's tools write.
-const MARKS: [&str; 3] = [".divio/config.json", ".aldryn", "app.flavour"];
+const MARKERS: [&str; 3] = [".divio/config.json", ".aldryn", "app.flavour"];
 
 /// The port to which Divio sent requests, whatever the image exposes.
 const PORT: u16 = 80;
 
 /// The draft for a project of Divio; none for other projects.
 pub(super) fn draft(name: &str, source: &Source<'_>) -> Option<Draft> {
-    if !source.has(docker::FILE) || !MARKS.iter().any(|file| source.has_anywhere(file)) {
+    if !source.has(docker::FILE) || !MARKERS.iter().any(|file| source.has_anywhere(file)) {
         return None;
     }
     let mut draft = crate::built_image::draft(name, source);
     draft.processes.last_mut()?.keys.insert("port", PORT.into());
-    let mut of_procfile = Draft::new(name);
-    procfile::add(source, &mut of_procfile);
-    draft.release = of_procfile.release;
+    let mut procfile_draft = Draft::new(name);
+    procfile::add(source, &mut procfile_draft);
+    draft.release = procfile_draft.release;
     Some(draft)
 }

@@ -14,11 +14,11 @@ use common::manifest::runtime;
 
 use super::Source;
 use super::draft::{Draft, Language, Program};
-use super::version::single;
-use crate::draft::write::taking_over;
+use super::version::significant_part;
+use crate::draft::write::with_exec;
 
 pub(super) use command::with_port;
-use command::{carried, shell};
+use command::{shell, translate_run};
 use file::{Instruction, expand, read, variables};
 use layout::Layout;
 
@@ -36,7 +36,7 @@ const IMAGES: [(&str, &str, usize); 9] = [
     ("composer", runtime::PHP, 2),
 ];
 /// The port for an application that does not name one.
-pub(super) const USUAL_PORT: &str = "80";
+pub(super) const DEFAULT_PORT: &str = "80";
 /// Creates the virtual environment for Python packages.
 const ENVIRONMENT: &str = "python -m venv .venv";
 
@@ -67,38 +67,38 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
     let mut layout = Layout::of(&instructions, draft);
-    known.insert("HOME".to_owned(), layout.here.clone());
+    known.insert("HOME".to_owned(), layout.sandbox_root.clone());
     known.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
     draft.language = Some(language);
     draft.is_translated = true;
     for instruction in &instructions {
-        carry(instruction, &mut layout, &mut known, source, draft);
+        translate(instruction, &mut layout, &mut known, source, draft);
     }
     let exposed = instructions.iter().rev().find(|one| one.name == "EXPOSE");
     let port = exposed.and_then(|one| one.rest.split('/').next());
     let port = port.map(|port| expand(port, &known));
     let (text, has_port) = with_port(
-        &layout.moved(&program.rest),
-        port.as_deref().unwrap_or(USUAL_PORT),
+        &layout.rewrite_paths(&program.rest),
+        port.as_deref().unwrap_or(DEFAULT_PORT),
     );
-    let why = format!("{FILE}:{}", program.line);
+    let reason = format!("{FILE}:{}", program.line);
     let fixed = port
         .as_deref()
-        .unwrap_or(USUAL_PORT)
+        .unwrap_or(DEFAULT_PORT)
         .trim()
         .parse::<u16>()
         .ok()
         .filter(|_| !has_port && exposed.is_some() && source.may_fix_port());
     if !has_port && fixed.is_none() {
         draft.notice(format!(
-            "{why} does not say which port it listens on: here the number is in PORT, and differs each time"
+            "{reason} does not say which port it listens on: here the number is in PORT, and differs each time"
         ));
     }
-    let text = match layout.place() {
-        Some(place) => format!("cd {} && {}", quoted(&place), taking_over(&text)),
+    let text = match layout.working_dir() {
+        Some(location) => format!("cd {} && {}", quoted(&location), with_exec(&text)),
         None => text,
     };
-    draft.serve(Program::Shell(text), &why);
+    draft.serve(Program::Shell(text), &reason);
     if let Some((port, process)) = fixed.zip(draft.processes.last_mut()) {
         process.keys.insert("port", port.into());
     }
@@ -125,60 +125,60 @@ pub(super) fn add_command(source: &Source<'_>, draft: &mut Draft) {
             .iter()
             .rfind(|one| one.name == "EXPOSE")
             .and_then(|one| one.rest.split('/').next());
-        let (text, _) = with_port(&command.rest, port.unwrap_or(USUAL_PORT));
+        let (text, _) = with_port(&command.rest, port.unwrap_or(DEFAULT_PORT));
         draft.serve(Program::Shell(text), &format!("{FILE}:{}", command.line));
     }
 }
 
 /// Carries over an instruction, or reports why not.
-fn carry(
+fn translate(
     Instruction { name, rest, line }: &Instruction,
     layout: &mut Layout,
     known: &mut BTreeMap<String, String>,
     source: &Source<'_>,
     draft: &mut Draft,
 ) {
-    let why = format!("{FILE}:{line}");
+    let reason = format!("{FILE}:{line}");
     match name.as_str() {
         "ARG" | "ENV" => {
             for (variable, value) in variables(rest) {
-                let value = layout.moved(&expand(&value, known));
+                let value = layout.rewrite_paths(&expand(&value, known));
                 if name == "ENV" {
                     draft.set(&variable, value.clone());
                 }
                 known.insert(variable, value);
             }
         }
-        "WORKDIR" => layout.go_to(&expand(rest, known)),
+        "WORKDIR" => layout.change_dir(&expand(rest, known)),
         "RUN" => {
             let is_python = draft
                 .language
                 .as_ref()
                 .is_some_and(|one| one.plugin == runtime::PYTHON);
             let has_environment = draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
-            let text = layout.moved(&shell(rest));
+            let text = layout.rewrite_paths(&shell(rest));
             if is_python && !has_environment && text.contains("pip") {
-                draft.prepare(ENVIRONMENT, &why);
+                draft.prepare(ENVIRONMENT, &reason);
             }
-            let (command, is_whole) = carried(&text);
-            if !is_whole {
+            let (command, is_complete) = translate_run(&text);
+            if !is_complete {
                 draft.is_translated = false;
                 draft.notice(format!(
-                    "{why} changes the system (`{}`), but programs use the system of the nodes: install it there",
+                    "{reason} changes the system (`{}`), but programs use the system of the nodes: install it there",
                     rest.chars().take(80).collect::<String>()
                 ));
             }
             if let Some(command) = command {
-                draft.prepare(layout.inside(&command), &why);
+                draft.prepare(layout.in_working_dir(&command), &reason);
             }
         }
-        "COPY" | "ADD" => copy::add(rest, layout, source, draft, &why),
+        "COPY" | "ADD" => copy::add(rest, layout, source, draft, &reason),
         "VOLUME" => {
             draft.is_translated = false;
-            draft.notice(format!( "{why}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`" ));
+            draft.notice(format!( "{reason}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`" ));
         }
         "HEALTHCHECK" => draft.notice(format!(
-            "{why}: write `health: {{path: …}}` in the manifest"
+            "{reason}: write `health: {{path: …}}` in the manifest"
         )),
         _ => {}
     }
@@ -194,7 +194,7 @@ fn language(image: &str, line: usize) -> Option<Language> {
     let (_, plugin, numbers) = IMAGES.iter().find(|(official, _, _)| *official == name)?;
     // `alpine3.18` is the system's version, not the language's.
     let is_version = tag.starts_with(|first: char| first.is_ascii_digit());
-    let version = single(tag, *numbers).filter(|_| is_version);
+    let version = significant_part(tag, *numbers).filter(|_| is_version);
     let version = version.unwrap_or_else(|| runtime::LATEST.to_owned());
     Some(Language::new(plugin, version, &format!("{FILE}:{line}")))
 }
@@ -205,11 +205,11 @@ fn last(instructions: &[Instruction]) -> Option<Instruction> {
     let (entry, command) = (find("ENTRYPOINT"), find("CMD"));
     let words = [entry, command].into_iter().flatten();
     let text: Vec<String> = words.map(|one| shell(&one.rest)).collect();
-    let place = command.or(entry)?;
+    let origin = command.or(entry)?;
     Some(Instruction {
-        name: place.name.clone(),
+        name: origin.name.clone(),
         rest: text.join(" "),
-        line: place.line,
+        line: origin.line,
     })
 }
 

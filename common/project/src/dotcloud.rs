@@ -11,7 +11,7 @@ mod data;
 mod run;
 mod service;
 
-use common::manifest::foreign;
+use common::manifest::parse_foreign;
 
 use super::draft::{Command, Draft};
 use super::{Source, Unknown};
@@ -20,10 +20,10 @@ use service::{Service, ServiceKind};
 /// The file, its original name, and a name that dotCloud never read, although people used it.
 pub(super) const FILES: [&str; 3] = ["dotcloud.yml", "dotcloud_build.yml", "dotcloud.yaml"];
 /// Moves the source to where the old platform had it. The layer of Debian packages stays.
-pub(super) fn move_source(draft: &mut Draft, to: &str, why: &str) {
-    draft.prepare("shopt -s dotglob extglob", why);
+pub(super) fn move_source(draft: &mut Draft, to: &str, reason: &str) {
+    draft.prepare("shopt -s dotglob extglob", reason);
     let command = format!("mkdir .{to}; mv !(.{to}|.pm-apt|manifest.y*) .{to}; mv .{to} {to}");
-    draft.prepare(command, why);
+    draft.prepare(command, reason);
 }
 
 /// Adds the content of a `dotcloud.yml` and returns its name; none if there is no such file.
@@ -37,14 +37,15 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'sta
     else {
         return Ok(None);
     };
-    let refused = |line: u32, why: &str| Unknown(format!("{file}:{line}: {why}"));
-    let (root, oddities) = foreign(&text).map_err(|fault| refused(fault.line, &fault.message))?;
-    for fault in oddities {
+    let refused = |line: u32, reason: &str| Unknown(format!("{file}:{line}: {reason}"));
+    let (root, warnings) =
+        parse_foreign(&text).map_err(|fault| refused(fault.line, &fault.message))?;
+    for fault in warnings {
         draft.notice(format!("{file}:{}: {}", fault.line, fault.message));
     }
     if root.entries().is_empty() {
         return Err(refused(
-            root.place.line,
+            root.position.line,
             "expected a service such as `www: {type: python}`",
         ));
     }
@@ -53,12 +54,12 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'sta
         if service::KEYS.contains(&entry.key.as_str()) && entry.value.get("type").is_none() {
             draft.notice(format!(
                 "{file}:{}: `{}` belongs in a service; dotCloud ignored it here",
-                entry.place.line, entry.key
+                entry.position.line, entry.key
             ));
             continue;
         }
         let service = Service::read(file, entry, source, draft);
-        services.extend(service.map_err(|(line, why)| refused(line, &why))?);
+        services.extend(service.map_err(|(line, reason)| refused(line, &reason))?);
     }
     draft.home = Some("/home/dotcloud".to_owned());
     move_source(draft, "code", file);
@@ -69,7 +70,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'sta
         .find(|one| !matches!(one.kind, ServiceKind::Data(_)))
     {
         // For commands that run before the type starts, or next to it.
-        draft.prepare(format!("ln -s {} current", first.directory), &first.why);
+        draft.prepare(format!("ln -s {} current", first.directory), &first.reason);
     }
     build::add(&services, source, draft);
     for service in &services {
@@ -79,7 +80,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'sta
             run::add(service, source, draft);
         }
     }
-    if draft.lacks_processes() {
+    if draft.has_no_processes() {
         return Err(Unknown(format!(
             "{file} has no service with a program that can run here: write a manifest.yml yourself, because `pm init` cannot"
         )));
@@ -91,11 +92,11 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'sta
 fn program(command: &str, service: &Service, source: &Source<'_>) -> String {
     let first = command.split_whitespace().next().unwrap_or_default();
     let is_file = !first.contains('/') && source.has(&format!("{}{first}", service.base));
-    let place = if is_file { "./" } else { "" };
-    format!("{place}{command}")
+    let prefix = if is_file { "./" } else { "" };
+    format!("{prefix}{command}")
 }
 
 /// A command that runs in a certain directory.
-fn inside(directory: &str, command: &str, why: &str) -> Command {
-    Command::new(format!("(cd {directory} && {command})"), why)
+fn in_directory(directory: &str, command: &str, reason: &str) -> Command {
+    Command::new(format!("(cd {directory} && {command})"), reason)
 }

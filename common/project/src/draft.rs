@@ -42,7 +42,7 @@ pub(super) struct Draft {
     /// Variables for all processes.
     pub(super) env: BTreeMap<String, String>,
     /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
-    pub(super) waiting: Option<(Vec<Process>, String)>,
+    pub(super) pending_workers: Option<(Vec<Process>, String)>,
     /// Why the project cannot be deployed as it is.
     pub(super) refusal: Option<String>,
     /// Notices about something that the application probably cannot run without.
@@ -56,7 +56,7 @@ pub(super) struct Language {
     pub(super) plugin: &'static str,
     pub(super) version: String,
     /// The file that it comes from.
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
 /// A command for a shell.
@@ -64,7 +64,7 @@ pub(super) struct Language {
 pub(super) struct Command {
     pub(super) text: String,
     /// The file that it comes from.
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
 /// An instance type.
@@ -73,7 +73,7 @@ pub(super) struct Process {
     pub(super) name: String,
     pub(super) program: Program,
     /// The file that it comes from.
-    pub(super) why: String,
+    pub(super) reason: String,
     /// The number of instances; none if only `pm scale` sets it.
     pub(super) quantity: Option<u32>,
     /// True for processes that get no requests.
@@ -100,7 +100,7 @@ pub(super) struct Cron {
     pub(super) runspec: String,
     pub(super) command: String,
     /// The file that it comes from.
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
 /// The program of a process.
@@ -124,11 +124,11 @@ pub(super) const WEB: &str = "web";
 
 impl Process {
     /// A type with defaults for everything else.
-    pub(super) fn new(name: &str, program: Program, why: &str) -> Self {
+    pub(super) fn new(name: &str, program: Program, reason: &str) -> Self {
         Self {
             name: label(name),
             program,
-            why: why.to_owned(),
+            reason: reason.to_owned(),
             quantity: None,
             is_worker: false,
             language: None,
@@ -141,39 +141,39 @@ impl Process {
     }
 
     /// Adds a command that runs before each start.
-    pub(super) fn startup(&mut self, text: impl Into<String>, why: &str) {
-        self.startup.push(Command::new(text, why));
+    pub(super) fn startup(&mut self, text: impl Into<String>, reason: &str) {
+        self.startup.push(Command::new(text, reason));
     }
 }
 
 impl Command {
-    pub(super) fn new(text: impl Into<String>, why: &str) -> Self {
+    pub(super) fn new(text: impl Into<String>, reason: &str) -> Self {
         Self {
             text: text.into(),
-            why: why.to_owned(),
+            reason: reason.to_owned(),
         }
     }
 }
 
 impl Language {
-    pub(super) fn new(plugin: &'static str, version: impl Into<String>, why: &str) -> Self {
+    pub(super) fn new(plugin: &'static str, version: impl Into<String>, reason: &str) -> Self {
         Self {
             plugin,
             version: version.into(),
-            why: why.to_owned(),
+            reason: reason.to_owned(),
         }
     }
 
     /// The newest version that a node has.
-    pub(super) fn latest(plugin: &'static str, why: &str) -> Self {
-        Self::new(plugin, runtime::LATEST, why)
+    pub(super) fn latest(plugin: &'static str, reason: &str) -> Self {
+        Self::new(plugin, runtime::LATEST, reason)
     }
 }
 
 impl Draft {
     pub(super) fn new(name: &str) -> Self {
         Self {
-            name: mended(name),
+            name: sanitize_name(name),
             home: None,
             keep: Vec::new(),
             language: None,
@@ -186,7 +186,7 @@ impl Draft {
             settings: ComposeSettings::default(),
             is_translated: false,
             env: BTreeMap::new(),
-            waiting: None,
+            pending_workers: None,
             refusal: None,
             warnings: Vec::new(),
             notices: Vec::new(),
@@ -210,30 +210,30 @@ impl Draft {
     }
 
     /// Ends the recognition with an error. The first one counts.
-    pub(super) fn refuse(&mut self, why: String) {
-        self.refusal.get_or_insert(why);
+    pub(super) fn refuse(&mut self, reason: String) {
+        self.refusal.get_or_insert(reason);
     }
 
     /// Makes the build stop with advice if the node lacks a program that is not a runtime.
-    pub(super) fn require(&mut self, program: &str, installation: &str, why: &str) {
+    pub(super) fn require(&mut self, program: &str, installation: &str, reason: &str) {
         let advice = format!("{program} is not installed on this node: it needs {installation}");
         self.prepare(
             format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"),
-            why,
+            reason,
         );
     }
 
     /// Adds a build command.
-    pub(super) fn prepare(&mut self, text: impl Into<String>, why: &str) {
-        self.prepare.push(Command::new(text, why));
+    pub(super) fn prepare(&mut self, text: impl Into<String>, reason: &str) {
+        self.prepare.push(Command::new(text, reason));
     }
 
     /// Keeps a path, unless it is outside of the application's directory.
-    pub(super) fn keep(&mut self, path: &str, why: &str) {
+    pub(super) fn keep(&mut self, path: &str, reason: &str) {
         if let Ok(path) = KeptPath::try_from(path.to_owned())
             && self.keep.iter().all(|(known, _)| !known.covers(&path))
         {
-            self.keep.push((path, why.to_owned()));
+            self.keep.push((path, reason.to_owned()));
         }
     }
 
@@ -243,29 +243,29 @@ impl Draft {
     }
 
     /// Adds the type that gets the requests, unless there is one.
-    pub(super) fn serve(&mut self, program: Program, why: &str) {
+    pub(super) fn serve(&mut self, program: Program, reason: &str) {
         if self.processes.iter().all(|process| process.name != WEB) {
-            self.processes.push(Process::new(WEB, program, why));
+            self.processes.push(Process::new(WEB, program, reason));
         }
     }
 
     /// True if no file has named a process so far.
-    pub(super) fn lacks_processes(&self) -> bool {
+    pub(super) fn has_no_processes(&self) -> bool {
         self.processes.is_empty()
     }
 
     /// Writes the manifest.
     pub(super) fn finish(mut self) -> DetectedProject {
-        database::settle(&mut self);
+        database::finalize(&mut self);
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
         let mut refused = Vec::new();
         for env in processes.chain([&mut self.env]) {
             // The platform sets these itself.
             env.retain(|name, _| name != "PORT" && !name.starts_with("PM_"));
             env.retain(|name, _| {
-                let is_kept = variable_name(name).is_ok();
-                refused.extend((!is_kept).then(|| name.clone()));
-                is_kept
+                let is_valid = variable_name(name).is_ok();
+                refused.extend((!is_valid).then(|| name.clone()));
+                is_valid
             });
         }
         for name in refused {
@@ -303,41 +303,47 @@ impl Draft {
             let name = language.plugin.rsplit('.').next().unwrap_or_default();
             reasons.push(format!(
                 "{}: {name}, version {}",
-                language.why, language.version
+                language.reason, language.version
             ));
         }
-        for (name, why) in &self.apt {
+        for (name, reason) in &self.apt {
             reasons.push(format!(
-                "{why}: the Debian package `{}`",
+                "{reason}: the Debian package `{}`",
                 name.trim_end_matches('?')
             ));
         }
         for command in self.prepare.iter().chain(&self.release) {
-            reasons.push(format!("{}: `{}`", command.why, command.text));
+            reasons.push(format!("{}: `{}`", command.reason, command.text));
         }
         for Process {
-            name, program, why, ..
+            name,
+            program,
+            reason,
+            ..
         } in &self.processes
         {
             reasons.push(match program {
-                Program::Shell(text) => format!("{why}: `{name}` runs `{text}`"),
-                Program::Files(root) => format!("{why}: the files in `{root}` are served"),
-                Program::Pages(root) => format!("{why}: PHP serves the pages in `{root}`"),
+                Program::Shell(text) => format!("{reason}: `{name}` runs `{text}`"),
+                Program::Files(root) => format!("{reason}: the files in `{root}` are served"),
+                Program::Pages(root) => format!("{reason}: PHP serves the pages in `{root}`"),
                 Program::Image(keys) => match keys.get("image").and_then(Value::as_str) {
-                    Some(image) => format!("{why}: `{name}` runs the image {image}"),
-                    None => format!("{why}: `{name}` is built with buildah"),
+                    Some(image) => format!("{reason}: `{name}` runs the image {image}"),
+                    None => format!("{reason}: `{name}` is built with buildah"),
                 },
             });
         }
         for Database {
-            name, plugin, why, ..
+            name,
+            plugin,
+            reason,
+            ..
         } in &self.databases
         {
             let title = service::database(plugin).map_or("", |database| database.title);
-            reasons.push(format!("{why}: `{name}` is a {title}"));
+            reasons.push(format!("{reason}: `{name}` is a {title}"));
         }
-        for (path, why) in &self.keep {
-            reasons.push(format!("{why}: the application stores data in `{path}`"));
+        for (path, reason) in &self.keep {
+            reasons.push(format!("{reason}: the application stores data in `{path}`"));
         }
         reasons
     }
@@ -345,24 +351,29 @@ impl Draft {
 
 /// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.
 fn with_name(notice: &str, name: &str) -> String {
-    let is_between = |one: char| !one.is_ascii_alphanumeric() && one != '_';
-    let pieces =
-        notice
-            .split_inclusive(is_between)
-            .map(|piece| match piece.trim_end_matches(is_between) {
-                APP => piece.replacen(APP, name, 1),
-                _ => piece.to_owned(),
-            });
-    pieces.collect()
+    let is_separator = |one: char| !one.is_ascii_alphanumeric() && one != '_';
+    let parts = notice.split_inclusive(is_separator).map(|part| {
+        match part.trim_end_matches(is_separator) {
+            APP => part.replacen(APP, name, 1),
+            _ => part.to_owned(),
+        }
+    });
+    parts.collect()
 }
 
 /// Converts a name to one that is valid for an application.
-fn mended(name: &str) -> String {
-    let is_usual =
+fn sanitize_name(name: &str) -> String {
+    let is_allowed =
         |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '.');
     let name: String = name
         .chars()
-        .map(|character| if is_usual(character) { character } else { '-' })
+        .map(|character| {
+            if is_allowed(character) {
+                character
+            } else {
+                '-'
+            }
+        })
         .collect();
     match name.trim_matches(['-', '.']) {
         "" => "application".to_owned(),
@@ -372,5 +383,5 @@ fn mended(name: &str) -> String {
 
 /// Converts a name to one that is valid for an instance type, which is part of a hostname.
 pub(super) fn label(name: &str) -> String {
-    mended(&name.to_ascii_lowercase().replace('.', "-"))
+    sanitize_name(&name.to_ascii_lowercase().replace('.', "-"))
 }

@@ -8,7 +8,7 @@ use super::draft::{Command, Draft, Process, Program, WEB};
 
 pub(super) const FILE: &str = "fly.toml";
 /// Keys that have no meaning here, or whose effect is automatic.
-const NEEDLESS: [&str; 8] = [
+const IGNORED_KEYS: [&str; 8] = [
     "app",
     "primary_region",
     "build",
@@ -24,24 +24,24 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let Some(text) = source.text(FILE) else {
         return;
     };
-    let line = |place: usize| {
-        let before = text.get(..place).unwrap_or_default();
+    let line = |position: usize| {
+        let before = text.get(..position).unwrap_or_default();
         format!("{FILE}:{}", before.lines().count().max(1))
     };
     let root = match DeTable::parse(&text) {
         Ok(root) => root.into_inner(),
         Err(error) => {
-            let place = error.span().map_or(0, |span| span.start);
+            let position = error.span().map_or(0, |span| span.start);
             draft.notice(format!(
                 "{}: {}, so the file is left out",
-                line(place),
+                line(position),
                 error.message()
             ));
             return;
         }
     };
     for (key, value) in &root {
-        let place = line(key.span().end);
+        let position = line(key.span().end);
         let table = value.get_ref().as_table();
         let mut entries: Vec<_> = table.into_iter().flatten().collect();
         entries.sort_by_key(|(name, _)| name.span().start);
@@ -58,29 +58,29 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
             }
             "processes" => {
                 let texts: Vec<_> = texts.collect();
-                let is_there = |name: &str| texts.iter().any(|(one, _, _)| *one == name);
-                let usual = [WEB, "app"].into_iter().find(|name| is_there(name));
+                let exists = |name: &str| texts.iter().any(|(one, _, _)| *one == name);
+                let default = [WEB, "app"].into_iter().find(|name| exists(name));
                 let first = texts.first().map(|(name, _, _)| *name);
-                let public = served(&root).or(usual).or(first);
+                let public = served(&root).or(default).or(first);
                 // These replace the command of an image.
                 draft.processes.clear();
-                for (name, command, why) in &texts {
+                for (name, command, reason) in &texts {
                     let (command, _) = with_port(command, &port(&root));
-                    let mut process = Process::new(name, Program::Shell(command), why);
+                    let mut process = Process::new(name, Program::Shell(command), reason);
                     process.is_worker = public != Some(*name);
                     draft.processes.push(process);
                 }
             }
             "deploy" => {
-                for (_, command, why) in texts.filter(|(name, _, _)| *name == "release_command") {
-                    draft.release = vec![Command::new(command, &why)];
+                for (_, command, reason) in texts.filter(|(name, _, _)| *name == "release_command") {
+                    draft.release = vec![Command::new(command, &reason)];
                 }
             }
             "mounts" => draft.notice(format!(
-                "{place}: `mounts` is not carried over: let the program write below its own directory, and run `pm keep APP PATH`"
+                "{position}: `mounts` is not carried over: let the program write below its own directory, and run `pm keep APP PATH`"
             )),
-            name if NEEDLESS.contains(&name) => {}
-            name => draft.notice(format!("{place}: `{name}` is not carried over")),
+            name if IGNORED_KEYS.contains(&name) => {}
+            name => draft.notice(format!("{position}: `{name}` is not carried over")),
         }
     }
 }

@@ -15,30 +15,35 @@ const VERSION: VersionSource = VersionSource {
     numbers: 2,
 };
 /// From this version on, Go downloads a newer one if a module needs that.
-const FETCHES_ITSELF: &str = "1.21";
+const AUTO_TOOLCHAIN_SINCE: &str = "1.21";
 /// The usual names of the server in a project with several programs.
 const SERVERS: [&str; 4] = ["web", "server", "api", "app"];
 
 /// Adds a Go project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let module = source.text(FILE);
-    let why = if module.is_some() { FILE } else { "main.go" };
-    if !source.has(why) {
+    let reason = if module.is_some() { FILE } else { "main.go" };
+    if !source.has(reason) {
         return false;
     }
-    let oldest = module
+    let min_version = module
         .iter()
         .flat_map(|text| text.lines())
         .find_map(|line| line.strip_prefix("go "));
-    let range = oldest.map(|oldest| (format!(">={} || >={FETCHES_ITSELF}", oldest.trim()), FILE));
-    draft.language = Some(VERSION.language(source, draft, range, why));
+    let range = min_version.map(|min_version| {
+        (
+            format!(">={} || >={AUTO_TOOLCHAIN_SINCE}", min_version.trim()),
+            FILE,
+        )
+    });
+    draft.language = Some(VERSION.language(source, draft, range, reason));
     let Some(module) = module else {
-        draft.prepare("mkdir -p bin && go build -o bin/main *.go", why);
-        draft.serve(Program::Shell("bin/main".to_owned()), why);
+        draft.prepare("mkdir -p bin && go build -o bin/main *.go", reason);
+        draft.serve(Program::Shell("bin/main".to_owned()), reason);
         return true;
     };
     // The same as `go install`, but into the application's own directory.
-    draft.prepare("GOBIN=\"$PWD/bin\" go install ./...", why);
+    draft.prepare("GOBIN=\"$PWD/bin\" go install ./...", reason);
     let programs = source.paths.iter().filter(|path| {
         path.ends_with(".go") && (source.read)(path).is_some_and(|text| is_program(&text))
     });
@@ -56,7 +61,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
     };
     if let Some(name) = name {
-        draft.serve(Program::Shell(format!("bin/{name}")), why);
+        draft.serve(Program::Shell(format!("bin/{name}")), reason);
     }
     true
 }

@@ -21,7 +21,7 @@ impl Entry {
 
 /// All values in order, and the numbers of invalid lines.
 pub(super) fn read(text: &str) -> (Vec<Entry>, Vec<usize>) {
-    let mut strange = Vec::new();
+    let mut invalid_lines = Vec::new();
     let mut section = String::new();
     let mut entries: Vec<Entry> = Vec::new();
     for (line, written) in (1..).zip(text.lines()) {
@@ -49,10 +49,10 @@ pub(super) fn read(text: &str) -> (Vec<Entry>, Vec<usize>) {
                 line,
             });
         } else {
-            strange.push(line);
+            invalid_lines.push(line);
         }
     }
-    (entries, strange)
+    (entries, invalid_lines)
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         path.ends_with(".java")
             && (source.read)(path).is_some_and(|text| text.contains("void main("))
     });
-    let (why, build, run) = if source.has("pom.xml") {
+    let (reason, build, run) = if source.has("pom.xml") {
         let maven = if source.has("mvnw") { "sh mvnw" } else { "mvn" };
         let build = format!("{maven} --batch-mode --no-transfer-progress -DskipTests package");
         (
@@ -61,7 +61,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     } else {
         return false;
     };
-    let asked = source.text(PROPERTIES).and_then(|text| {
+    let requested = source.text(PROPERTIES).and_then(|text| {
         let mut lines = text.lines();
         let version = lines.find_map(|line| line.trim().strip_prefix("java.runtime.version"))?;
         Some((
@@ -69,9 +69,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             PROPERTIES,
         ))
     });
-    draft.language = Some(VERSION.language(source, draft, asked, why));
-    draft.prepare(build, why);
-    draft.serve(Program::Shell(run), why);
+    draft.language = Some(VERSION.language(source, draft, requested, reason));
+    draft.prepare(build, reason);
+    draft.serve(Program::Shell(run), reason);
     true
 }
 

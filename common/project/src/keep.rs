@@ -75,7 +75,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         let text = source.text(file).unwrap_or_default();
         let mut paths = code(&text)
             .filter(|line| line.contains("sqlite:///"))
-            .filter_map(|line| below(line, "basedir"));
+            .filter_map(|line| path_under(line, "basedir"));
         if let Some(path) = paths.find(|path| is_database(path)) {
             draft.keep(&path, file);
         }
@@ -93,7 +93,7 @@ fn add_django(source: &Source<'_>, draft: &mut Draft) {
     };
     let text = source.text(file).unwrap_or_default();
     let databases: Vec<String> = code(&text)
-        .filter_map(|line| below(line, "BASE_DIR"))
+        .filter_map(|line| path_under(line, "BASE_DIR"))
         .filter(|path| is_database(path))
         .collect();
     if databases.is_empty() {
@@ -110,13 +110,13 @@ fn add_django(source: &Source<'_>, draft: &mut Draft) {
         }
     }
     let mut media = code(&text).filter(|line| line.starts_with("MEDIA_ROOT"));
-    if let Some(media) = media.find_map(|line| below(line, "BASE_DIR")) {
+    if let Some(media) = media.find_map(|line| path_under(line, "BASE_DIR")) {
         draft.keep(&format!("{media}/"), file);
     }
 }
 
 /// The path in an expression such as `BASE_DIR / "data" / "db.sqlite3"` or `os.path.join(BASE_DIR, 'media')`.
-fn below(line: &str, base: &str) -> Option<String> {
+fn path_under(line: &str, base: &str) -> Option<String> {
     let (_, rest) = line.split_once(base)?;
     let expression = rest.split([')', '}', '#']).next()?;
     let texts = expression.split(['"', '\'']).skip(1).step_by(2);

@@ -48,7 +48,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use common::api::runtimes::RuntimeView;
-use common::application::image::Ability;
+use common::application::image::Capability;
 use common::manifest::runtime::IMAGE;
 use toml::de::{DeTable, DeValue};
 
@@ -58,9 +58,9 @@ pub use compose::ComposeSettings;
 pub use draft::write::without_suggestions;
 
 /// Files that indicate a language which can only be built with a manifest.
-const UNBUILT: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
+const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
 /// Files that make a directory an application.
-const MARKS: [&str; 9] = [
+const MARKER_FILES: [&str; 9] = [
     "manifest.yml",
     "Procfile",
     "package.json",
@@ -75,7 +75,7 @@ const MARKS: [&str; 9] = [
 const NAMED_MAX: usize = 5;
 
 /// Configuration files of other programs, and what to use instead.
-const UNREAD: [(&str, &str); 10] = [
+const IGNORED_CONFIGS: [(&str, &str); 10] = [
     ("nginx.conf", SITES),
     ("httpd.conf", SITES),
     ("vercel.json", SITES),
@@ -163,7 +163,7 @@ impl Source<'_> {
     }
 
     /// True if the cluster has an ability, or if its runtimes are unknown.
-    fn can(&self, ability: Ability) -> bool {
+    fn supports(&self, ability: Capability) -> bool {
         self.runtimes.is_empty()
             || self
                 .runtimes
@@ -172,13 +172,13 @@ impl Source<'_> {
     }
 
     /// True if the cluster supports `directory` and `static`, which came with images, or if it is unknown.
-    fn is_recent(&self) -> bool {
+    fn is_recent_cluster(&self) -> bool {
         self.runtimes.is_empty() || self.runtimes.iter().any(|one| one.plugin == IMAGE)
     }
 
     /// True if a program with a fixed port gets its own network.
     fn may_fix_port(&self) -> bool {
-        self.approach != Approach::Language && self.can(Ability::Network)
+        self.approach != Approach::Language && self.supports(Capability::Network)
     }
 
     /// The text of a file that may be missing.
@@ -214,54 +214,60 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         compose::FILES.iter().any(|file| source.has(file)),
         source.has(docker::FILE),
     );
-    let of_compose = || compose::draft(name, source).map(Draft::finish);
-    let of_divio = || divio::draft(name, source);
-    let of_dockerfile = || {
-        of_divio()
+    let from_compose = || compose::draft(name, source).map(Draft::finish);
+    let from_divio = || divio::draft(name, source);
+    let from_dockerfile = || {
+        from_divio()
             .unwrap_or_else(|| built_image::draft(name, source))
             .finish()
     };
     if source.approach == Approach::Compose && has_compose {
-        return of_compose();
+        return from_compose();
     }
-    let is_new_divio =
-        source.approach == Approach::Best && source.can(Ability::Buildah) && of_divio().is_some();
+    let is_new_divio = source.approach == Approach::Best
+        && source.supports(Capability::Buildah)
+        && from_divio().is_some();
     if source.approach == Approach::Dockerfile && has_dockerfile || is_new_divio {
-        return Ok(of_dockerfile());
+        return Ok(from_dockerfile());
     }
-    let usual = of_language(name, source);
+    let native = from_language(name, source);
     // The files of other platforms say how to run the project, so its containers are for development.
-    let of_platform = [procfile::FILE, thirty_loops::FILE]
+    let has_platform_file = [procfile::FILE, thirty_loops::FILE]
         .iter()
         .chain(&dotcloud::FILES)
         .any(|file| source.has(file));
-    let is_open = !of_platform && source.approach == Approach::Best;
+    let is_open = !has_platform_file && source.approach == Approach::Best;
     let has_language = LANGUAGES
         .iter()
         .any(|add| add(source, &mut Draft::new(name)));
-    let is_translated = usual.as_ref().is_ok_and(|draft| draft.is_translated);
-    if is_open && has_compose && !has_language && !is_translated && source.can(Ability::Images) {
-        return of_compose().or_else(|error| {
-            let mut draft = usual.map_err(|_| error.clone())?;
+    let is_translated = native.as_ref().is_ok_and(|draft| draft.is_translated);
+    if is_open
+        && has_compose
+        && !has_language
+        && !is_translated
+        && source.supports(Capability::Images)
+    {
+        return from_compose().or_else(|error| {
+            let mut draft = native.map_err(|_| error.clone())?;
             draft.warn(format!("{error}, so the project's other files are used"));
             Ok(draft.finish())
         });
     }
     // An image would lose the files that the language's build keeps.
     let is_better = |draft: &Draft| {
-        source.can(Ability::Buildah)
+        source.supports(Capability::Buildah)
             && !is_translated
             && (draft.keep.is_empty() || built_image::has_volumes(source))
     };
-    if is_open && has_dockerfile && usual.as_ref().map_or(true, is_better) {
-        return Ok(of_dockerfile());
+    if is_open && has_dockerfile && native.as_ref().map_or(true, is_better) {
+        return Ok(from_dockerfile());
     }
-    usual.map(Draft::finish)
+    native.map(Draft::finish)
 }
 
 /// The manifest for an image of a registry, which listens on `port` if that is given.
 #[must_use]
-pub fn of_image(name: &str, reference: &str, port: Option<u16>) -> DetectedProject {
+pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedProject {
     let mut draft = Draft::new(name);
     let mut process = draft::Process::new(
         draft::WEB,
@@ -274,17 +280,17 @@ pub fn of_image(name: &str, reference: &str, port: Option<u16>) -> DetectedProje
 }
 
 /// Concludes how to run a project on the system of the nodes.
-fn of_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
+fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     let mut draft = Draft::new(name);
     let is_complete = if procfile::add(source, &mut draft) {
-        tell_others(source, &mut draft, procfile::FILE);
+        warn_other_platforms(source, &mut draft, procfile::FILE);
         keep::add(source, &mut draft);
         false
     } else if let Some(file) = dotcloud::add(source, &mut draft)? {
-        tell_others(source, &mut draft, file);
+        warn_other_platforms(source, &mut draft, file);
         true
     } else if thirty_loops::add(source, &mut draft)? {
-        tell_others(source, &mut draft, thirty_loops::FILE);
+        warn_other_platforms(source, &mut draft, thirty_loops::FILE);
         true
     } else {
         let is_built = docker::add(source, &mut draft);
@@ -294,36 +300,36 @@ fn of_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         is_built
     };
     let is_known = is_complete || LANGUAGES.iter().any(|add| add(source, &mut draft));
-    let unbuilt = UNBUILT
+    let unsupported = NEEDS_MANIFEST
         .iter()
         .find(|(file, _)| !is_known && source.has(file));
-    if let Some((file, language)) = unbuilt {
+    if let Some((file, language)) = unsupported {
         return Err(Unknown(format!(
             "there is no manifest.yml, and according to {file}, this is {language}, which cannot be built without one"
         )));
     }
     static_site::add_built(source, &mut draft);
-    if !is_known && draft.lacks_processes() {
+    if !is_known && draft.has_no_processes() {
         static_site::add(source, &mut draft);
         php::add_single_page(source, &mut draft);
     }
-    if is_known && draft.lacks_processes() {
+    if is_known && draft.has_no_processes() {
         docker::add_command(source, &mut draft);
     }
-    compose::add_waiting_workers(&mut draft);
-    if let Some(why) = draft.refusal {
-        return Err(Unknown(why));
+    compose::add_pending_workers(&mut draft);
+    if let Some(reason) = draft.refusal {
+        return Err(Unknown(reason));
     }
     app_json::add(source, &mut draft);
     apt::add_aptfile(source, &mut draft);
-    for (file, instead) in UNREAD.iter().filter(|(file, _)| source.has(file)) {
-        draft.notice(format!("{file} is not read: {instead}"));
+    for (file, alternative) in IGNORED_CONFIGS.iter().filter(|(file, _)| source.has(file)) {
+        draft.notice(format!("{file} is not read: {alternative}"));
     }
     if source.has(".htaccess") {
         draft.notice(format!(".htaccess is only used for access rules: {SITES}"));
     }
     if draft.processes.is_empty() {
-        return Err(without_processes(source, is_known));
+        return Err(no_processes_error(source, is_known));
     }
     check_names(&draft)?;
     Ok(draft)
@@ -336,21 +342,22 @@ fn check_names(draft: &Draft) -> Result<(), Unknown> {
         let mut others = draft.processes.iter().take(index);
         Some((others.find(|other| other.name == one.name)?, one))
     });
-    equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.why, second.why, first.name))))
+    equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.reason, second.reason, first.name))))
 }
 
 /// The reason why nothing would run, with one next step.
-fn without_processes(source: &Source<'_>, is_known: bool) -> Unknown {
+fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
     let marked = source.paths.iter().filter_map(|path| path.rsplit_once('/'));
-    let marked = marked
-        .filter(|(directory, file)| MARKS.contains(file) && directory.matches('/').count() < 2);
+    let marked = marked.filter(|(directory, file)| {
+        MARKER_FILES.contains(file) && directory.matches('/').count() < 2
+    });
     let directories: BTreeSet<&str> = marked.map(|(directory, _)| directory).collect();
     let named: Vec<String> = directories
         .iter()
         .take(NAMED_MAX)
         .map(|name| format!("`{name}`"))
         .collect();
-    let why = if source
+    let reason = if source
         .paths
         .iter()
         .any(|path| path.eq_ignore_ascii_case("procfile"))
@@ -372,7 +379,7 @@ fn without_processes(source: &Source<'_>, is_known: bool) -> Unknown {
     } else {
         "no Procfile, requirements.txt, package.json, index.html or similar file says what to run: write a Procfile with a line such as `web: COMMAND`".to_owned()
     };
-    Unknown(why)
+    Unknown(reason)
 }
 
 /// The text under these keys of a TOML file. Of an array, the first item counts.
@@ -391,7 +398,7 @@ fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
 }
 
 /// A project with the files of several platforms has probably moved from one to another.
-fn tell_others(source: &Source<'_>, draft: &mut Draft, counts: &str) {
+fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, counts: &str) {
     let all = dotcloud::FILES.iter().chain(&compose::FILES);
     let all = all
         .chain(&[thirty_loops::FILE, docker::FILE, fly::FILE])

@@ -5,12 +5,12 @@ use crate::{Source, toml_text};
 pub(crate) const NETLIFY: &str = "netlify.toml";
 
 /// The directory that `netlify.toml` publishes, unless that of a server.
-pub(crate) fn published(source: &Source<'_>) -> Option<String> {
+pub(crate) fn publish_dir(source: &Source<'_>) -> Option<String> {
     let text = source.text(NETLIFY)?;
     // With another base, the project is in that directory.
-    let is_here = toml_text(&text, &["build", "base"])
+    let is_at_root = toml_text(&text, &["build", "base"])
         .is_none_or(|base| base.trim_matches(['.', '/']).is_empty());
-    let root = toml_text(&text, &["build", "publish"]).filter(|_| is_here)?;
+    let root = toml_text(&text, &["build", "publish"]).filter(|_| is_at_root)?;
     let root = root.trim_start_matches("./").trim_matches('/');
     (root != ".next").then(|| if root.is_empty() { "." } else { root }.to_owned())
 }

@@ -21,7 +21,7 @@ const VERSION: VersionSource = VersionSource {
     numbers: 1,
 };
 /// Tools that build a site: their output directory, and the directory for files whose names change with their content.
-const ONE_PAGE: [(&str, &str, &str); 6] = [
+const SPA_TOOLS: [(&str, &str, &str); 6] = [
     ("@sveltejs/adapter-static", "build", "_app/immutable"),
     ("react-scripts", "build", "static"),
     ("@vue/cli-service", "dist", ""),
@@ -45,7 +45,7 @@ const SERVERS: [(&str, &str); 3] = [
     ("next", "next start"),
 ];
 /// Commands that are only for development.
-const FOR_DEVELOPERS: [&str; 15] = [
+const DEV_TOOLS: [&str; 15] = [
     "react-scripts start",
     "vue-cli-service serve",
     "ng serve",
@@ -65,7 +65,7 @@ const FOR_DEVELOPERS: [&str; 15] = [
 /// The scripts that start the application if there is no `start`.
 const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
 /// Programs that need development dependencies of other names, such as their package or types.
-const NEED_ALL: [&str; 8] = [
+const NEED_DEV_PACKAGES: [&str; 8] = [
     "tsc",
     "ts-node",
     "nest",
@@ -80,8 +80,8 @@ const NEED_ALL: [&str; 8] = [
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let package = match package(source) {
         Some(Ok(package)) => package,
-        Some(Err(why)) => {
-            draft.refuse(why);
+        Some(Err(reason)) => {
+            draft.refuse(reason);
             return true;
         }
         None => return add_program(source, draft),
@@ -91,7 +91,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     draft.language = Some(VERSION.language(source, draft, engine, FILE));
     draft.set("NODE_ENV", "production");
     let manager = add_build(source, draft, &package);
-    if draft.lacks_processes() {
+    if draft.has_no_processes() {
         add_start(source, draft, &package);
     }
     add_cleanup(source, draft, &package, &manager);
@@ -103,7 +103,7 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
         script(package, name).is_some_and(|command| {
             let command = command.trim_start().trim_start_matches("npx ");
             // `vite-node` is not `vite`.
-            let mut tools = FOR_DEVELOPERS
+            let mut tools = DEV_TOOLS
                 .iter()
                 .filter_map(|tool| command.strip_prefix(tool));
             !tools.any(|rest| rest.is_empty() || rest.starts_with(' '))
@@ -128,12 +128,12 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
         draft.serve(Program::Shell("npm start".to_owned()), FILE);
     } else if let Some((_, server)) = servers.find(|(tool, _)| uses(package, tool)) {
         draft.serve(Program::Shell((*server).to_owned()), FILE);
-    } else if let Some(site) = built(source, package) {
+    } else if let Some(site) = built_site(source, package) {
         add_site(draft, &site);
     } else if let Some(path) = entry {
         draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
     } else if let Some(name) = STARTS.into_iter().find(is_for_production)
-        && netlify::published(source).is_none()
+        && netlify::publish_dir(source).is_none()
     {
         draft.serve(Program::Shell(format!("npm run {name}")), FILE);
     }
@@ -152,14 +152,14 @@ fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager:
         .chain(draft.release.iter().map(|command| command.text.as_str()))
         .collect();
     if commands.is_empty() {
-        if !draft.lacks_processes() {
+        if !draft.has_no_processes() {
             draft.prepare("rm -rf node_modules", FILE);
         }
         return;
     }
-    let called = words_of(package, commands);
-    let for_development = package.get("devDependencies").and_then(Value::as_object);
-    let names: Vec<&String> = for_development
+    let called = script_words(package, commands);
+    let dev_dependencies = package.get("devDependencies").and_then(Value::as_object);
+    let names: Vec<&String> = dev_dependencies
         .into_iter()
         .flat_map(|all| all.keys())
         .collect();
@@ -167,7 +167,7 @@ fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager:
     let are_needed = names
         .iter()
         .map(|name| name.as_str())
-        .chain(NEED_ALL)
+        .chain(NEED_DEV_PACKAGES)
         .any(|name| called.contains(name))
         || source.has("next.config.ts");
     if let Some(prune) = manager.prune().filter(|_| !names.is_empty() && !are_needed) {
@@ -190,7 +190,7 @@ fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager:
 }
 
 /// The words of these commands, and of the scripts that they may run.
-fn words_of<'a>(package: &'a Value, mut commands: Vec<&'a str>) -> BTreeSet<String> {
+fn script_words<'a>(package: &'a Value, mut commands: Vec<&'a str>) -> BTreeSet<String> {
     let mut words = BTreeSet::new();
     while let Some(command) = commands.pop() {
         for word in command.split(|one: char| one.is_whitespace() || "&;|='\"/".contains(one)) {
@@ -224,7 +224,7 @@ struct Site {
     /// Its subdirectory for files whose names change with their content.
     assets: &'static str,
     /// True for a single page that interprets paths itself.
-    is_one_page: bool,
+    is_spa: bool,
     /// The command that builds it, if there is no script for that.
     build: Option<String>,
 }
@@ -234,7 +234,7 @@ fn add_site(draft: &mut Draft, site: &Site) {
     if let Some(build) = &site.build {
         draft.prepare(build, FILE);
     }
-    if site.is_one_page {
+    if site.is_spa {
         let rule =
             format!("[ -e {root}/_redirects ] || echo '/* /index.html 200' > {root}/_redirects");
         draft.prepare(rule, FILE);
@@ -254,7 +254,7 @@ pub(super) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
         Some(Ok(package)) if script(&package, "build").is_some() => {
             add_build(source, draft, &package);
         }
-        Some(Err(why)) => draft.notice(format!("{why}, so the file is left out")),
+        Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
         Some(Ok(_)) | None => {}
     }
 }
@@ -302,9 +302,9 @@ fn uses(package: &Value, name: &str) -> bool {
 }
 
 /// The site that the build creates, if it creates one.
-fn built(source: &Source<'_>, package: &Value) -> Option<Site> {
-    let published = netlify::published(source);
-    let one_page = ONE_PAGE.iter().find(|(tool, _, _)| uses(package, tool));
+fn built_site(source: &Source<'_>, package: &Value) -> Option<Site> {
+    let published = netlify::publish_dir(source);
+    let spa_tool = SPA_TOOLS.iter().find(|(tool, _, _)| uses(package, tool));
     let has_program = package
         .get("main")
         .and_then(Value::as_str)
@@ -314,7 +314,7 @@ fn built(source: &Source<'_>, package: &Value) -> Option<Site> {
     let is_main_tool = |command: &str| {
         let program = command.split(' ').next().unwrap_or_default();
         script(package, "build").is_some_and(|build| build.contains(program))
-            || (one_page.is_none() && !has_program)
+            || (spa_tool.is_none() && !has_program)
     };
     if let Some((tool, root, assets, build)) = GENERATORS
         .iter()
@@ -335,20 +335,20 @@ fn built(source: &Source<'_>, package: &Value) -> Option<Site> {
         return Some(Site {
             root: published.unwrap_or_else(|| format!("{directory}{root}")),
             assets,
-            is_one_page: false,
+            is_spa: false,
             build: script(package, "build")
                 .is_none()
                 .then(|| format!("npx {build} {directory}").trim_end().to_owned()),
         });
     }
-    let (_, root, assets) = one_page?;
+    let (_, root, assets) = spa_tool?;
     let angular = || angular_root(&source.text("angular.json")?);
     Some(Site {
         root: published
             .or_else(angular)
             .unwrap_or_else(|| (*root).to_owned()),
         assets,
-        is_one_page: true,
+        is_spa: true,
         build: None,
     })
 }

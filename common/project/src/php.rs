@@ -48,7 +48,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if !source.has(FILE) && root.is_none() {
         return false;
     }
-    let why = root.map_or(FILE, |(file, _)| file);
+    let reason = root.map_or(FILE, |(file, _)| file);
     let composer = source.text(FILE).map(|text| serde_json::from_str(&text));
     let composer: Value = match composer {
         Some(Ok(composer)) => composer,
@@ -75,7 +75,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         .into_iter()
         .chain(allowed)
         .map(|range| (range, FILE));
-    draft.language = Some(VERSION.language(source, draft, range, why));
+    draft.language = Some(VERSION.language(source, draft, range, reason));
     check_extensions(source, draft, &composer);
     // With committed packages, nodes need no Composer.
     let is_ignored = source.text(".gitignore").is_some_and(|text| {
@@ -122,7 +122,7 @@ pub(super) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
     let (Some(page), None) = (
         pages
             .next()
-            .filter(|page| is_all(page) && draft.lacks_processes()),
+            .filter(|page| is_all(page) && draft.has_no_processes()),
         pages.next(),
     ) else {
         return;

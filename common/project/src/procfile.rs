@@ -2,7 +2,7 @@
 
 use super::draft::{Command, Draft, Process, Program, WEB};
 use super::{Source, php};
-use crate::draft::write::taking_over;
+use crate::draft::write::with_exec;
 
 pub(super) const FILE: &str = "Procfile";
 /// The names of release commands, on Heroku and on Divio.
@@ -23,18 +23,18 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let place = format!("{FILE}:{number}");
+        let location = format!("{FILE}:{number}");
         let Some((name, command)) = read(line) else {
             draft.notice(format!(
-                "{place}: `{line}` is not a line such as `web: COMMAND`, and is left out"
+                "{location}: `{line}` is not a line such as `web: COMMAND`, and is left out"
             ));
             continue;
         };
         if RELEASE.contains(&name) {
             if let Some(before) = draft.release.pop() {
                 draft.notice(format!(
-                    "{}: `{}` is replaced by {place}",
-                    before.why, before.text
+                    "{}: `{}` is replaced by {location}",
+                    before.reason, before.text
                 ));
             }
             // On Heroku, the last command of a pipe decides, so `yes | …` may end with a broken pipe.
@@ -42,10 +42,10 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
                 true => format!("set +o pipefail; {command}"),
                 false => command.to_owned(),
             };
-            draft.release.push(Command::new(command, &place));
+            draft.release.push(Command::new(command, &location));
             continue;
         }
-        let mut process = process(source, name, command, &place);
+        let mut process = process(source, name, command, &location);
         process.is_worker = process.name != WEB;
         // As on Heroku, processes other than `web` do not run until they are scaled.
         process.quantity = process.is_worker.then_some(0);
@@ -60,7 +60,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     !(draft.processes.is_empty() && draft.release.is_empty())
 }
 
-fn process(source: &Source<'_>, name: &str, command: &str, why: &str) -> Process {
+fn process(source: &Source<'_>, name: &str, command: &str, reason: &str) -> Process {
     let (before, last) = command.rsplit_once("&&").unwrap_or(("", command));
     let last = last.trim();
     let mut words = last.split_whitespace();
@@ -82,27 +82,28 @@ fn process(source: &Source<'_>, name: &str, command: &str, why: &str) -> Process
             .or_else(|| php::root(source).map(|(_, root)| root))
             .unwrap_or(".");
         let root = root.trim_end_matches('/');
-        let mut process = Process::new(name, Program::Pages(root.to_owned()), why);
+        let mut process = Process::new(name, Program::Pages(root.to_owned()), reason);
         // The platform replaces a web server that is started in the background.
         let before = before.trim();
         if !before.is_empty() && !before.contains("nginx") {
-            process.startup(before, why);
+            process.startup(before, reason);
         }
         return process;
     }
     let command = match source.has(PROFILE) {
-        true => format!(". ./{PROFILE}; {}", taking_over(command)),
+        true => format!(". ./{PROFILE}; {}", with_exec(command)),
         false => command.to_owned(),
     };
-    Process::new(name, Program::Shell(command), why)
+    Process::new(name, Program::Shell(command), reason)
 }
 
 /// The name of a process, and its command.
 fn read(line: &str) -> Option<(&str, &str)> {
     let (name, command) = line.split_once(':').or_else(|| line.split_once(' '))?;
-    let is_usual = |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
     let (name, command) = (name.trim(), command.trim());
-    if name.is_empty() || command.is_empty() || !name.chars().all(is_usual) {
+    if name.is_empty() || command.is_empty() || !name.chars().all(is_allowed) {
         return None;
     }
     Some((name, command))

@@ -44,15 +44,15 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if !is_python {
         return false;
     }
-    let why = packages.map_or("manage.py", |(file, _)| file);
+    let reason = packages.map_or("manage.py", |(file, _)| file);
     let project = source
         .text("pyproject.toml")
-        .and_then(|text| required(&text));
+        .and_then(|text| required_version(&text));
     let project = project.map(|range| (range, "pyproject.toml"));
-    draft.language = Some(VERSION.language(source, draft, project, why));
+    draft.language = Some(VERSION.language(source, draft, project, reason));
     draft.set("PYTHONUNBUFFERED", "1");
     let server = draft
-        .lacks_processes()
+        .has_no_processes()
         .then(|| server::find(source))
         .flatten();
     if source.has("bin/pre_compile") {
@@ -64,13 +64,13 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         if !missing.is_empty() && !names_package(source, missing) {
             commands = format!("{commands} && .venv/bin/pip install {missing}");
         }
-        draft.prepare(kept(source, file, &commands), file);
+        draft.prepare(cached_install(source, file, &commands), file);
     }
     if packages.is_some() {
         // Some server configurations contain it.
         draft.set("VIRTUAL_ENV", "/app/.venv");
     }
-    if source.has("manage.py") && draft.lacks_processes() && draft.release.is_empty() {
+    if source.has("manage.py") && draft.has_no_processes() && draft.release.is_empty() {
         let migrate = "python manage.py migrate --noinput";
         draft.release.push(Command::new(migrate, "manage.py"));
     }
@@ -103,29 +103,29 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         draft.prepare("bash bin/post_compile", "bin/post_compile");
     }
     if let Some(server) = server {
-        draft.serve(Program::Shell(server.command), &server.why);
+        draft.serve(Program::Shell(server.command), &server.reason);
     }
     true
 }
 
 /// The commands that install packages. They run only when the files change, or every time if the project itself is a
 /// package.
-fn kept(source: &Source<'_>, file: &str, commands: &str) -> String {
+fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
     let text = source.text(file).unwrap_or_default();
     let mut lines = text.lines().map(str::trim_start);
-    let is_own = ["pyproject.toml", "setup.py"].contains(&file)
+    let is_package = ["pyproject.toml", "setup.py"].contains(&file)
         || lines.any(|line| line.starts_with("-e") || line.starts_with('.'));
-    if is_own {
+    if is_package {
         return commands.to_owned();
     }
     let mut files = Vec::new();
-    let mut unread = vec![file.to_owned()];
+    let mut pending = vec![file.to_owned()];
     // Requirements files can include others.
-    while let Some(file) = unread.pop() {
+    while let Some(file) = pending.pop() {
         let text = source.text(&file).unwrap_or_default();
-        let above = file
+        let parent = file
             .rsplit_once('/')
-            .map_or("", |(above, _)| above)
+            .map_or("", |(parent, _)| parent)
             .to_owned();
         files.push(file);
         for line in text.lines() {
@@ -134,11 +134,11 @@ fn kept(source: &Source<'_>, file: &str, commands: &str) -> String {
             let other = options.find_map(|option| line.trim().strip_prefix(option));
             let other = other.map(|other| other.trim_start_matches(['=', ' ']).trim());
             let other = other.map(|other| {
-                format!("{above}/{other}")
+                format!("{parent}/{other}")
                     .trim_start_matches('/')
                     .to_owned()
             });
-            unread.extend(other.filter(|other| source.has(other) && !files.contains(other)));
+            pending.extend(other.filter(|other| source.has(other) && !files.contains(other)));
         }
     }
     let files: Vec<String> = files.iter().map(|file| quoted(file)).collect();
@@ -146,7 +146,7 @@ fn kept(source: &Source<'_>, file: &str, commands: &str) -> String {
 }
 
 /// The version of Python that a project asks for.
-fn required(project: &str) -> Option<String> {
+fn required_version(project: &str) -> Option<String> {
     let mut lines = project.lines();
     let range = lines.find_map(|line| {
         let (name, value) = line.split_once('=')?;

@@ -36,10 +36,10 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
                 || line.trim().starts_with("require \"sinatra")
         })
     });
-    let Some(why) = gems.as_ref().map(|_| FILE).or_else(|| program.copied()) else {
+    let Some(reason) = gems.as_ref().map(|_| FILE).or_else(|| program.copied()) else {
         return false;
     };
-    let asked = gems.as_ref().and_then(|gems| {
+    let requested = gems.as_ref().and_then(|gems| {
         let mut lines = gems.lines();
         lines.find_map(|line| {
             let version = line.trim().strip_prefix("ruby ")?.trim();
@@ -48,7 +48,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             is_version.then(|| (version.trim_matches(['"', '\'']).to_owned(), FILE))
         })
     });
-    draft.language = Some(VERSION.language(source, draft, asked, why));
+    draft.language = Some(VERSION.language(source, draft, requested, reason));
     for (name, value) in ENV {
         draft.set(name, value);
     }
@@ -71,8 +71,8 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         let command = "SECRET_KEY_BASE_DUMMY=1 bundle exec rails assets:precompile";
         draft.prepare(command, "app/assets");
     }
-    if draft.lacks_processes() {
-        let (command, why) = if is_rails {
+    if draft.has_no_processes() {
+        let (command, reason) = if is_rails {
             ("rails server -b 0.0.0.0 -p $PORT".to_owned(), "bin/rails")
         } else if source.has("config.ru") {
             ("rackup --host 0.0.0.0 --port $PORT".to_owned(), "config.ru")
@@ -81,7 +81,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         } else {
             return true;
         };
-        draft.serve(Program::Shell(format!("{bundle}{command}")), why);
+        draft.serve(Program::Shell(format!("{bundle}{command}")), reason);
     }
     true
 }

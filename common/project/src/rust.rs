@@ -26,7 +26,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         "CARGO_HOME=$XDG_CACHE_HOME/cargo cargo install{locked} --path . --root . --target-dir $XDG_CACHE_HOME/target"
     );
     draft.prepare(build, FILE);
-    if draft.lacks_processes() {
+    if draft.has_no_processes() {
         let named = [&["package", "default-run"], &["bin", "name"]]
             .into_iter()
             .find_map(|keys| toml_text(&text, keys));

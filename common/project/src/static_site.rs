@@ -4,7 +4,7 @@ use common::manifest::runtime;
 
 use super::draft::{Draft, Language, Program};
 use super::{SITES, Source, node, toml_text};
-use crate::netlify::{NETLIFY, published};
+use crate::netlify::{NETLIFY, publish_dir};
 
 const MKDOCS: [&str; 2] = ["mkdocs.yml", "mkdocs.yaml"];
 const HUGO: [&str; 4] = [
@@ -31,7 +31,7 @@ pub(super) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
         .into_iter()
         .find(|file| source.has(file))
         .or_else(|| older.map(|_| "config.toml"));
-    let Some(file) = file.filter(|_| draft.lacks_processes()) else {
+    let Some(file) = file.filter(|_| draft.has_no_processes()) else {
         return false;
     };
     draft.require("hugo", "apt install hugo", file);
@@ -39,7 +39,7 @@ pub(super) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
     // The site has several hostnames here.
     draft.prepare("hugo --minify --baseURL /", file);
     draft.serve(
-        Program::Files(published(source).unwrap_or_else(|| "public".to_owned())),
+        Program::Files(publish_dir(source).unwrap_or_else(|| "public".to_owned())),
         file,
     );
     true
@@ -51,14 +51,14 @@ pub(super) fn add_built(source: &Source<'_>, draft: &mut Draft) {
     let mkdocs = MKDOCS
         .into_iter()
         .find_map(|file| Some((file, source.text(file)?)));
-    if let Some((file, text)) = mkdocs.filter(|_| draft.lacks_processes()) {
+    if let Some((file, text)) = mkdocs.filter(|_| draft.has_no_processes()) {
         draft
             .language
             .take_if(|language| language.plugin != runtime::PYTHON);
         draft
             .language
             .get_or_insert_with(|| Language::latest(runtime::PYTHON, file));
-        let own = ["docs/requirements.txt"]
+        let requirements = ["docs/requirements.txt"]
             .into_iter()
             .find(|file| source.has(file));
         let theme = if text.contains("material") {
@@ -66,7 +66,7 @@ pub(super) fn add_built(source: &Source<'_>, draft: &mut Draft) {
         } else {
             "mkdocs"
         };
-        let packages = own.map_or_else(|| theme.to_owned(), |file| format!("-r {file}"));
+        let packages = requirements.map_or_else(|| theme.to_owned(), |file| format!("-r {file}"));
         draft.prepare(format!("[ -e .venv/bin/mkdocs ] || {{ python -m venv .venv && .venv/bin/pip install {packages}; }}"), file);
         draft.prepare(
             ".venv/bin/mkdocs build --site-dir site && rm -r .venv",
@@ -74,7 +74,7 @@ pub(super) fn add_built(source: &Source<'_>, draft: &mut Draft) {
         );
         draft.serve(Program::Files("site".to_owned()), file);
     }
-    if let Some(root) = published(source).filter(|_| draft.lacks_processes()) {
+    if let Some(root) = publish_dir(source).filter(|_| draft.has_no_processes()) {
         let command = netlify
             .as_ref()
             .and_then(|text| toml_text(text, &["build", "command"]));

@@ -4,15 +4,15 @@ use common::launch::quoted;
 
 use super::draft::{Draft, Process, Program};
 use super::ini;
-use crate::draft::write::taking_over;
+use crate::draft::write::with_exec;
 
 /// The default number of seconds until a program is killed.
-const USUAL_SECONDS: u32 = 10;
+const DEFAULT_STOP_SECONDS: u32 = 10;
 
 /// The programs in a file, as instance types.
 pub(super) fn read(file: &str, text: &str, draft: &mut Draft) -> Vec<Process> {
-    let (entries, strange) = ini::read(text);
-    for line in strange {
+    let (entries, invalid_lines) = ini::read(text);
+    for line in invalid_lines {
         draft.notice(format!(
             "{file}:{line} is not a line such as `command = …`, and is left out"
         ));
@@ -25,29 +25,29 @@ pub(super) fn read(file: &str, text: &str, draft: &mut Draft) -> Vec<Process> {
         if !entry.name.eq_ignore_ascii_case("command") {
             continue;
         }
-        let of_program = |name: &str| {
-            let mut same = entries.iter().filter(|one| one.is(&entry.section, name));
-            same.next().map(|one| one.value.as_str())
+        let option = |name: &str| {
+            let mut matching = entries.iter().filter(|one| one.is(&entry.section, name));
+            matching.next().map(|one| one.value.as_str())
         };
         // Percent signs are doubled, as in launch commands.
         let command = entry.value.replace("%%", "%");
-        let command = match of_program("directory") {
-            Some(directory) => format!("cd {} && {}", quoted(directory), taking_over(&command)),
+        let command = match option("directory") {
+            Some(directory) => format!("cd {} && {}", quoted(directory), with_exec(&command)),
             None => command,
         };
-        let why = format!("{file}:{}", entry.line);
-        let mut process = Process::new(program, Program::Shell(command), &why);
-        process.quantity = match of_program("autostart") {
+        let reason = format!("{file}:{}", entry.line);
+        let mut process = Process::new(program, Program::Shell(command), &reason);
+        process.quantity = match option("autostart") {
             Some(value) if value.eq_ignore_ascii_case("false") => Some(0),
-            _ => of_program("numprocs").and_then(|number| number.parse().ok()),
+            _ => option("numprocs").and_then(|number| number.parse().ok()),
         };
-        let signal = of_program("stopsignal");
-        let seconds = of_program("stopwaitsecs").and_then(|number| number.parse().ok());
+        let signal = option("stopsignal");
+        let seconds = option("stopwaitsecs").and_then(|number| number.parse().ok());
         if signal.is_some() || seconds.is_some() {
             let signal = signal.unwrap_or("TERM").to_ascii_uppercase();
-            process.stop = Some((signal, seconds.unwrap_or(USUAL_SECONDS)));
+            process.stop = Some((signal, seconds.unwrap_or(DEFAULT_STOP_SECONDS)));
         }
-        let environment = of_program("environment").unwrap_or_default();
+        let environment = option("environment").unwrap_or_default();
         process.env.extend(variables(environment));
         processes.push(process);
     }

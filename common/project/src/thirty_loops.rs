@@ -10,7 +10,7 @@ use super::draft::{Command, Draft, Language, Process, Program};
 use super::ini::{self, Entry};
 use super::{Source, Unknown, crontab};
 use crate::draft::database::Database;
-use crate::draft::write::taking_over;
+use crate::draft::write::with_exec;
 
 pub(super) const FILE: &str = "thirty.ini";
 /// The files with the variables, in the formats that programs of that time read.
@@ -51,21 +51,21 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Unknow
     let Some(text) = source.text(FILE) else {
         return Ok(false);
     };
-    let (entries, strange) = ini::read(&text);
-    if let Some(line) = strange.first() {
+    let (entries, invalid_lines) = ini::read(&text);
+    if let Some(line) = invalid_lines.first() {
         return Err(Unknown(format!(
             "{FILE}:{line}: expected a line such as `root = .` or `[environment]`"
         )));
     }
     let configuration = Configuration::of(entries);
-    configuration.tell(source, draft);
+    configuration.warn_unsupported(source, draft);
     move_source(draft, "current", FILE);
     let server = configuration.server(source, draft)?;
     configuration.add_python(source, draft, server.as_ref());
     configuration.set_variables(draft);
     configuration.add_processes(draft, server);
     configuration.add_hooks(source, draft);
-    match draft.lacks_processes() {
+    match draft.has_no_processes() {
         true => Err(Unknown(format!(
             "{FILE} names no program, and no other file does: add a line such as `[wsgi] entrypoint = module:callable`"
         ))),
@@ -106,30 +106,30 @@ impl Configuration {
     }
 
     /// Reports what is not carried over.
-    fn tell(&self, source: &Source<'_>, draft: &mut Draft) {
+    fn warn_unsupported(&self, source: &Source<'_>, draft: &mut Draft) {
         for entry in &self.entries {
-            let place = format!("{FILE}:{}", entry.line);
+            let location = format!("{FILE}:{}", entry.line);
             if entry.is("environment", "systempackages") {
                 for package in entry
                     .value
                     .split([',', ' '])
                     .filter(|name| !name.is_empty())
                 {
-                    super::apt::add(package, &place, source, draft);
+                    super::apt::add(package, &location, source, draft);
                 }
             } else if entry.is("environment", "python_version") {
                 draft.notice(format!(
-                    "{place}: the newest Python on the nodes is used instead of {}, so old code may need changes",
+                    "{location}: the newest Python on the nodes is used instead of {}, so old code may need changes",
                     entry.value
                 ));
             } else if entry.is("django", "inject_db") {
                 if !entry.value.trim().eq_ignore_ascii_case("false") {
-                    add_database(&place, draft);
+                    add_database(&location, draft);
                 }
             } else if !KEYS.iter().any(|(section, name)| {
                 entry.section == *section && (name.is_empty() || entry.is(section, name))
             }) {
-                draft.notice(format!("{place}: `{}` is not carried over", entry.name));
+                draft.notice(format!("{location}: `{}` is not carried over", entry.name));
             }
         }
     }
@@ -198,8 +198,8 @@ impl Configuration {
         }
         draft.language = Some(Language::latest(runtime::PYTHON, FILE));
         draft.prepare("python3 -m venv .venv && ln -s .venv env", FILE);
-        let usual = || source.has(REQUIREMENTS).then(|| REQUIREMENTS.to_owned());
-        let file = self.get("environment", "requirements").or_else(usual);
+        let default = || source.has(REQUIREMENTS).then(|| REQUIREMENTS.to_owned());
+        let file = self.get("environment", "requirements").or_else(default);
         let file = file.map(|file| format!(" -r {}", quoted(&format!("current/{file}"))));
         let server = server.map(|_| " gunicorn".to_owned());
         let packages: String = server.into_iter().chain(file).collect();
@@ -209,14 +209,14 @@ impl Configuration {
     }
 
     fn set_variables(&self, draft: &mut Draft) {
-        let own = [
+        let built_in = [
             ("PROJECT_ROOT", self.root.as_str()),
             ("DJANGO_ROOT", &self.root),
             ("VIRTUAL_ENV", "/app/env"),
             ("STATIC_ROOT", "/app/static"),
             ("MEDIA_ROOT", "/app/media"),
         ];
-        for (name, value) in own {
+        for (name, value) in built_in {
             draft.set(name, value);
         }
         for entry in self
@@ -225,8 +225,8 @@ impl Configuration {
             .filter(|entry| entry.section == "variables")
         {
             let value = entry.value.trim_matches('"').replace("$HOME", "/app");
-            let value = own.iter().fold(value, |value, (name, own)| {
-                value.replace(&format!("${name}"), own)
+            let value = built_in.iter().fold(value, |value, (name, built_in)| {
+                value.replace(&format!("${name}"), built_in)
             });
             // Keeps the system's directories in the path.
             let rest = if entry.name == "PATH" {
@@ -245,7 +245,7 @@ impl Configuration {
             .filter(|entry| sections.contains(&entry.section.as_str()))
             .collect();
         let is_worker = |entry: &Entry| entry.section.starts_with("worker");
-        let says_server = |entry: &&&Entry| {
+        let declares_server = |entry: &&&Entry| {
             let command = &entry.value;
             !is_worker(entry)
                 && (command.starts_with("gunicorn")
@@ -253,22 +253,22 @@ impl Configuration {
                     || command.contains("PORT"))
         };
         // A process that declares itself the server replaces the default one.
-        let named = entries.iter().find(says_server);
+        let declared = entries.iter().find(declares_server);
         let first = || entries.iter().find(|entry| !is_worker(entry));
-        let chosen = named
+        let chosen = declared
             .or_else(|| first().filter(|_| server.is_none()))
             .copied();
         if let Some(server) = server.filter(|_| chosen.is_none()) {
             draft.serve(server, FILE);
         }
         for entry in entries {
-            let why = format!("{FILE}:{}", entry.line);
+            let reason = format!("{FILE}:{}", entry.line);
             let program = self.program(entry, draft);
             if chosen.is_some_and(|chosen| chosen == entry) {
-                draft.serve(program, &why);
+                draft.serve(program, &reason);
                 continue;
             }
-            let mut process = Process::new(&entry.name, program, &why);
+            let mut process = Process::new(&entry.name, program, &reason);
             process.is_worker = true;
             // The number of workers was set by command.
             process.quantity = Some(u32::from(!is_worker(entry)));
@@ -294,7 +294,7 @@ impl Configuration {
             _ => Program::Shell(format!(
                 "cd {} && {}",
                 quoted(&self.root),
-                taking_over(&entry.value)
+                with_exec(&entry.value)
             )),
         }
     }
@@ -313,12 +313,12 @@ impl Configuration {
         }
         // PHP and static sites had the whole root served instead.
         let has_python = draft.language.is_some();
-        let serves_files = has_python && !self.is_off("nginx") && source.is_recent();
+        let serves_files = has_python && !self.is_off("nginx") && source.is_recent_cluster();
         let mut processes = std::mem::take(&mut draft.processes);
         for (index, process) in processes.iter_mut().enumerate() {
             process.startup("mkdir -p static data", FILE);
             process.startup(LINK_MEDIA, FILE);
-            if source.is_recent() {
+            if source.is_recent_cluster() {
                 process
                     .keys
                     .insert("directory", self.root.trim_start_matches("/app/").into());
@@ -338,7 +338,7 @@ impl Configuration {
         }
         draft.processes = processes;
         if draft.env.contains_key("DJANGO_SETTINGS_MODULE") {
-            if !source.is_recent() {
+            if !source.is_recent_cluster() {
                 draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`");
             }
             draft.keep(MEDIA, FILE);
@@ -347,14 +347,14 @@ impl Configuration {
 }
 
 /// Adds a PostgreSQL with the variables of 30loops.
-fn add_database(place: &str, draft: &mut Draft) {
-    let mut database = Database::new("db", common::manifest::service::POSTGRES, place);
+fn add_database(location: &str, draft: &mut Draft) {
+    let mut database = Database::new("db", common::manifest::service::POSTGRES, location);
     database.set_parts("DB_", &["NAME", "USER", "PASSWORD"]);
     database.set_parts("DATABASE_", &["NAME", "USER", "USERNAME", "PASSWORD"]);
     database.set("POSTGRES_URL", "{url}");
     draft.databases.push(database);
     draft.warn(format!(
-        "{place}: no database is written into the settings: read DATABASE_URL there"
+        "{location}: no database is written into the settings: read DATABASE_URL there"
     ));
 }
 

@@ -30,13 +30,13 @@ impl VersionSource {
         source: &Source<'_>,
         draft: &mut Draft,
         range: impl IntoIterator<Item = (String, &'a str)>,
-        why: &str,
+        reason: &str,
     ) -> Language {
         let files = self.files.iter().filter_map(|file| {
             let text = source.text(file)?;
             let mut lines = text.lines().map(str::trim);
-            let asked = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
-            Some((asked.to_owned(), *file))
+            let requested = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
+            Some((requested.to_owned(), *file))
         });
         let tools = TOOLS.iter().filter_map(|file| {
             let text = source.text(file)?;
@@ -44,38 +44,45 @@ impl VersionSource {
             Some((lines.find_map(|line| self.in_line(line))?, *file))
         });
         // Java 8 was called 1.8.
-        let wishes = files
-            .chain(tools)
-            .chain(range)
-            .map(|(asked, file)| match self.plugin {
-                runtime::JAVA => (asked.strip_prefix("1.").unwrap_or(&asked).to_owned(), file),
-                _ => (asked, file),
-            });
-        let wishes: Vec<(String, &str)> = wishes.collect();
+        let candidates =
+            files
+                .chain(tools)
+                .chain(range)
+                .map(|(requested, file)| match self.plugin {
+                    runtime::JAVA => (
+                        requested
+                            .strip_prefix("1.")
+                            .unwrap_or(&requested)
+                            .to_owned(),
+                        file,
+                    ),
+                    _ => (requested, file),
+                });
+        let candidates: Vec<(String, &str)> = candidates.collect();
         if !source.runtimes.is_empty() {
-            return self.among_offered(source, draft, &wishes, why);
+            return self.choose_offered(source, draft, &candidates, reason);
         }
-        let Some((asked, file)) = wishes.into_iter().next() else {
-            return Language::latest(self.plugin, why);
+        let Some((requested, file)) = candidates.into_iter().next() else {
+            return Language::latest(self.plugin, reason);
         };
-        if let Some(version) = single(&asked, self.numbers) {
+        if let Some(version) = significant_part(&requested, self.numbers) {
             return Language::new(self.plugin, version, file);
         }
-        if !is_any(&asked) {
+        if !is_any(&requested) {
             draft.notice(format!(
-                "{file} asks for `{asked}`, which is not a single version, so this manifest says `latest`. Without a manifest, `pm deploy` chooses among the cluster's versions"
+                "{file} asks for `{requested}`, which is not a single version, so this manifest says `latest`. Without a manifest, `pm deploy` chooses among the cluster's versions"
             ));
         }
         Language::latest(self.plugin, file)
     }
 
-    /// The first of the `wishes` that the cluster can fulfill. If there is none, the project is refused.
-    fn among_offered(
+    /// The first of the `candidates` that the cluster can fulfill. If there is none, the project is refused.
+    fn choose_offered(
         &self,
         source: &Source<'_>,
         draft: &mut Draft,
-        wishes: &[(String, &str)],
-        why: &str,
+        candidates: &[(String, &str)],
+        reason: &str,
     ) -> Language {
         let offered = source
             .runtimes
@@ -97,12 +104,12 @@ impl VersionSource {
             .collect::<Vec<_>>()
             .join(", ");
         let name = self.plugin.rsplit('.').next().unwrap_or_default();
-        let Some((first, first_file)) = wishes.first() else {
-            return Language::latest(self.plugin, why);
+        let Some((first, first_file)) = candidates.first() else {
+            return Language::latest(self.plugin, reason);
         };
-        for (asked, file) in wishes {
-            if let Some(version) = self.best(asked, &installed) {
-                if asked != first {
+        for (requested, file) in candidates {
+            if let Some(version) = self.best_match(requested, &installed) {
+                if requested != first {
                     draft.notice(format!("{first_file} asks for {name} {first}, which no node has; {file} allows {version}"));
                 }
                 return Language::new(self.plugin, version, file);
@@ -111,18 +118,19 @@ impl VersionSource {
         if let Some(version) = self.fetchable(source, first) {
             return Language::new(self.plugin, version, first_file);
         }
-        let wanted = single(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
+        let wanted =
+            significant_part(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
         let has = if has.is_empty() { "none" } else { &has };
         draft.refuse(format!(
             "{first_file} asks for {name} `{first}`, but the nodes have {has}: run `mise install {name}@{wanted}` there as the agent's user, and restart the agent"
         ));
-        Language::latest(self.plugin, why)
+        Language::latest(self.plugin, reason)
     }
 
     /// The newest version that a range names and allows, if the cluster's builds can fetch it.
-    fn fetchable(&self, source: &Source<'_>, asked: &str) -> Option<String> {
-        let words = asked.split(|one: char| !one.is_ascii_digit() && one != '.');
-        let named = words.map(|word| {
+    fn fetchable(&self, source: &Source<'_>, requested: &str) -> Option<String> {
+        let parts = requested.split(|one: char| !one.is_ascii_digit() && one != '.');
+        let named = parts.map(|word| {
             range::numbers(word)
                 .into_iter()
                 .take(self.numbers)
@@ -131,14 +139,15 @@ impl VersionSource {
         // A download has the newest patch release.
         let allowed = named.filter(|version| {
             range::allows(
-                asked,
+                requested,
                 Tilde::SameMinor,
                 &[version.as_slice(), &[u32::MAX; 2]].concat(),
             )
         });
-        let version = single(asked, self.numbers).filter(|_| !asked.contains(['<', '>', '^']));
+        let version = significant_part(requested, self.numbers)
+            .filter(|_| !requested.contains(['<', '>', '^']));
         let version = version.or_else(|| allowed.max().map(|version| dotted(&version)))?;
-        let tool = FetchableLanguage::of(self.plugin, &version)?.fetched_with;
+        let tool = FetchableLanguage::find(self.plugin, &version)?.fetched_with;
         source
             .runtimes
             .iter()
@@ -148,25 +157,26 @@ impl VersionSource {
 
     /// The newest of the `installed` versions that is allowed, as short as possible, so that updates count too. Failing
     /// that, another patch release of the same version will do.
-    fn best(&self, asked: &str, installed: &[&Vec<u32>]) -> Option<String> {
+    fn best_match(&self, requested: &str, installed: &[&Vec<u32>]) -> Option<String> {
         let tilde = if self.plugin == runtime::PHP {
             Tilde::LastMayGrow
         } else {
             Tilde::SameMinor
         };
-        let is_range = asked.starts_with(|first: char| !first.is_ascii_alphabetic())
-            || single(asked, self.numbers).is_none();
+        let is_range = requested.starts_with(|first: char| !first.is_ascii_alphabetic())
+            || significant_part(requested, self.numbers).is_none();
         let allowed = installed
             .iter()
-            .find(|version| is_range && range::allows(asked, tilde, version));
+            .find(|version| is_range && range::allows(requested, tilde, version));
         let Some(allowed) = allowed else {
-            let near = range::numbers(
-                &single(asked, self.numbers).filter(|_| !asked.contains(['<', '>', '^']))?,
+            let prefix = range::numbers(
+                &significant_part(requested, self.numbers)
+                    .filter(|_| !requested.contains(['<', '>', '^']))?,
             );
             return installed
                 .iter()
-                .any(|version| version.starts_with(&near))
-                .then(|| dotted(&near));
+                .any(|version| version.starts_with(&prefix))
+                .then(|| dotted(&prefix));
         };
         let short = allowed.get(..self.numbers).unwrap_or(allowed);
         let is_newest =
@@ -177,12 +187,12 @@ impl VersionSource {
     /// `nodejs 20.1.0` of `asdf`, `node = "20"` or `node = ["20", "18"]` of `mise`.
     fn in_line(&self, line: &str) -> Option<String> {
         let line = line.split('#').next().unwrap_or_default();
-        let mut words = line.split(|one: char| one.is_whitespace() || "=[],\"'".contains(one));
-        let mut words = words.by_ref().filter(|word| !word.is_empty());
-        let name = words.next()?;
+        let mut parts = line.split(|one: char| one.is_whitespace() || "=[],\"'".contains(one));
+        let mut parts = parts.by_ref().filter(|word| !word.is_empty());
+        let name = parts.next()?;
         self.names
             .contains(&name)
-            .then(|| words.next().map(str::to_owned))?
+            .then(|| parts.next().map(str::to_owned))?
     }
 }
 
@@ -198,21 +208,21 @@ fn dotted(numbers: &[u32]) -> String {
 const TOOLS: [&str; 3] = [".tool-versions", "mise.toml", ".mise.toml"];
 
 /// The significant part of a version, if the text determines one: `^20.1` and `20.x` are `20`.
-pub(super) fn single(asked: &str, numbers: usize) -> Option<String> {
-    let asked = Some(asked.trim()).filter(|asked| !asked.contains('|'))?;
+pub(super) fn significant_part(requested: &str, numbers: usize) -> Option<String> {
+    let requested = Some(requested.trim()).filter(|requested| !requested.contains('|'))?;
     // Ruby puts a space after the operator.
-    let asked = asked.replace("~> ", "~");
-    let (lower, upper) = asked.split_once([',', ' ']).unwrap_or((&asked, ""));
+    let requested = requested.replace("~> ", "~");
+    let (lower, upper) = requested.split_once([',', ' ']).unwrap_or((&requested, ""));
     // Prefixes of the number: a name as in `temurin-17`, a `v`, or the operator of a range.
-    let mark = lower.find(|one: char| one.is_ascii_digit())?;
-    let (mark, lower) = lower.split_at_checked(mark)?;
+    let first_digit = lower.find(|one: char| one.is_ascii_digit())?;
+    let (first_digit, lower) = lower.split_at_checked(first_digit)?;
     let parts: Vec<&str> = lower.split(['.', '-', '+', '_']).collect();
     let parts = parts
         .into_iter()
         .take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit()));
     let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
     let first = parts.first()?;
-    if mark.contains('>') {
+    if first_digit.contains('>') {
         // `>=3.10,<4` means any 3. Without an upper limit, any version will do.
         let end = upper
             .trim()
@@ -227,10 +237,14 @@ pub(super) fn single(asked: &str, numbers: usize) -> Option<String> {
             .all(|part| part.chars().all(|one| one == '0'));
         return (is_next && rest).then(|| (*first).to_owned());
     }
-    if !upper.trim().is_empty() || mark.contains('<') {
+    if !upper.trim().is_empty() || first_digit.contains('<') {
         return None;
     }
-    let numbers = if mark.contains('^') { 1 } else { numbers };
+    let numbers = if first_digit.contains('^') {
+        1
+    } else {
+        numbers
+    };
     Some(
         parts
             .into_iter()
@@ -241,13 +255,13 @@ pub(super) fn single(asked: &str, numbers: usize) -> Option<String> {
 }
 
 /// True if the newest version will do.
-fn is_any(asked: &str) -> bool {
-    let asked = asked.trim();
+fn is_any(requested: &str) -> bool {
+    let requested = requested.trim();
     let is_named = [
         "", "*", "x", "latest", "lts", "lts/*", "node", "stable", "system",
     ]
-    .contains(&asked);
-    is_named || (asked.starts_with('>') && !asked.contains('<'))
+    .contains(&requested);
+    is_named || (requested.starts_with('>') && !requested.contains('<'))
 }
 
 #[cfg(test)]
@@ -256,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_range_is_a_version_when_it_means_one() {
-        for (asked, numbers, expected) in [
+        for (requested, numbers, expected) in [
             ("3.11.4", 2, Some("3.11")),
             ("python-3.11.4", 2, Some("3.11")),
             ("v20.1.0", 1, Some("20")),
@@ -273,7 +287,11 @@ mod tests {
             ("*", 1, None),
             ("", 1, None),
         ] {
-            assert_eq!(single(asked, numbers).as_deref(), expected, "{asked}");
+            assert_eq!(
+                significant_part(requested, numbers).as_deref(),
+                expected,
+                "{requested}"
+            );
         }
     }
 }

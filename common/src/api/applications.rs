@@ -540,13 +540,13 @@ impl ApplicationView {
         };
         let mut found: Vec<&GoneInstance> = Vec::new();
         for gone in self.gone.iter().rev() {
-            let alike = found
+            let same_type = found
                 .iter()
                 .filter(|other| other.instance_type == gone.instance_type);
-            let alike: Vec<VersionNumber> = alike.map(|other| other.version).collect();
-            let is_among_the_last = alike.iter().all(|version| *version == gone.version);
-            if alike.len() < per_type
-                && is_among_the_last
+            let same_type: Vec<VersionNumber> = same_type.map(|other| other.version).collect();
+            let is_recent = same_type.iter().all(|version| *version == gone.version);
+            if same_type.len() < per_type
+                && is_recent
                 && (has_failed(gone) || !has_instance(&gone.instance_type))
             {
                 found.push(gone);

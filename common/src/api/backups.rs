@@ -95,7 +95,8 @@ pub struct BackupSet {
 /// Why a backup was made that is kept for a week.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum BackupOccasion {
+#[schemars(rename = "BackupOccasion")]
+pub enum BackupReason {
     /// An import followed.
     Import,
     /// The service or its application was deleted.
@@ -113,7 +114,7 @@ pub enum BackupOccasion {
 #[serde(deny_unknown_fields)]
 pub struct TemporaryRequest {
     /// Why it is made.
-    pub occasion: BackupOccasion,
+    pub occasion: BackupReason,
 }
 
 /// The backup that an upload has become.
@@ -155,14 +156,14 @@ pub struct TestRestore {
 impl TestRestore {
     /// The result as a sentence without a period: `test restore succeeded 6 hours ago, in 41 s (backup 3: 2 files)`.
     #[must_use]
-    pub fn in_words(&self, now: Timestamp) -> String {
+    pub fn describe(&self, now: Timestamp) -> String {
         let what = match self.depth {
             TestDepth::Schema => "test restore of the schema",
             TestDepth::Full => "test restore",
         };
         let (ago, backup) = (now.since(self.at).rounded(), self.backup);
-        if let Some(why) = &self.failure {
-            return format!("{what} failed {ago} ago (backup {backup}): {why}");
+        if let Some(reason) = &self.failure {
+            return format!("{what} failed {ago} ago (backup {backup}): {reason}");
         }
         let contents = self.contents.as_ref().map(|text| format!(": {text}"));
         format!(

@@ -19,7 +19,7 @@ pub const BUCKET: Endpoint<(), NoQuery, (), Json<BucketView>> = Endpoint::get(
 .role(UserRole::Admin);
 
 /// Choose where backups are stored.
-pub const KEEP: Endpoint<(), NoQuery, Json<BucketRequest>, ()> = Endpoint::put(
+pub const SET_BUCKET: Endpoint<(), NoQuery, Json<BucketRequest>, ()> = Endpoint::put(
     "/v1/backups/bucket",
     "choose where backups are stored",
     "Store new backups in a bucket or on the pacemakers; a bucket is tested first",

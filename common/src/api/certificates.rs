@@ -13,7 +13,7 @@ use crate::secret::Secret;
 use crate::time::Timestamp;
 
 /// Watch the certificates that routers serve.
-pub const OF_ROUTERS: Endpoint<(), WatchQuery, (), Watch<Certificates>> = Endpoint::get(
+pub const FOR_ROUTERS: Endpoint<(), WatchQuery, (), Watch<Certificates>> = Endpoint::get(
     "/v1/routers/certificates",
     "watch the certificates",
     "Watch the certificates of hostnames, with their keys; for routers",

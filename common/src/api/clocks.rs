@@ -15,7 +15,8 @@ pub const CLOCK_INTERVAL: Span = Span::seconds(10);
 
 /// A node's request for the current time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ClockQuestion {
+#[schemars(rename = "ClockQuestion")]
+pub struct ClockRequest {
     /// How far the node's clock was ahead at the last comparison, in milliseconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ahead_ms: Option<i64>,

@@ -27,7 +27,7 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<ClusterBackupsView>> = Endpoint::
 .fresh();
 
 /// Order a backup into the bucket.
-pub const ORDER: Endpoint<(), NoQuery, Json<ClusterBackupRequest>, ()> = Endpoint::post(
+pub const CREATE: Endpoint<(), NoQuery, Json<ClusterBackupRequest>, ()> = Endpoint::post(
     "/v1/cluster/backups",
     "order a backup of the cluster",
     "Order a backup of the cluster into the bucket, and optionally schedule more",

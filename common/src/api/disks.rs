@@ -16,7 +16,7 @@ pub const USAGE: Endpoint<(), NoQuery, (), Json<Vec<NodeDisk>>> = Endpoint::get(
 );
 
 /// Measure the data directory of one node, which serves this itself.
-pub const OF_NODE: Endpoint<(), NoQuery, (), Json<DiskMeasurement>> = Endpoint::get(
+pub const MEASURE_NODE: Endpoint<(), NoQuery, (), Json<DiskMeasurement>> = Endpoint::get(
     "/v1/node/disk",
     "measure the disk of a node",
     "Measure the data directory of a node",
@@ -32,7 +32,7 @@ pub const CHECK: Endpoint<(), NoQuery, (), Json<DiskCheck>> = Endpoint::get(
 /// A disk that needs longer to write and flush a small file is too slow. A busy hard disk needs a fifth of this.
 pub const SLOW_WRITE: Span = Span(1_500);
 /// On a disk that is fuller, in percent, old packages are deleted.
-pub const CROWDED_PERCENT: u64 = 80;
+pub const NEARLY_FULL_PERCENT: u64 = 80;
 
 /// The used and free bytes of a disk. Space that is reserved for root counts as neither, as in `df`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -51,11 +51,11 @@ impl DiskFill {
         self.used.saturating_mul(100).checked_div(size).unwrap_or(0)
     }
 
-    /// The bytes beyond [`CROWDED_PERCENT`].
+    /// The bytes beyond [`NEARLY_FULL_PERCENT`].
     #[must_use]
     pub fn excess(self) -> u64 {
         let size = self.used.saturating_add(self.free);
-        let allowed = (size / 100).saturating_mul(CROWDED_PERCENT);
+        let allowed = (size / 100).saturating_mul(NEARLY_FULL_PERCENT);
         self.used.saturating_sub(allowed)
     }
 }

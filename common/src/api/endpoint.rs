@@ -13,7 +13,7 @@ use crate::id::{
 };
 use crate::node::Role;
 use crate::rights::UserRole;
-use crate::user::PersonName;
+use crate::user::UserName;
 
 /// An HTTP method on a path.
 ///
@@ -358,7 +358,7 @@ names_one!(
     InstanceId,
     JobId,
     NodeId,
-    PersonName,
+    UserName,
     PluginName,
     RunId,
     TokenId,

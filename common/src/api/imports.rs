@@ -8,7 +8,7 @@ use crate::id::{ApplicationId, ServiceName};
 use crate::rights::UserRole;
 
 /// Create an empty database for an import. The service's own client loads the dump into it.
-pub const BEGIN: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<ImportBegun>> =
+pub const BEGIN: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<ImportStarted>> =
     Endpoint::post(
         "/v1/applications/{application}/services/{service}/imports",
         "start the import",
@@ -36,7 +36,8 @@ pub const ABANDON: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> 
 
 /// An import that is waiting for its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ImportBegun {
+#[schemars(rename = "ImportBegun")]
+pub struct ImportStarted {
     /// The import's ID.
     pub number: u64,
     /// The database to load the dump into.

@@ -31,7 +31,7 @@ pub const HEART_LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> = Endpoint
 
 /// Check whether a router can connect to these instances. The router serves this, and includes the result in its
 /// reports for a while.
-pub const ROUTER_LOOKS: Endpoint<(), NoQuery, Json<BTreeSet<InstanceId>>, ()> = Endpoint::post(
+pub const ROUTER_PROBES: Endpoint<(), NoQuery, Json<BTreeSet<InstanceId>>, ()> = Endpoint::post(
     "/v1/router/looks",
     "check connections to the instances",
     "Check whether a router can connect to instances",

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::data_copies::DataCopy;
 use super::services::BackupView;
 use super::{
-    Access, ClockAnswer, ClockQuestion, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery,
+    Access, ClockAnswer, ClockRequest, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery,
 };
 use crate::assignment::{Assignment, Isolation, Load, Report};
 use crate::id::{ApplicationName, NodeId, ServiceName, WorkspaceStub};
@@ -127,7 +127,7 @@ pub const API_PROXY_KEY: Endpoint<(), NoQuery, (), Json<ApiProxyKey>> = Endpoint
 .access(Access::Node);
 
 /// Read the leader's clock.
-pub const CLOCK: Endpoint<(), NoQuery, Json<ClockQuestion>, Json<ClockAnswer>> =
+pub const CLOCK: Endpoint<(), NoQuery, Json<ClockRequest>, Json<ClockAnswer>> =
     Endpoint::post("/v1/clock", "compare clocks", "Read the leader's clock").access(Access::Node);
 
 /// The key that proves that a request was forwarded by a node.

@@ -7,7 +7,7 @@ use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, ApplicationName, ChannelId, WorkspaceStub};
 use crate::rights::UserRole;
 use crate::secret::Secret;
-use crate::user::PersonName;
+use crate::user::UserName;
 
 /// List the channels that the caller may see.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<ChannelView>>> = Endpoint::get(
@@ -148,7 +148,7 @@ pub struct ChannelView {
     /// The email address, or the host of the URL.
     pub receiver: String,
     /// The user whose own channel it is.
-    pub user: Option<PersonName>,
+    pub user: Option<UserName>,
     /// The workspace that it is limited to.
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.

@@ -15,7 +15,7 @@ use crate::node::Role;
 use crate::rights::UserRole;
 
 /// The nodes that transfer packages.
-const CARRIERS: Access = Access::Roles(&[Role::Heart, Role::Pacemaker]);
+const TRANSFER_NODES: Access = Access::Roles(&[Role::Heart, Role::Pacemaker]);
 /// The nodes that transfer packages, and the users who deploy.
 const SENDERS: Access = Access::RolesAnd(&[Role::Heart, Role::Pacemaker], UserRole::Developer);
 /// `Upload-Length`: the size of the whole package, sent with each part.
@@ -74,7 +74,7 @@ pub const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> = Endpoint::get(
     "download the package",
     "Download a package, or the rest of it",
 )
-.access(CARRIERS)
+.access(TRANSFER_NODES)
 .waits()
 .headers(&[("range", false)])
 .or(PARTIAL);
@@ -139,13 +139,14 @@ pub struct Recipe {
     /// The source from which pieces are copied.
     pub base: Digest,
     /// The pieces, in order.
-    pub pieces: Vec<Piece>,
+    pub pieces: Vec<RecipeChunk>,
 }
 
 /// A piece of a package.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Piece {
+#[schemars(rename = "Piece")]
+pub struct RecipeChunk {
     /// The offset in the base; omitted for new bytes, which follow the recipe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<u64>,
@@ -157,20 +158,20 @@ impl Recipe {
     /// Assembles `wanted` from the parts of `known` wherever possible.
     #[must_use]
     pub fn of(known: &SourceView, wanted: &[Part]) -> Self {
-        let mut places = BTreeMap::new();
+        let mut offsets = BTreeMap::new();
         let mut end: u64 = 0;
         for part in &known.parts {
-            places.insert(&part.digest, end);
+            offsets.insert(&part.digest, end);
             end = end.saturating_add(part.length);
         }
-        let mut pieces: Vec<Piece> = Vec::new();
+        let mut pieces: Vec<RecipeChunk> = Vec::new();
         for Part { length, digest } in wanted {
-            let at = places.get(digest).copied();
+            let at = offsets.get(digest).copied();
             match pieces.last_mut() {
                 Some(last) if last.is_followed_by(at) => {
                     last.length = last.length.saturating_add(*length);
                 }
-                Some(_) | None => pieces.push(Piece {
+                Some(_) | None => pieces.push(RecipeChunk {
                     at,
                     length: *length,
                 }),
@@ -197,7 +198,7 @@ impl Recipe {
     }
 }
 
-impl Piece {
+impl RecipeChunk {
     /// True if bytes at `at` can extend this piece.
     fn is_followed_by(self, at: Option<u64>) -> bool {
         match (self.at, at) {

@@ -26,7 +26,7 @@ pub struct Problem {
 impl Problem {
     /// The text to show to a user: the detail, or the title if there is none.
     #[must_use]
-    pub fn words(&self) -> &str {
+    pub fn message(&self) -> &str {
         if self.detail.is_empty() {
             &self.title
         } else {

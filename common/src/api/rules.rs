@@ -29,22 +29,24 @@ pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<RuleChange>, Json<RulesV
     .role(UserRole::Developer);
 
 /// Give a release a share of the visitors.
-pub const WEIGH: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobStarted>> = Endpoint::post(
-    "/v1/applications/{application}/weight",
-    "set the weight",
-    "Start a release, and send a share of the visitors to it",
-)
-.role(UserRole::Developer);
+pub const SET_WEIGHT: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/weight",
+        "set the weight",
+        "Start a release, and send a share of the visitors to it",
+    )
+    .role(UserRole::Developer);
 
 /// Get a ticket for an application behind a login.
-pub const ENTER: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTicket>> = Endpoint::post(
-    "/v1/entry-tickets",
-    "sign in to the application",
-    "Get the URL that signs the caller's browser in to an application behind a login",
-)
-.key(false)
-.role(UserRole::Viewer)
-.anywhere();
+pub const CREATE_TICKET: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTicket>> =
+    Endpoint::post(
+        "/v1/entry-tickets",
+        "sign in to the application",
+        "Get the URL that signs the caller's browser in to an application behind a login",
+    )
+    .key(false)
+    .role(UserRole::Viewer)
+    .anywhere();
 
 /// A change of one rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backups::{BackupOccasion, BackupSet, FileConsistency};
+use super::backups::{BackupReason, BackupSet, FileConsistency};
 use super::{Endpoint, JobStarted, Json, NoQuery, Octets};
 use crate::id::{
     ApplicationId, ApplicationName, JobId, NodeId, PluginName, ServiceName, WorkspaceStub,
@@ -246,7 +246,7 @@ impl FailingBackup {
     /// The warning for users, with the command that makes a backup. `application` is the name with its options, as
     /// typed in that command.
     #[must_use]
-    pub fn in_words(&self, application: &str, now: Timestamp) -> String {
+    pub fn describe(&self, application: &str, now: Timestamp) -> String {
         let Self {
             service,
             at,
@@ -255,9 +255,9 @@ impl FailingBackup {
         let ago = now.since(*at).rounded();
         let what = match failure {
             // `pm service show` has the complete message.
-            Some(why) => {
-                let why = why.lines().next().unwrap_or_default();
-                format!("failed {ago} ago: {}", why.trim_end_matches('.'))
+            Some(reason) => {
+                let reason = reason.lines().next().unwrap_or_default();
+                format!("failed {ago} ago: {}", reason.trim_end_matches('.'))
             }
             None => format!("was made {ago} ago, and the next one is overdue"),
         };
@@ -284,7 +284,7 @@ pub struct BackupView {
     pub expires: Option<Timestamp>,
     /// Why it was made, if it is only kept for a week.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub occasion: Option<BackupOccasion>,
+    pub occasion: Option<BackupReason>,
     /// Its name, if it is a restored copy next to the live data. Restoring it makes it live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyView>,
@@ -327,11 +327,11 @@ impl BackupView {
             return format!("set {}{purpose}", set.number);
         }
         match (self.occasion, self.expires, &self.by) {
-            (Some(BackupOccasion::Import), ..) => "before an import".to_owned(),
-            (Some(BackupOccasion::Deletion), ..) => "before a deletion".to_owned(),
-            (Some(BackupOccasion::Clone), ..) => "for a clone".to_owned(),
-            (Some(BackupOccasion::Upload), ..) => "uploaded".to_owned(),
-            (Some(BackupOccasion::Recovery), ..) => "recovered to that time".to_owned(),
+            (Some(BackupReason::Import), ..) => "before an import".to_owned(),
+            (Some(BackupReason::Deletion), ..) => "before a deletion".to_owned(),
+            (Some(BackupReason::Clone), ..) => "for a clone".to_owned(),
+            (Some(BackupReason::Upload), ..) => "uploaded".to_owned(),
+            (Some(BackupReason::Recovery), ..) => "recovered to that time".to_owned(),
             (None, Some(_), _) => "replaced data".to_owned(),
             (None, None, Some(by)) => format!("by {by}"),
             (None, None, None) => "scheduled".to_owned(),

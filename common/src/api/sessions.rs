@@ -10,7 +10,7 @@ use crate::digest::Digest;
 use crate::rights::UserRole;
 use crate::secret::Secret;
 use crate::time::Timestamp;
-use crate::user::PersonName;
+use crate::user::UserName;
 
 /// Log in.
 pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> = Endpoint::post(
@@ -56,7 +56,7 @@ pub const OPEN_CONSOLE: Endpoint<(), NoQuery, (), Json<ConsoleOpened>> = Endpoin
 .answers(201);
 
 /// Show who is logged in.
-pub const WHO: Endpoint<(), NoQuery, (), Json<WhoView>> = Endpoint::get(
+pub const WHOAMI: Endpoint<(), NoQuery, (), Json<WhoamiView>> = Endpoint::get(
     "/v1/sessions/current",
     "ask who is logged in",
     "Show who the token in the request belongs to, and what it allows",
@@ -81,7 +81,7 @@ pub enum LogInProof {
     /// A name and password.
     Password {
         /// The login name.
-        name: PersonName,
+        name: UserName,
         /// The password.
         password: Secret,
         /// The code from the authenticator app. If the user has a second factor and this is missing, the problem has
@@ -118,7 +118,7 @@ pub const PASSWORD_MAX_CHARACTERS: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionView {
     /// The login name.
-    pub person: PersonName,
+    pub person: UserName,
     /// When the session expires.
     pub expires: Timestamp,
 }
@@ -132,7 +132,8 @@ pub struct ConsoleOpened {
 
 /// The owner of the token in the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct WhoView {
+#[schemars(rename = "WhoView")]
+pub struct WhoamiView {
     /// The name of the user or of the token.
     pub name: String,
     /// True for the session of a user, false for a program's token.

@@ -24,7 +24,7 @@ pub const LIST: Endpoint<ApplicationId, SettingFilter, (), Json<Vec<SettingView>
 .fresh();
 
 /// List the variables that the manifest sets.
-pub const OF_MANIFEST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<SettingView>>> =
+pub const LIST_MANIFEST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<SettingView>>> =
     Endpoint::get(
         "/v1/applications/{application}/manifest-variables",
         "list the manifest's variables",
@@ -131,7 +131,7 @@ impl SettingView {
 /// A warning for each service that settings override, with the command that undoes it. `application` is the name with
 /// its options, as typed in that command.
 #[must_use]
-pub fn overrides_in_words(
+pub fn describe_overrides(
     overrides: &BTreeMap<VariableName, ServiceName>,
     application: &str,
 ) -> Vec<String> {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Access, Endpoint, Json, NoQuery};
 use crate::id::TokenId;
 use crate::time::Timestamp;
-use crate::user::PersonName;
+use crate::user::UserName;
 
 /// List your keys; administrators see all.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<SshKeyView>>> = Endpoint::get(
@@ -48,7 +48,7 @@ pub struct NewSshKey {
     pub public_key: String,
     /// The user that it belongs to; the caller if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub user: Option<PersonName>,
+    pub user: Option<UserName>,
 }
 
 /// A user's key.
@@ -57,7 +57,7 @@ pub struct SshKeyView {
     /// The ID.
     pub id: TokenId,
     /// The user that it belongs to.
-    pub user: PersonName,
+    pub user: UserName,
     /// The key's comment, or its type if it has none.
     pub name: String,
     /// The fingerprint, as `ssh-keygen -l` prints it.

@@ -84,9 +84,9 @@ pub struct SlowSession {
 impl SlowSession {
     /// Describes the session, for example `process 12 has waited for a lock of process 9 for 3 s`.
     #[must_use]
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let blockers: Vec<String> = self.blocked_by.iter().map(ToString::to_string).collect();
-        let doing = if !blockers.is_empty() {
+        let action = if !blockers.is_empty() {
             format!("waited for a lock of process {}", blockers.join(", "))
         } else if self.is_idle {
             "been idle in a transaction".to_owned()
@@ -94,7 +94,7 @@ impl SlowSession {
             "been running a query".to_owned()
         };
         format!(
-            "process {} has {doing} for {}",
+            "process {} has {action} for {}",
             self.process,
             self.duration.rounded()
         )

@@ -26,7 +26,7 @@ pub const NODES: Endpoint<(), StatisticsQuery, (), Json<NodeStatistics>> = Endpo
 );
 
 /// Read the metrics of one node, which serves them itself as a [`Record`](crate::statistics::Record).
-pub const OF_NODE: Endpoint<(), Question, (), Octets> = Endpoint::get(
+pub const QUERY_NODE: Endpoint<(), Question, (), Octets> = Endpoint::get(
     "/v1/node/statistics",
     "read the statistics of a node",
     "Read the metrics that a node has recorded",
@@ -53,7 +53,7 @@ pub struct StatisticsQuery {
     pub step: Option<u64>,
     /// What each series stands for; an application if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<SeriesOf>,
+    pub by: Option<SeriesGrouping>,
 }
 
 /// What each series stands for.
@@ -61,7 +61,8 @@ pub struct StatisticsQuery {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum SeriesOf {
+#[schemars(rename = "SeriesOf")]
+pub enum SeriesGrouping {
     /// An application.
     #[default]
     Application,
@@ -200,7 +201,7 @@ pub struct Question {
     pub count: u64,
     /// The level of detail; without it, applications are left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<SeriesOf>,
+    pub by: Option<SeriesGrouping>,
     /// Only this application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationId>,

@@ -8,7 +8,7 @@ use crate::digest::Digest;
 use crate::id::{ApplicationId, TokenId, WorkspaceStub};
 use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
-use crate::user::PersonName;
+use crate::user::UserName;
 
 /// List the tokens that the caller may revoke: all for an administrator, their own for others.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<TokenView>>> = Endpoint::get(
@@ -77,7 +77,7 @@ pub struct TokenView {
     pub created_by: Option<String>,
     /// The user who created it. It allows no more than that user may do, and is deleted with that user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<PersonName>,
+    pub owner: Option<UserName>,
     /// When it expires.
     pub expires: Option<Timestamp>,
     /// When it was last used, to the hour.

@@ -8,16 +8,16 @@ use crate::digest::Digest;
 use crate::id::{ApplicationId, WorkspaceStub};
 use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
-use crate::user::PersonName;
+use crate::user::UserName;
 
 /// List the users.
-pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<PersonView>>> =
+pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<UserView>>> =
     Endpoint::get("/v1/people", "list the people", "List the users")
         .role(UserRole::Admin)
         .fresh();
 
 /// Invite a user, or let one who lost the password choose a new one.
-pub const INVITE: Endpoint<(), NoQuery, Json<InvitePerson>, Json<PersonView>> = Endpoint::post(
+pub const INVITE: Endpoint<(), NoQuery, Json<InviteUser>, Json<UserView>> = Endpoint::post(
     "/v1/people",
     "invite the user",
     "Invite a user, or let one choose a new password",
@@ -25,7 +25,7 @@ pub const INVITE: Endpoint<(), NoQuery, Json<InvitePerson>, Json<PersonView>> = 
 .answers(201);
 
 /// Remove a user, and end the user's sessions and running commands.
-pub const REMOVE: Endpoint<PersonName, RemovalQuery, (), ()> = Endpoint::delete(
+pub const REMOVE: Endpoint<UserName, RemovalQuery, (), ()> = Endpoint::delete(
     "/v1/people/{person}",
     "remove the user",
     "Remove a user and end all sessions",
@@ -71,9 +71,10 @@ pub const PROVIDER: Endpoint<(), NoQuery, (), Json<ProviderView>> = Endpoint::ge
 /// password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct InvitePerson {
+#[schemars(rename = "InvitePerson")]
+pub struct InviteUser {
     /// The login name.
-    pub name: PersonName,
+    pub name: UserName,
     /// SHA-256 of the invitation's secret, in hexadecimal. The secret must have at least 32 random characters.
     pub hash: Digest,
     /// How long the invitation is valid, in milliseconds; at most [`INVITATION_TTL_MAX`].
@@ -107,7 +108,7 @@ pub struct GrantedRole {
 pub struct SetRole {
     /// The user; give either this or `group`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub person: Option<PersonName>,
+    pub person: Option<UserName>,
     /// The provider's group whose members get the role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
@@ -143,9 +144,10 @@ pub struct RoleView {
 
 /// A user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct PersonView {
+#[schemars(rename = "PersonView")]
+pub struct UserView {
     /// The login name.
-    pub name: PersonName,
+    pub name: UserName,
     /// The user's roles, including those of the groups.
     pub roles: Vec<RoleView>,
     /// The groups that the provider reported at the last login.
@@ -202,7 +204,7 @@ pub struct ProviderView {
     #[serde(default)]
     pub client: String,
     /// The claim that lists the groups.
-    #[serde(default = "usual_claim")]
+    #[serde(default = "default_claim")]
     pub groups_claim: String,
     /// True if only the provider's administrators can change addresses. Then unverified addresses are accepted too.
     #[serde(default)]
@@ -211,6 +213,6 @@ pub struct ProviderView {
 
 /// The claim that lists the groups at most providers.
 #[must_use]
-pub fn usual_claim() -> String {
+pub fn default_claim() -> String {
     "groups".to_owned()
 }

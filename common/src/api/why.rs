@@ -7,7 +7,7 @@ use super::{Endpoint, Json};
 use crate::id::{ApplicationId, InstanceId, JobId};
 
 /// Explain why an application, an instance or a job is in its present state.
-pub const EXPLAIN: Endpoint<(), WhyQuery, (), Json<Explanation>> = Endpoint::get(
+pub const EXPLAIN: Endpoint<(), ReasonQuery, (), Json<Explanation>> = Endpoint::get(
     "/v1/why",
     "explain the state",
     "Explain why an application, an instance or a job is in its present state",
@@ -17,7 +17,8 @@ pub const EXPLAIN: Endpoint<(), WhyQuery, (), Json<Explanation>> = Endpoint::get
 
 /// What to explain: exactly one of the three.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct WhyQuery {
+#[schemars(rename = "WhyQuery")]
+pub struct ReasonQuery {
     /// The ID of an application.
     pub application: Option<ApplicationId>,
     /// The ID of an instance.

@@ -38,7 +38,7 @@ pub struct ScaleSpec {
 impl ScaleSpec {
     /// The nearest quantity in the range.
     #[must_use]
-    pub fn nearest(&self, quantity: u32) -> u32 {
+    pub fn clamp_quantity(&self, quantity: u32) -> u32 {
         quantity.max(self.min).min(self.max)
     }
 }

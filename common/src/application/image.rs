@@ -37,7 +37,7 @@ pub const STOP_GRACE: Span = Span::seconds(10);
 
 /// An ability that nodes report as a version of the image runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ability {
+pub enum Capability {
     /// Running images, and types with `port` or `public`.
     Images,
     /// Giving an instance its own network.
@@ -48,7 +48,7 @@ pub enum Ability {
     Apt,
 }
 
-impl Ability {
+impl Capability {
     /// The version that stands for it.
     #[must_use]
     pub const fn version(self) -> &'static str {
@@ -225,18 +225,18 @@ impl VersionSpec {
     }
 
     /// The abilities that a node needs to build it.
-    pub fn build_abilities(&self) -> impl Iterator<Item = Ability> {
+    pub fn build_capabilities(&self) -> impl Iterator<Item = Capability> {
         let has_apt = self
             .prepare
             .as_ref()
             .is_some_and(|prepare| !prepare.apt.is_empty());
         [
-            (self.images().next().is_some(), Ability::Images),
+            (self.images().next().is_some(), Capability::Images),
             (
                 self.images().any(|image| image.source.is_built()),
-                Ability::Buildah,
+                Capability::Buildah,
             ),
-            (has_apt, Ability::Apt),
+            (has_apt, Capability::Apt),
         ]
         .into_iter()
         .filter_map(|(is_needed, ability)| is_needed.then_some(ability))

@@ -37,7 +37,7 @@ pub const PATHS_MAX: usize = 64;
 const PATH_MAX_BYTES: usize = 255;
 
 /// The cost of keeping files, for notices.
-pub const COST: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts";
+pub const COST_NOTICE: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts";
 
 /// A path below the application's directory, without `.`, `..` or a leading slash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -162,9 +162,9 @@ impl fmt::Display for KeptPath {
 
 /// Lists paths for a message: "`data`, `db.sqlite3`".
 #[must_use]
-pub fn in_words(paths: &[KeptPath]) -> String {
-    let each: Vec<String> = paths.iter().map(|path| format!("`{path}`")).collect();
-    each.join(", ")
+pub fn describe(paths: &[KeptPath]) -> String {
+    let items: Vec<String> = paths.iter().map(|path| format!("`{path}`")).collect();
+    items.join(", ")
 }
 
 impl VersionSpec {
@@ -173,7 +173,7 @@ impl VersionSpec {
     ///
     /// # Errors
     /// If the paths conflict with the rest of the version, which may have been changed by then.
-    pub fn keep_also(&mut self, paths: &[KeptPath]) -> Result<(), KeepError> {
+    pub fn add_kept_paths(&mut self, paths: &[KeptPath]) -> Result<(), KeepError> {
         for path in paths {
             if !path.is_in(&self.keep) {
                 self.unlink(path)?;

@@ -31,7 +31,7 @@ pub(super) struct Month {
 
 impl Month {
     /// The month that contains a day, in days since 1970.
-    pub(super) fn of_day(day: i64) -> Self {
+    pub(super) fn from_day(day: i64) -> Self {
         let (year, month, day_of_month) = date(day);
         Self {
             index: (year - 1970) * 12 + month - 1,
@@ -41,7 +41,7 @@ impl Month {
     }
 
     /// The month with this number, counted since January 1970.
-    pub(super) fn numbered(index: i64) -> Self {
+    pub(super) fn from_index(index: i64) -> Self {
         let year = 1970 + index.div_euclid(12);
         let month = index.rem_euclid(12) + 1;
         Self {
@@ -69,13 +69,13 @@ pub(super) fn date_time(minute: i64) -> Option<DateTime> {
         return None;
     }
     let (year, month, day) = date(minute.div_euclid(DAY));
-    let of_day = minute.rem_euclid(DAY);
+    let minute_of_day = minute.rem_euclid(DAY);
     DateTime::new(
         i16::try_from(year).ok()?,
         i8::try_from(month).ok()?,
         i8::try_from(day).ok()?,
-        i8::try_from(of_day / HOUR).ok()?,
-        i8::try_from(of_day % HOUR).ok()?,
+        i8::try_from(minute_of_day / HOUR).ok()?,
+        i8::try_from(minute_of_day % HOUR).ok()?,
         0,
         0,
     )
@@ -132,7 +132,7 @@ mod tests {
         let mut expected = Date::constant(1969, 12, 1);
         let mut day = -31;
         while expected.year() < 2410 {
-            let month = Month::of_day(day);
+            let month = Month::from_day(day);
             assert_eq!(
                 date(day),
                 (
@@ -141,7 +141,7 @@ mod tests {
                     expected.day().into()
                 )
             );
-            assert_eq!(month, Month::numbered(month.index));
+            assert_eq!(month, Month::from_index(month.index));
             assert_eq!(month.days, i64::from(expected.days_in_month()));
             assert_eq!(
                 month.first_weekday(),

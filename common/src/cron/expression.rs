@@ -31,8 +31,8 @@ const NICKNAMES: [(&str, &str); 7] = [
 /// The syntax of one of the five fields.
 struct Field {
     name: &'static str,
-    least: u32,
-    most: u32,
+    min: u32,
+    max: u32,
     /// The allowed numbers, in words.
     rule: &'static str,
     /// The names of its numbers, starting with the smallest.
@@ -41,40 +41,40 @@ struct Field {
     /// The special characters that are allowed in addition to numbers.
     letters: &'static [&'static str],
     /// True for the day of the week, where 7 means Sunday too.
-    of_week: bool,
+    is_weekday: bool,
 }
 
 const MINUTE: Field = Field {
     name: "minute",
-    least: 0,
-    most: 59,
+    min: 0,
+    max: 59,
     rule: "minutes are 0 to 59",
     names: &[],
     names_rule: "names are not allowed here",
     letters: &[],
-    of_week: false,
+    is_weekday: false,
 };
 
 const FIELDS: [Field; 5] = [
     MINUTE,
     Field {
         name: "hour",
-        most: 23,
+        max: 23,
         rule: "hours are 0 to 23",
         ..MINUTE
     },
     Field {
         name: "day of month",
-        least: 1,
-        most: 31,
+        min: 1,
+        max: 31,
         rule: "days of a month are 1 to 31",
         letters: &["L", "W", "LW"],
         ..MINUTE
     },
     Field {
         name: "month",
-        least: 1,
-        most: 12,
+        min: 1,
+        max: 12,
         rule: "months are 1 to 12",
         names: &[
             "JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC",
@@ -84,12 +84,12 @@ const FIELDS: [Field; 5] = [
     },
     Field {
         name: "day of week",
-        most: 7,
+        max: 7,
         rule: "days of the week are 0 to 7; both 0 and 7 are Sunday",
         names: &["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"],
         names_rule: "names of days are SUN to SAT",
         letters: &["L"],
-        of_week: true,
+        is_weekday: true,
         ..MINUTE
     },
 ];
@@ -97,7 +97,7 @@ const FIELDS: [Field; 5] = [
 impl Field {
     /// The number that a text represents, directly or as a name.
     fn number(&self, text: &str) -> Option<u32> {
-        (self.least..)
+        (self.min..)
             .zip(self.names)
             .find(|(_, name)| name.eq_ignore_ascii_case(text))
             .map(|(number, _)| number)
@@ -162,7 +162,7 @@ pub(super) fn parse(text: &str) -> Result<Pattern, ScheduleError> {
         check::check(text, field)?;
     }
     let Ok(cron) = read(fields) else {
-        return Err(wrong_field(fields));
+        return Err(invalid_field(fields));
     };
     let pattern = bits::pattern(fields, &cron);
     match pattern.next_from(FIRST_MINUTE) {
@@ -178,7 +178,7 @@ fn read(fields: [&str; 5]) -> Result<Cron, CronError> {
         .zip(&FIELDS)
         .map(|(text, field)| match bits::period(text) {
             Some(_) => "*".to_owned(),
-            None if field.of_week => wrap::as_lists(&last_sunday_as_zero(text), field),
+            None if field.is_weekday => wrap::as_lists(&last_sunday_as_zero(text), field),
             None => wrap::as_lists(text, field),
         })
         .collect();
@@ -203,13 +203,13 @@ fn last_sunday_as_zero(weekday: &str) -> String {
 }
 
 /// Parses each field with all others replaced by `*`, to find the one with the fault.
-fn wrong_field(fields: [&str; 5]) -> ScheduleError {
+fn invalid_field(fields: [&str; 5]) -> ScheduleError {
     for (index, (text, field)) in fields.into_iter().zip(&FIELDS).enumerate() {
-        let mut alone = ["*"; 5];
-        if let Some(place) = alone.get_mut(index) {
-            *place = text;
+        let mut isolated = ["*"; 5];
+        if let Some(slot) = isolated.get_mut(index) {
+            *slot = text;
         }
-        if let Err(error) = read(alone) {
+        if let Err(error) = read(isolated) {
             return field.fault(text, error.to_string());
         }
     }

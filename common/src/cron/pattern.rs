@@ -43,10 +43,10 @@ impl Pattern {
     /// The minute itself if it matches. Otherwise a later one before which none matches.
     fn earliest(&self, minute: i64) -> i64 {
         let day = minute.div_euclid(DAY);
-        let month = Month::of_day(day);
+        let month = Month::from_day(day);
         let next_month = self.months.next(month.index);
         if next_month != month.index {
-            return Month::numbered(next_month).first_day * DAY;
+            return Month::from_index(next_month).first_day * DAY;
         }
         let next_day = self.days.next(day, month);
         if next_day != day {

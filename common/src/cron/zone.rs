@@ -95,7 +95,7 @@ impl Zone {
 
     /// The local time of an instant in a readable format, such as `Fri 2026-11-20 14:05 +01:00`.
     #[must_use]
-    pub fn in_words(&self, time: Timestamp) -> String {
+    pub fn describe(&self, time: Timestamp) -> String {
         self.local(time, "%a %Y-%m-%d %H:%M %:z")
     }
 

@@ -12,7 +12,7 @@ fn event(forge: Forge, name: &str, payload: &Value) -> Event {
 fn sender_is_known_by_his_headers() {
     let of = |sent: &[(&str, &'static str)]| {
         let sent = sent.to_vec();
-        Forge::of_headers(|name| Some(sent.iter().find(|(sent, _)| *sent == name)?.1))
+        Forge::from_headers(|name| Some(sent.iter().find(|(sent, _)| *sent == name)?.1))
     };
     let gitea = [("x-github-event", "push"), ("x-gitea-event", "push")];
 
@@ -24,13 +24,13 @@ fn sender_is_known_by_his_headers() {
 #[test]
 fn pushes_name_their_branch() {
     let after = "da1560886d4f094c3e6c9ef40349f7d38b5d27d7";
-    let github_of = |reference: &str, after: &str| {
+    let github_push = |reference: &str, after: &str| {
         json!({
             "ref": reference, "before": after, "after": after, "deleted": false,
             "repository": { "full_name": "acme/shop", "default_branch": "main" },
         })
     };
-    let github = github_of("refs/heads/main", after);
+    let github = github_push("refs/heads/main", after);
     let gitlab = json!({
         "object_kind": "push", "ref": "refs/heads/sale", "after": after, "checkout_sha": after,
         "project": { "path_with_namespace": "acme/web/shop", "default_branch": "main" },
@@ -43,14 +43,14 @@ fn pushes_name_their_branch() {
 
     assert_eq!(event(Forge::GitHub, "push", &github), push("main", true));
     assert_eq!(event(Forge::Gitea, "push", &github), push("main", true));
-    let told = Forge::GitLab.delivery("Push Hook", &gitlab).unwrap();
-    assert_eq!(told.repository, "acme/web/shop");
-    assert_eq!(told.event, push("sale", false));
+    let delivery = Forge::GitLab.delivery("Push Hook", &gitlab).unwrap();
+    assert_eq!(delivery.repository, "acme/web/shop");
+    assert_eq!(delivery.event, push("sale", false));
 
-    let deleted = github_of("refs/heads/main", &"0".repeat(40));
-    let tag = github_of("refs/tags/v1", after);
-    for nothing in [deleted, tag] {
-        assert_eq!(event(Forge::GitHub, "push", &nothing), Event::Other);
+    let deleted = github_push("refs/heads/main", &"0".repeat(40));
+    let tag = github_push("refs/tags/v1", after);
+    for ignored in [deleted, tag] {
+        assert_eq!(event(Forge::GitHub, "push", &ignored), Event::Other);
     }
     assert_eq!(event(Forge::GitHub, "ping", &github), Event::Other);
     assert_eq!(Forge::GitHub.delivery("push", &json!([])), None);
@@ -76,12 +76,12 @@ fn pull_requests_of_strangers_are_told_from_own_ones() {
             "source_project_id": 14, "target_project_id": 14,
         },
     });
-    let expected = |is_closed, is_foreign| {
+    let expected = |is_closed, is_from_fork| {
         Event::PullRequest(PullRequest {
             number: 7,
             branch: "idea".to_owned(),
             is_closed,
-            is_foreign,
+            is_from_fork,
         })
     };
 
@@ -134,9 +134,9 @@ fn statuses_go_where_each_forge_takes_them() {
         progress: Progress::Failed,
         description: "no",
         url: Some("http://shop.example.com/"),
-        place: "shop in live",
+        context: "shop in live",
     };
-    let told = |forge: Forge, address: &str| {
+    let request_for = |forge: Forge, address: &str| {
         let request = forge.status(address, &status).unwrap();
         (
             request.url,
@@ -152,28 +152,28 @@ fn statuses_go_where_each_forge_takes_them() {
     let expect = |url: &str, state: &str| (url.to_owned(), state.to_owned());
 
     assert_eq!(
-        told(Forge::GitHub, "https://github.com/acme/shop.git"),
+        request_for(Forge::GitHub, "https://github.com/acme/shop.git"),
         expect(
             "https://api.github.com/repos/acme/shop/statuses/abc",
             "failure"
         )
     );
     assert_eq!(
-        told(Forge::GitHub, "https://me@git.acme.com/acme/shop.git"),
+        request_for(Forge::GitHub, "https://me@git.acme.com/acme/shop.git"),
         expect(
             "https://git.acme.com/api/v3/repos/acme/shop/statuses/abc",
             "failure"
         )
     );
     assert_eq!(
-        told(Forge::Gitea, "https://codeberg.org/acme/shop"),
+        request_for(Forge::Gitea, "https://codeberg.org/acme/shop"),
         expect(
             "https://codeberg.org/api/v1/repos/acme/shop/statuses/abc",
             "failure"
         )
     );
     assert_eq!(
-        told(Forge::GitLab, "https://gitlab.com/acme/web/shop.git"),
+        request_for(Forge::GitLab, "https://gitlab.com/acme/web/shop.git"),
         expect(
             "https://gitlab.com/api/v4/projects/acme%2Fweb%2Fshop/statuses/abc",
             "failed"

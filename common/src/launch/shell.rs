@@ -3,11 +3,11 @@
 //! Such a command is executed anyway, because the characters may be meant literally. The manifest check tells the user
 //! what to write instead.
 
-use super::{Quoting, Word, written};
+use super::{Quoting, Word, tokenize};
 
 /// A part of a command that a shell would have interpreted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ForShell {
+pub(crate) struct ShellSyntax {
     /// The word, or the relevant part of it.
     pub(crate) found: String,
     /// What a shell would have done.
@@ -51,14 +51,14 @@ const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "zsh", "ksh"];
 const PORT_VARIABLES: [&str; 2] = ["PORT", "PM_PORT"];
 
 /// The shell syntax in a command: each effect once, in the order of the words.
-pub(crate) fn meant_for_a_shell(launch_command: &str) -> Vec<ForShell> {
+pub(crate) fn find_shell_syntax(launch_command: &str) -> Vec<ShellSyntax> {
     // A command that cannot be split is reported separately.
-    let words = written(launch_command).unwrap_or_default();
-    let mut found: Vec<ForShell> = Vec::new();
+    let words = tokenize(launch_command).unwrap_or_default();
+    let mut found: Vec<ShellSyntax> = Vec::new();
     let mut has_shell = false;
     let mut is_script = false;
     for (index, word) in words.iter().enumerate() {
-        let text = word.as_read(|_| true);
+        let text = word.masked(|_| true);
         // The script in `sh -c '…'` is interpreted by the shell that the command starts.
         if !is_script
             && let Some(new) = in_word(word, index == 0)
@@ -76,18 +76,18 @@ pub(crate) fn meant_for_a_shell(launch_command: &str) -> Vec<ForShell> {
 }
 
 /// The first shell syntax in a word.
-fn in_word(word: &Word, is_first: bool) -> Option<ForShell> {
-    let bare = word.as_read(|written| written == Quoting::Bare);
+fn in_word(word: &Word, is_first: bool) -> Option<ShellSyntax> {
+    let bare = word.masked(|written| written == Quoting::Bare);
     // Shells replace variables in double quotation marks too.
-    let open = word.as_read(|written| written != Quoting::Literal);
-    let whole = |effect| ForShell {
-        found: word.as_read(|_| true),
+    let open = word.masked(|written| written != Quoting::Literal);
+    let entire_word = |effect| ShellSyntax {
+        found: word.masked(|_| true),
         effect,
     };
     let variable = || {
         let name = variable(&open)?;
         let is_port = PORT_VARIABLES.contains(&name.as_str());
-        Some(ForShell {
+        Some(ShellSyntax {
             effect: if is_port {
                 Effect::Port
             } else {
@@ -97,12 +97,12 @@ fn in_word(word: &Word, is_first: bool) -> Option<ForShell> {
         })
     };
     typographic(&bare)
-        .or_else(|| is_first.then(|| instead_of_a_program(&bare)).flatten())
+        .or_else(|| is_first.then(|| in_program_position(&bare)).flatten())
         .or_else(|| is_operator(&bare).then_some(Effect::Obedience))
         .or_else(|| (open.contains("$(") || open.contains('`')).then_some(Effect::Output))
         .or_else(|| bare.starts_with("~/").then_some(Effect::Home))
         .or_else(|| is_pattern(&bare).then_some(Effect::Files))
-        .map(whole)
+        .map(entire_word)
         .or_else(variable)
 }
 
@@ -120,7 +120,7 @@ fn typographic(bare: &str) -> Option<Effect> {
 }
 
 /// Shell syntax in the position of the program's name.
-fn instead_of_a_program(bare: &str) -> Option<Effect> {
+fn in_program_position(bare: &str) -> Option<Effect> {
     let is_assignment = bare.split_once('=').is_some_and(|(name, _)| is_name(name));
     if is_assignment {
         Some(Effect::Assignment)
@@ -195,7 +195,7 @@ mod tests {
             ("app –port 1", &[("–port", Effect::Dash)]),
             ("bash run.sh $PORT", &[("$PORT", Effect::Port)]),
         ] {
-            let found = meant_for_a_shell(command);
+            let found = find_shell_syntax(command);
             let found: Vec<_> = found
                 .iter()
                 .map(|found| (found.found.as_str(), found.effect))
@@ -216,7 +216,7 @@ mod tests {
             "app '“a”' \"l’été\"",
             "app 'b",
         ] {
-            assert_eq!(meant_for_a_shell(command), [], "{command}");
+            assert_eq!(find_shell_syntax(command), [], "{command}");
         }
     }
 }

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::application::{CronMethod, CronSpec, MissedPolicy, Overlap};
 use crate::cron::{Schedule, Zone};
 use crate::id::{CronName, InstanceTypeName};
-use crate::launch::shell::meant_for_a_shell;
-use crate::manifest::cross_checks::shell_words_in_words;
+use crate::launch::shell::find_shell_syntax;
+use crate::manifest::cross_checks::describe_shell_syntax;
 use crate::manifest::format::default;
 use crate::manifest::quantity;
 use crate::manifest::rule::{self, Rule};
@@ -91,11 +91,11 @@ impl NewCron {
 /// Also refuses the syntax of a shell. A manifest only gets a notice for that, but a request has no notices.
 fn check_command(command: &str) -> Result<(), NewCronError> {
     read("command", &rule::CRON_COMMAND, command, |_| Some(()))?;
-    match meant_for_a_shell(command).first() {
+    match find_shell_syntax(command).first() {
         None => Ok(()),
         Some(found) => Err(NewCronError {
             what: "command",
-            reason: shell_words_in_words(found, false),
+            reason: describe_shell_syntax(found, false),
         }),
     }
 }

@@ -6,7 +6,7 @@
 mod free;
 
 use super::excerpt::excerpt;
-use super::fault::{Faults, found};
+use super::fault::{Faults, describe_node};
 use super::mistake;
 use super::path::Path;
 use super::rule::Rule;
@@ -29,19 +29,19 @@ impl<'a> LocatedValue<'a> {
         Self {
             node: &entry.value,
             path: self.path.key(&entry.key),
-            key: entry.place,
+            key: entry.position,
         }
     }
 }
 
 /// Checks the whole document.
 pub(super) fn check(root: &Node, table: &'static Table, faults: &mut Faults) {
-    let spot = LocatedValue {
+    let located = LocatedValue {
         node: root,
         path: Path::root(),
         key: Position::START,
     };
-    Checker { faults }.map(&spot, table);
+    Checker { faults }.map(&located, table);
 }
 
 struct Checker<'faults> {
@@ -49,99 +49,108 @@ struct Checker<'faults> {
 }
 
 impl Checker<'_> {
-    fn shape(&mut self, spot: &LocatedValue<'_>, shape: &'static Shape) {
+    fn shape(&mut self, located: &LocatedValue<'_>, shape: &'static Shape) {
         if self.faults.is_full() {
             return;
         }
         match shape {
-            Shape::Map(table) => self.map(spot, table),
-            Shape::OneOrList(list) if spot.node.text().is_some() => self.shape(spot, &list.of),
-            Shape::List(list) | Shape::OneOrList(list) => self.list(spot, list),
-            Shape::Plugin(plugin) => self.plugin(spot, plugin),
-            Shape::Free | Shape::Parameters => self.free_map(spot),
-            Shape::Variables => self.variables(spot),
-            Shape::Text(rule) => self.text(spot, rule),
-            Shape::OptionalText(_) if spot.node.is_null() => {}
-            Shape::OptionalText(rule) => self.text(spot, rule),
-            Shape::Whole { least, most } => self.whole(spot, *least, *most),
+            Shape::Map(table) => self.map(located, table),
+            Shape::OneOrList(list) if located.node.text().is_some() => {
+                self.shape(located, &list.of);
+            }
+            Shape::List(list) | Shape::OneOrList(list) => self.list(located, list),
+            Shape::Plugin(plugin) => self.plugin(located, plugin),
+            Shape::Free | Shape::Parameters => self.free_form_map(located),
+            Shape::Variables => self.variables(located),
+            Shape::Text(rule) => self.text(located, rule),
+            Shape::OptionalText(_) if located.node.is_null() => {}
+            Shape::OptionalText(rule) => self.text(located, rule),
+            Shape::Whole { min, max } => self.integer(located, *min, *max),
             Shape::Boolean => {
-                if spot.node.scalar().and_then(Scalar::boolean).is_none() {
-                    self.unexpected(spot, "true or false");
+                if located.node.scalar().and_then(Scalar::boolean).is_none() {
+                    self.unexpected(located, "true or false");
                 }
             }
-            Shape::Word(words) => self.word(spot, words),
+            Shape::Word(choices) => self.one_of(located, choices),
         }
     }
 
-    fn unexpected(&mut self, spot: &LocatedValue<'_>, expected: &str) {
-        let odd = odd_character(spot.node);
-        let message = format!("found {}{odd}; expected {expected}", found(spot.node));
-        self.faults.push(spot.node.place, &spot.path, message);
+    fn unexpected(&mut self, located: &LocatedValue<'_>, expected: &str) {
+        let odd = odd_character(located.node);
+        let message = format!(
+            "found {}{odd}; expected {expected}",
+            describe_node(located.node)
+        );
+        self.faults
+            .push(located.node.position, &located.path, message);
     }
 
     /// Reports a value that should be a mapping, with a hint if the intended text is recognizable.
-    fn no_mapping(&mut self, spot: &LocatedValue<'_>, expected: &str) {
-        let hint = spot.node.text().and_then(mistake::instead_of_a_mapping);
+    fn expected_mapping(&mut self, located: &LocatedValue<'_>, expected: &str) {
+        let hint = located.node.text().and_then(mistake::mapping_hint);
         match hint {
             Some(hint) => {
-                let message = format!("found {}: {hint}", found(spot.node));
-                self.faults.push(spot.node.place, &spot.path, message);
+                let message = format!("found {}: {hint}", describe_node(located.node));
+                self.faults
+                    .push(located.node.position, &located.path, message);
             }
-            None => self.unexpected(spot, expected),
+            None => self.unexpected(located, expected),
         }
     }
 
-    fn map(&mut self, spot: &LocatedValue<'_>, table: &'static Table) {
-        if !matches!(spot.node.content, Content::Map(_)) {
-            return self.no_mapping(spot, &format!("a mapping with {}", list_keys(table)));
+    fn map(&mut self, located: &LocatedValue<'_>, table: &'static Table) {
+        if !matches!(located.node.content, Content::Map(_)) {
+            return self.expected_mapping(located, &format!("a mapping with {}", list_keys(table)));
         }
-        let mut meant = Vec::new();
-        for entry in spot.node.entries() {
+        let mut suggested = Vec::new();
+        for entry in located.node.entries() {
             match table.key(&entry.key) {
-                Some(key) => self.known_key(&spot.entry(entry), key),
-                None => meant.extend(self.unknown_key(&spot.entry(entry), &entry.key, table)),
+                Some(key) => self.known_key(&located.entry(entry), key),
+                None => {
+                    suggested.extend(self.unknown_key(&located.entry(entry), &entry.key, table));
+                }
             }
         }
-        self.require(spot, table, &meant);
+        self.require(located, table, &suggested);
     }
 
-    fn known_key(&mut self, spot: &LocatedValue<'_>, key: &'static Key) {
+    fn known_key(&mut self, located: &LocatedValue<'_>, key: &'static Key) {
         if let Some(reason) = key.without_effect
-            && says_something(spot.node)
+            && has_effect(located.node)
         {
-            self.faults.notice(spot.key, &spot.path, reason);
+            self.faults.notice(located.key, &located.path, reason);
         }
-        self.shape(spot, &key.shape);
+        self.shape(located, &key.shape);
     }
 
     /// Returns the key that was probably meant.
     fn unknown_key(
         &mut self,
-        spot: &LocatedValue<'_>,
+        located: &LocatedValue<'_>,
         found: &str,
         table: &Table,
     ) -> Option<&'static str> {
         if self.faults.is_full() {
             return None;
         }
-        let meant = nearest(found, table.names());
+        let suggested = nearest(found, table.names());
         let odd = mistake::odd_character(found).map(|odd| format!(": {odd}"));
         let message = format!(
             "unknown key {}{}{} (allowed here: {})",
             excerpt(found),
             odd.unwrap_or_default(),
-            did_you_mean(meant),
+            did_you_mean(suggested),
             list_keys(table)
         );
-        self.faults.push(spot.key, &spot.path, message);
-        meant
+        self.faults.push(located.key, &located.path, message);
+        suggested
     }
 
     /// A misspelled key is reported once, not also as missing.
-    fn require(&mut self, spot: &LocatedValue<'_>, table: &'static Table, meant: &[&str]) {
+    fn require(&mut self, located: &LocatedValue<'_>, table: &'static Table, suggested: &[&str]) {
         for key in table.keys.iter().filter(|key| key.required) {
-            let is_there = |name| spot.node.entry(name).is_some() || meant.contains(&name);
-            if !is_there(key.name) && !key.unless.is_some_and(is_there) {
+            let is_present = |name| located.node.entry(name).is_some() || suggested.contains(&name);
+            if !is_present(key.name) && !key.unless.is_some_and(is_present) {
                 let unless = key
                     .unless
                     .map(|other| format!(" unless there is a `{other}`"));
@@ -151,14 +160,14 @@ impl Checker<'_> {
                     unless.unwrap_or_default()
                 );
                 self.faults
-                    .push(spot.key, &spot.path.key(key.name), message);
+                    .push(located.key, &located.path.key(key.name), message);
             }
         }
     }
 
-    fn list(&mut self, spot: &LocatedValue<'_>, list: &'static List) {
-        let Content::List(items) = &spot.node.content else {
-            let one = spot
+    fn list(&mut self, located: &LocatedValue<'_>, list: &'static List) {
+        let Content::List(items) = &located.node.content else {
+            let one = located
                 .node
                 .text()
                 .filter(|_| matches!(list.of, Shape::Text(_)));
@@ -166,44 +175,45 @@ impl Checker<'_> {
                 Some(text) => format!("a list, such as {}", excerpt(&format!("[{text}]"))),
                 None => "a list, whose entries start with a hyphen and a space".to_owned(),
             };
-            return self.unexpected(spot, &expected);
+            return self.unexpected(located, &expected);
         };
-        if items.len() < list.least {
-            self.unexpected(spot, "a list with at least one entry");
+        if items.len() < list.min {
+            self.unexpected(located, "a list with at least one entry");
         }
-        if items.len() > list.most {
+        if items.len() > list.max {
             let message = format!(
                 "a list of {} entries; at most {} are allowed",
                 items.len(),
-                list.most
+                list.max
             );
-            self.faults.push(spot.node.place, &spot.path, message);
+            self.faults
+                .push(located.node.position, &located.path, message);
             return;
         }
         for (index, item) in items.iter().enumerate() {
             let item = LocatedValue {
                 node: item,
-                path: spot.path.index(index),
-                key: item.place,
+                path: located.path.index(index),
+                key: item.position,
             };
             self.shape(&item, &list.of);
         }
     }
 
-    fn plugin(&mut self, spot: &LocatedValue<'_>, plugin: &'static Plugin) {
+    fn plugin(&mut self, located: &LocatedValue<'_>, plugin: &'static Plugin) {
         let table = plugin.table;
-        let Content::Map(entries) = &spot.node.content else {
-            return self.no_mapping(spot, &format!("a mapping with {}", list_keys(table)));
+        let Content::Map(entries) = &located.node.content else {
+            return self.expected_mapping(located, &format!("a mapping with {}", list_keys(table)));
         };
-        let name = spot.node.get("plugin");
+        let name = located.node.get("plugin");
         let is_none =
             plugin.others == UnknownPlugins::KeptOrNone && name.is_some_and(Node::is_null);
         let known = name.and_then(Node::text).and_then(|name| plugin.find(name));
-        let mut meant = Vec::new();
+        let mut suggested = Vec::new();
         for entry in entries {
-            let inner = spot.entry(entry);
+            let inner = located.entry(entry);
             match (table.key(&entry.key), known) {
-                (None, _) => meant.extend(self.unknown_key(&inner, &entry.key, table)),
+                (None, _) => suggested.extend(self.unknown_key(&inner, &entry.key, table)),
                 (Some(key), _) if is_none && key.name == "plugin" => {}
                 (Some(key), Some(known)) if matches!(key.shape, Shape::Parameters) => {
                     self.parameters(&inner, &known.parameters);
@@ -214,41 +224,41 @@ impl Checker<'_> {
         if is_none {
             return;
         }
-        self.require(spot, table, &meant);
+        self.require(located, table, &suggested);
         match known {
-            Some(_) if meant.contains(&"parameters") => {}
-            Some(known) => self.require_parameters(spot, &known.parameters),
-            None => self.unknown_plugin(spot, plugin),
+            Some(_) if suggested.contains(&"parameters") => {}
+            Some(known) => self.require_parameters(located, &known.parameters),
+            None => self.unknown_plugin(located, plugin),
         }
     }
 
-    fn parameters(&mut self, spot: &LocatedValue<'_>, parameters: &Parameters) {
+    fn parameters(&mut self, located: &LocatedValue<'_>, parameters: &Parameters) {
         match parameters {
-            Parameters::Table(table) => self.map(spot, table),
-            Parameters::Free => self.free_map(spot),
+            Parameters::Table(table) => self.map(located, table),
+            Parameters::Free => self.free_form_map(located),
         }
     }
 
     /// If `parameters` itself is missing, reports the parameters that the plugin requires.
-    fn require_parameters(&mut self, spot: &LocatedValue<'_>, parameters: &Parameters) {
+    fn require_parameters(&mut self, located: &LocatedValue<'_>, parameters: &Parameters) {
         let Parameters::Table(table) = parameters else {
             return;
         };
-        if spot.node.entry("parameters").is_some() {
+        if located.node.entry("parameters").is_some() {
             return;
         }
-        let path = spot.path.key("parameters");
+        let path = located.path.key("parameters");
         for key in table.keys.iter().filter(|key| key.required) {
             let message = format!(
                 "`parameters` is missing, and the plugin needs `{}` in it",
                 key.name
             );
-            self.faults.push(spot.key, &path.key(key.name), message);
+            self.faults.push(located.key, &path.key(key.name), message);
         }
     }
 
-    fn unknown_plugin(&mut self, spot: &LocatedValue<'_>, plugin: &Plugin) {
-        let Some(entry) = spot.node.entry("plugin") else {
+    fn unknown_plugin(&mut self, located: &LocatedValue<'_>, plugin: &Plugin) {
+        let Some(entry) = located.node.entry("plugin") else {
             return;
         };
         let Some(name) = entry.value.text() else {
@@ -261,21 +271,21 @@ impl Checker<'_> {
             return;
         }
         let offered = plugin.known.iter().map(|known| known.name);
-        let meant = did_you_mean(nearest(name, offered.clone()));
+        let suggested = did_you_mean(nearest(name, offered.clone()));
         let message = format!(
-            "unknown plugin {}{meant} (allowed here: {})",
+            "unknown plugin {}{suggested} (allowed here: {})",
             excerpt(name),
             offered.collect::<Vec<_>>().join(", ")
         );
         self.faults
-            .push(entry.value.place, &spot.path.key("plugin"), message);
+            .push(entry.value.position, &located.path.key("plugin"), message);
     }
 
-    fn text(&mut self, spot: &LocatedValue<'_>, rule: &Rule) {
-        let Some(text) = spot.node.text() else {
-            return self.unexpected(spot, rule.expected);
+    fn text(&mut self, located: &LocatedValue<'_>, rule: &Rule) {
+        let Some(text) = located.node.text() else {
+            return self.unexpected(located, rule.expected);
         };
-        if !self.is_clean(text, spot.node.place, &spot.path) {
+        if !self.is_clean(text, located.node.position, &located.path) {
             return;
         }
         if let Err(reason) = (rule.check)(text) {
@@ -287,41 +297,43 @@ impl Checker<'_> {
                 }
                 reason => format!(": {reason}; expected {expected}"),
             };
-            let odd = odd_character(spot.node);
-            let message = format!("found {}{odd}{explained}", found(spot.node));
-            self.faults.push(spot.node.place, &spot.path, message);
+            let odd = odd_character(located.node);
+            let message = format!("found {}{odd}{explained}", describe_node(located.node));
+            self.faults
+                .push(located.node.position, &located.path, message);
         }
     }
 
-    fn whole(&mut self, spot: &LocatedValue<'_>, least: u64, most: u64) {
-        let number = spot.node.text().and_then(whole_number);
-        if number.is_none_or(|number| !(least..=most).contains(&number)) {
-            let expected = if least == most {
-                format!("{least}")
+    fn integer(&mut self, located: &LocatedValue<'_>, min: u64, max: u64) {
+        let number = located.node.text().and_then(parse_integer);
+        if number.is_none_or(|number| !(min..=max).contains(&number)) {
+            let expected = if min == max {
+                format!("{min}")
             } else {
-                format!("a whole number from {least} to {most}")
+                format!("a whole number from {min} to {max}")
             };
-            self.unexpected(spot, &expected);
+            self.unexpected(located, &expected);
         }
     }
 
-    fn word(&mut self, spot: &LocatedValue<'_>, words: &[&'static str]) {
-        let text = spot.node.text();
-        if text.is_some_and(|text| words.contains(&text)) {
+    fn one_of(&mut self, located: &LocatedValue<'_>, choices: &[&'static str]) {
+        let text = located.node.text();
+        if text.is_some_and(|text| choices.contains(&text)) {
             return;
         }
-        let meant = text.and_then(|text| nearest(text, words.iter().copied()));
-        let meant = did_you_mean(meant);
+        let suggested = text.and_then(|text| nearest(text, choices.iter().copied()));
+        let suggested = did_you_mean(suggested);
         let message = format!(
-            "found {}{meant} (allowed here: {})",
-            found(spot.node),
-            words.join(", ")
+            "found {}{suggested} (allowed here: {})",
+            describe_node(located.node),
+            choices.join(", ")
         );
-        self.faults.push(spot.node.place, &spot.path, message);
+        self.faults
+            .push(located.node.position, &located.path, message);
     }
 
     /// Rejects control characters: none is safe in arguments, variables and logs alike.
-    fn is_clean(&mut self, text: &str, place: Position, path: &Path) -> bool {
+    fn is_clean(&mut self, text: &str, position: Position, path: &Path) -> bool {
         let control =
             |character: &char| character.is_control() && !matches!(character, '\n' | '\t');
         let Some(character) = text.chars().find(control) else {
@@ -331,7 +343,7 @@ impl Checker<'_> {
             "the text contains the control character U+{:04X}; only line breaks and tabs are allowed",
             u32::from(character)
         );
-        self.faults.push(place, path, message);
+        self.faults.push(position, path, message);
         false
     }
 }
@@ -343,7 +355,7 @@ fn odd_character(node: &Node) -> String {
 }
 
 /// False for values without any effect: null, 0, and anything empty.
-fn says_something(node: &Node) -> bool {
+fn has_effect(node: &Node) -> bool {
     match &node.content {
         Content::List(items) => !items.is_empty(),
         Content::Map(entries) => !entries.is_empty(),
@@ -362,7 +374,7 @@ fn list_keys(table: &Table) -> String {
 }
 
 /// Decimal digits without a leading zero, which older versions of YAML read as octal.
-pub(super) fn whole_number(text: &str) -> Option<u64> {
+pub(super) fn parse_integer(text: &str) -> Option<u64> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     let is_decimal = digits.bytes().all(|byte| byte.is_ascii_digit());
     let is_plain = digits == "0" || !digits.starts_with('0');

@@ -12,7 +12,7 @@ use std::collections::btree_map::Entry as Slot;
 
 use super::excerpt::excerpt;
 use super::fault::Faults;
-use super::format::plugins::LASTING_DIRECTORIES;
+use super::format::plugins::PERSISTENT_DIRECTORIES;
 use super::path::Path;
 use super::rule::routed_hostname;
 use super::runtime::{self, DOCUMENT_ROOT, LAUNCH_COMMAND};
@@ -20,7 +20,7 @@ use super::service;
 use super::tree::{Node, Position, Scalar};
 use crate::application::HOME;
 use crate::application::keep::KeptPath;
-use crate::launch::shell::{Effect, ForShell, meant_for_a_shell};
+use crate::launch::shell::{Effect, ShellSyntax, find_shell_syntax};
 use crate::launch::{self, LaunchError};
 
 /// Checks the whole document.
@@ -34,11 +34,11 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
             .key("commands");
         let message =
             "persistent directories exist only when instances start: move this to `startup`";
-        faults.push(linker.place, &path, message);
+        faults.push(linker.position, &path, message);
     }
     if let Some(runtime) = prepare.and_then(|prepare| prepare.get("runtime")) {
         let path = Path::root().key("application").key("prepare");
-        note_ended(runtime, &path.key("runtime"), faults);
+        warn_end_of_life(runtime, &path.key("runtime"), faults);
     }
     if let Some(application) = root.get("application") {
         check_keep(application, faults);
@@ -62,7 +62,7 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         );
         claim_hostnames(instance, &path, &mut hostnames, faults);
         check_crons(instance, &path, faults);
-        check_shell_words(instance, &path, faults);
+        check_shell_syntax(instance, &path, faults);
         if let Some(linker) = instance.get("startup").and_then(linker)
             && !services.iter().any(|service| is_directory(service))
         {
@@ -70,11 +70,11 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
                 "it stores files in a service: add one with the plugin {}",
                 service::FILESYSTEM
             );
-            faults.push(linker.place, &path.key("startup"), message);
+            faults.push(linker.position, &path.key("startup"), message);
         }
         if let Some(runtime) = instance.get("runtime") {
-            note_ended(runtime, &path.key("runtime"), faults);
-            check_runs_one(runtime, &path.key("runtime"), faults);
+            warn_end_of_life(runtime, &path.key("runtime"), faults);
+            check_files_or_command(runtime, &path.key("runtime"), faults);
         }
         if is_standalone(instance) {
             check_standalone(instance, &path, faults);
@@ -98,7 +98,7 @@ fn check_keep(application: &Node, faults: &mut Faults) {
         {
             let path = Path::root().key("application").key("keep").index(index);
             faults.push(
-                node.place,
+                node.position,
                 &path,
                 format!("found {}: {error}", excerpt(text)),
             );
@@ -107,23 +107,23 @@ fn check_keep(application: &Node, faults: &mut Faults) {
 }
 
 /// Code for an old version may need changes, and the notice tells the user why.
-fn note_ended(runtime: &Node, path: &Path, faults: &mut Faults) {
+fn warn_end_of_life(runtime: &Node, path: &Path, faults: &mut Faults) {
     let text = |key| runtime.get(key).and_then(Node::text);
     if let (Some(plugin), Some(version)) = (text("plugin"), text("version"))
-        && runtime::is_ended(plugin, version)
+        && runtime::is_end_of_life(plugin, version)
     {
         let message = format!(
             "version {version} is no longer maintained; the newest version on the node is used instead"
         );
-        let place = runtime
+        let position = runtime
             .entry("version")
-            .map_or(runtime.place, |entry| entry.place);
-        faults.notice(place, &path.key("version"), message);
+            .map_or(runtime.position, |entry| entry.position);
+        faults.notice(position, &path.key("version"), message);
     }
 }
 
 /// An instance type either serves files or runs a command.
-fn check_runs_one(runtime: &Node, path: &Path, faults: &mut Faults) {
+fn check_files_or_command(runtime: &Node, path: &Path, faults: &mut Faults) {
     let Some(parameters) = runtime.get("parameters") else {
         return;
     };
@@ -131,12 +131,12 @@ fn check_runs_one(runtime: &Node, path: &Path, faults: &mut Faults) {
         parameters.entry(DOCUMENT_ROOT),
         parameters.get(LAUNCH_COMMAND),
     ) && let Some(plugin) = runtime.get("plugin").and_then(Node::text)
-        && runtime::takes(plugin, DOCUMENT_ROOT)
-        && runtime::takes(plugin, LAUNCH_COMMAND)
+        && runtime::has_parameter(plugin, DOCUMENT_ROOT)
+        && runtime::has_parameter(plugin, LAUNCH_COMMAND)
     {
         let message = "an instance type either serves the files of a `document_root` or runs a `launch_command`: make two instance types";
         faults.push(
-            root.place,
+            root.position,
             &path.key("parameters").key(DOCUMENT_ROOT),
             message,
         );
@@ -146,7 +146,7 @@ fn check_runs_one(runtime: &Node, path: &Path, faults: &mut Faults) {
 /// The script that needs a directory service.
 fn linker(scripts: &Node) -> Option<&Node> {
     let name =
-        |script: &Node| script.get("plugin").and_then(Node::text) == Some(LASTING_DIRECTORIES);
+        |script: &Node| script.get("plugin").and_then(Node::text) == Some(PERSISTENT_DIRECTORIES);
     let mut scripts = scripts.items().iter().map(|script| &**script);
     scripts.find(|script| name(script))
 }
@@ -161,7 +161,7 @@ fn check_directory(node: &Node, path: &Path, faults: &mut Faults) {
         && let Some("." | "..") = name.text()
     {
         let message = "it becomes the name of a directory, so it cannot be `.` or `..`";
-        faults.push(name.place, path, message);
+        faults.push(name.position, path, message);
     }
 }
 
@@ -176,7 +176,7 @@ fn check_postgres_keys(node: &Node, index: usize, faults: &mut Faults) {
         if let Some(entry) = node.entry(key).filter(|_| is_other) {
             let path = Path::root().key("services").index(index).key(key);
             faults.push(
-                entry.place,
+                entry.position,
                 &path,
                 format!("only a PostgreSQL database has {what}"),
             );
@@ -187,14 +187,14 @@ fn check_postgres_keys(node: &Node, index: usize, faults: &mut Faults) {
 /// Names that must be unique.
 struct Names {
     kind: &'static str,
-    given: BTreeMap<String, (Position, String)>,
+    claimed: BTreeMap<String, (Position, String)>,
 }
 
 impl Names {
     fn new(kind: &'static str) -> Self {
         Self {
             kind,
-            given: BTreeMap::new(),
+            claimed: BTreeMap::new(),
         }
     }
 
@@ -202,7 +202,7 @@ impl Names {
         &mut self,
         node: Option<&Node>,
         path: &Path,
-        normal: impl Fn(&str) -> String,
+        normalize: impl Fn(&str) -> String,
         faults: &mut Faults,
     ) {
         let Some(node) = node else {
@@ -211,19 +211,19 @@ impl Names {
         let Some(text) = node.text() else {
             return;
         };
-        match self.given.entry(normal(text)) {
+        match self.claimed.entry(normalize(text)) {
             Slot::Vacant(slot) => {
-                slot.insert((node.place, path.to_string()));
+                slot.insert((node.position, path.to_string()));
             }
             Slot::Occupied(first) => {
-                let (place, first_path) = first.get();
+                let (position, first_path) = first.get();
                 let message = format!(
                     "the {} {} appears twice, first in {first_path} on line {}; each must be unique",
                     self.kind,
                     excerpt(text),
-                    place.line
+                    position.line
                 );
-                faults.push(node.place, path, message);
+                faults.push(node.position, path, message);
             }
         }
     }
@@ -231,7 +231,7 @@ impl Names {
 
 /// A hostname belongs to one instance type. Repeating it within a type is harmless.
 fn claim_hostnames(instance: &Node, path: &Path, hostnames: &mut Names, faults: &mut Faults) {
-    let mut own = BTreeMap::new();
+    let mut seen = BTreeMap::new();
     for (index, hostname) in instance
         .get("hostnames")
         .map(Node::items)
@@ -242,7 +242,7 @@ fn claim_hostnames(instance: &Node, path: &Path, hostnames: &mut Names, faults: 
         let Some(text) = hostname.text() else {
             continue;
         };
-        if own.insert(routed_hostname(text), ()).is_none() {
+        if seen.insert(routed_hostname(text), ()).is_none() {
             let path = path.key("hostnames").index(index);
             hostnames.claim(Some(hostname), &path, routed_hostname, faults);
         }
@@ -262,7 +262,7 @@ fn check_crons(instance: &Node, path: &Path, faults: &mut Faults) {
         let path = path.key("crons").index(index);
         names.claim(cron.get("name"), &path.key("name"), str::to_owned, faults);
         if let Some(command) = cron.get("command") {
-            note_shell_words(command, &path.key("command"), false, faults);
+            warn_shell_syntax(command, &path.key("command"), false, faults);
             check_has_no_request(cron, &path, faults);
         }
     }
@@ -272,36 +272,36 @@ fn check_crons(instance: &Node, path: &Path, faults: &mut Faults) {
 fn check_has_no_request(cron: &Node, path: &Path, faults: &mut Faults) {
     if let Some(uri) = cron.entry("uri") {
         let message = "a cron either requests a `uri` or runs a `command`: make two crons";
-        faults.push(uri.place, &path.key("uri"), message);
+        faults.push(uri.position, &path.key("uri"), message);
     }
     for key in ["method", "username", "password"] {
         if let Some(entry) = cron.entry(key).filter(|entry| !entry.value.is_null()) {
             let message =
                 format!("the {key} has no effect: this cron runs a command and sends no request");
-            faults.notice(entry.place, &path.key(key), message);
+            faults.notice(entry.position, &path.key(key), message);
         }
     }
 }
 
 /// Commands with shell syntax are executed without a shell, and do something else than intended.
-fn check_shell_words(instance: &Node, path: &Path, faults: &mut Faults) {
+fn check_shell_syntax(instance: &Node, path: &Path, faults: &mut Faults) {
     let runtime = instance.get("runtime").filter(|runtime| {
         let plugin = runtime.get("plugin").and_then(Node::text);
-        plugin.is_some_and(|plugin| runtime::takes(plugin, LAUNCH_COMMAND))
+        plugin.is_some_and(|plugin| runtime::has_parameter(plugin, LAUNCH_COMMAND))
     });
     let command = runtime
         .and_then(|runtime| runtime.get("parameters"))
         .and_then(|parameters| parameters.get(LAUNCH_COMMAND));
     if let Some(command) = command {
         let path = path.key("runtime").key("parameters").key(LAUNCH_COMMAND);
-        note_shell_words(command, &path, !is_standalone(instance), faults);
+        warn_shell_syntax(command, &path, !is_standalone(instance), faults);
     }
 }
 
-fn note_shell_words(command: &Node, path: &Path, has_port: bool, faults: &mut Faults) {
-    for found in command.text().map(meant_for_a_shell).unwrap_or_default() {
-        let message = shell_words_in_words(&found, has_port);
-        faults.notice(command.place, path, message);
+fn warn_shell_syntax(command: &Node, path: &Path, has_port: bool, faults: &mut Faults) {
+    for found in command.text().map(find_shell_syntax).unwrap_or_default() {
+        let message = describe_shell_syntax(&found, has_port);
+        faults.notice(command.position, path, message);
     }
 }
 
@@ -311,7 +311,7 @@ fn is_standalone(instance: &Node) -> bool {
 }
 
 /// What happens to a word with shell syntax, and what to write instead.
-pub(super) fn shell_words_in_words(found: &ForShell, has_port: bool) -> String {
+pub(super) fn describe_shell_syntax(found: &ShellSyntax, has_port: bool) -> String {
     const NO_SHELL: &str = "this command runs without a shell, so";
     let word = excerpt(&found.found);
     match found.effect {
@@ -358,7 +358,7 @@ pub(super) fn shell_words_in_words(found: &ForShell, has_port: bool) -> String {
 fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
     if let Some(health) = instance.entry("health") {
         faults.push(
-            health.place,
+            health.position,
             &path.key("health"),
             "a standalone type has no port for health probes",
         );
@@ -367,7 +367,7 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
         && !hostnames.value.items().is_empty()
     {
         let message = "a standalone type receives no requests, so its hostnames have no effect";
-        faults.notice(hostnames.place, &path.key("hostnames"), message);
+        faults.notice(hostnames.position, &path.key("hostnames"), message);
     }
     if let Some(crons) = instance.entry("crons")
         && crons
@@ -377,15 +377,15 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
             .any(|cron| cron.get("uri").is_some())
     {
         let message = "a standalone type receives no requests, so crons with a `uri` have no effect; use a `command`";
-        faults.notice(crons.place, &path.key("crons"), message);
+        faults.notice(crons.position, &path.key("crons"), message);
     }
     if let Some(timeouts) = instance.entry("timeouts") {
         let message = "a standalone type receives no requests, so its timeouts have no effect";
-        faults.notice(timeouts.place, &path.key("timeouts"), message);
+        faults.notice(timeouts.position, &path.key("timeouts"), message);
     }
     if let Some(https) = instance.entry("https") {
         let message = "a standalone type receives no requests, so `https` has no effect";
-        faults.notice(https.place, &path.key("https"), message);
+        faults.notice(https.position, &path.key("https"), message);
     }
     let Some(runtime) = instance.get("runtime") else {
         return;
@@ -393,15 +393,15 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
     let path = path.key("runtime");
     let plugin = runtime.get("plugin");
     match plugin.and_then(Node::text) {
-        Some(name) if runtime::takes(name, DOCUMENT_ROOT) && !has_command(runtime) => {
-            let place = plugin.map_or(runtime.place, |plugin| plugin.place);
+        Some(name) if runtime::has_parameter(name, DOCUMENT_ROOT) && !has_command(runtime) => {
+            let position = plugin.map_or(runtime.position, |plugin| plugin.position);
             faults.push(
-                place,
+                position,
                 &path.key("plugin"),
                 "a standalone type has no port to serve files on",
             );
         }
-        Some(name) if runtime::takes(name, LAUNCH_COMMAND) => {
+        Some(name) if runtime::has_parameter(name, LAUNCH_COMMAND) => {
             check_has_no_port(runtime, &path, faults);
         }
         Some(_) | None => {}
@@ -425,7 +425,7 @@ fn check_has_no_port(runtime: &Node, path: &Path, faults: &mut Faults) {
         && launch::arguments(text, None) == Err(LaunchError::NoPort)
     {
         faults.push(
-            command.place,
+            command.position,
             &path.key("parameters").key(LAUNCH_COMMAND),
             format!("found {}: {}", excerpt(text), LaunchError::NoPort),
         );

@@ -4,15 +4,15 @@ use super::limits::{ADVICE_CHARACTERS, EXCERPT_CHARACTERS};
 
 /// `text` in backquotes, shortened, with control characters escaped.
 pub(super) fn excerpt(text: &str) -> String {
-    shortened(text, EXCERPT_CHARACTERS)
+    truncate(text, EXCERPT_CHARACTERS)
 }
 
 /// Like [`excerpt`], for text that the user should write. It is only shortened if too long to copy by hand.
 pub(super) fn advice(text: &str) -> String {
-    shortened(text, ADVICE_CHARACTERS)
+    truncate(text, ADVICE_CHARACTERS)
 }
 
-fn shortened(text: &str, characters: usize) -> String {
+fn truncate(text: &str, characters: usize) -> String {
     let mut result = String::from("`");
     for (index, character) in text.chars().enumerate() {
         if index >= characters {

@@ -15,22 +15,22 @@ pub(super) struct Faults {
 
 impl Faults {
     /// Adds a fault.
-    pub(super) fn push(&mut self, place: Position, path: &Path, message: impl Into<String>) {
+    pub(super) fn push(&mut self, position: Position, path: &Path, message: impl Into<String>) {
         if self.is_full() {
             return;
         }
         self.faults.push(Fault {
-            line: place.line,
-            column: place.column,
+            line: position.line,
+            column: position.column,
             path: path.to_string(),
             message: message.into(),
         });
     }
 
     /// Adds a notice.
-    pub(super) fn notice(&mut self, place: Position, path: &Path, message: impl Into<String>) {
+    pub(super) fn notice(&mut self, position: Position, path: &Path, message: impl Into<String>) {
         self.notices.push(Notice {
-            line: place.line,
+            line: position.line,
             path: path.to_string(),
             message: message.into(),
         });
@@ -73,7 +73,7 @@ impl Faults {
 }
 
 /// Describes a value: `a list`, `nothing`, or the text itself.
-pub(super) fn found(node: &Node) -> String {
+pub(super) fn describe_node(node: &Node) -> String {
     match &node.content {
         Content::List(items) if items.is_empty() => "an empty list".to_owned(),
         Content::List(_) => "a list".to_owned(),

@@ -64,8 +64,8 @@ static MANIFEST: Table = Table {
         "format",
         "The version of this format: 1.",
         Shape::Whole {
-            least: FORMAT,
-            most: FORMAT,
+            min: FORMAT,
+            max: FORMAT,
         },
     )],
 };
@@ -119,8 +119,8 @@ static APPLICATION: Table = Table {
 
 static KEEP: List = List {
     of: Shape::Text(&rule::KEPT_PATH),
-    least: 0,
-    most: crate::application::keep::PATHS_MAX,
+    min: 0,
+    max: crate::application::keep::PATHS_MAX,
 };
 
 static PREPARE: Table = Table {
@@ -140,8 +140,8 @@ static PREPARE: Table = Table {
 
 static PREPARE_SCRIPTS: List = List {
     of: Shape::Plugin(&plugins::SCRIPT),
-    least: 0,
-    most: SCRIPTS_MAX,
+    min: 0,
+    max: SCRIPTS_MAX,
 };
 
 static LOGS: Table = Table {
@@ -183,14 +183,14 @@ static RELEASE: Table = Table {
 /// The lines of a script.
 pub(super) static COMMANDS: List = List {
     of: Shape::Text(&rule::COMMAND),
-    least: 1,
-    most: COMMANDS_MAX,
+    min: 1,
+    max: COMMANDS_MAX,
 };
 
 static INSTANCES: List = List {
     of: Shape::Map(&INSTANCE),
-    least: 0,
-    most: INSTANCE_TYPES_MAX,
+    min: 0,
+    max: INSTANCE_TYPES_MAX,
 };
 
 static INSTANCE: Table = Table {
@@ -204,8 +204,8 @@ static INSTANCE: Table = Table {
             "quantity",
             "How many instances to run; 1 by default.",
             Shape::Whole {
-                least: 0,
-                most: QUANTITY_MAX,
+                min: 0,
+                max: QUANTITY_MAX,
             },
         ),
         Key::optional(
@@ -257,8 +257,8 @@ static INSTANCE: Table = Table {
             "port",
             "The port on which the program listens. The instance gets its own network.",
             Shape::Whole {
-                least: 1,
-                most: 65_535,
+                min: 1,
+                max: 65_535,
             },
         ),
         Key::optional(
@@ -357,8 +357,8 @@ static INSTANCE: Table = Table {
 
 static HOSTNAMES: List = List {
     of: Shape::Text(&rule::HOSTNAME),
-    least: 0,
-    most: HOSTNAMES_MAX,
+    min: 0,
+    max: HOSTNAMES_MAX,
 };
 
 static HEALTH: Table = Table {
@@ -381,18 +381,12 @@ static HEALTH: Table = Table {
         Key::optional(
             "unhealthy_after",
             "How many probes must fail in a row before the instance gets no more requests; 3 by default.",
-            Shape::Whole {
-                least: 1,
-                most: 1000,
-            },
+            Shape::Whole { min: 1, max: 1000 },
         ),
         Key::optional(
             "restart_after",
             "How many probes must fail in a row before the instance is restarted; 0 (never) by default.",
-            Shape::Whole {
-                least: 0,
-                most: 1000,
-            },
+            Shape::Whole { min: 0, max: 1000 },
         ),
     ],
 };
@@ -464,8 +458,8 @@ static LIMITS: Table = Table {
             "pids",
             "The number of processes and threads.",
             Shape::Whole {
-                least: 1,
-                most: quantity::PIDS_MAX as u64,
+                min: 1,
+                max: quantity::PIDS_MAX as u64,
             },
         ),
         Key::optional(
@@ -487,16 +481,16 @@ static LIMITS: Table = Table {
             "concurrent",
             "The requests in progress at each router, for all instances together.",
             Shape::Whole {
-                least: 1,
-                most: routing::CONCURRENT_MAX,
+                min: 1,
+                max: routing::CONCURRENT_MAX,
             },
         ),
         Key::optional(
             "queue",
             "The requests that may wait at each router because of `concurrent`; 100 by default.",
             Shape::Whole {
-                least: 0,
-                most: routing::QUEUE_MAX,
+                min: 0,
+                max: routing::QUEUE_MAX,
             },
         ),
     ],
@@ -504,12 +498,12 @@ static LIMITS: Table = Table {
 
 static CRONS: List = List {
     of: Shape::Map(&crons::CRON),
-    least: 0,
-    most: CRONS_MAX,
+    min: 0,
+    max: CRONS_MAX,
 };
 
 static SERVICES: List = List {
     of: Shape::Plugin(&plugins::SERVICE),
-    least: 0,
-    most: SERVICES_MAX,
+    min: 0,
+    max: SERVICES_MAX,
 };

@@ -16,7 +16,7 @@ const NO_BREAK_SPACES: [char; 3] = ['\u{a0}', '\u{2007}', '\u{202f}'];
 /// What to correct, and where.
 #[derive(Debug)]
 pub(super) struct Mistake {
-    pub(super) place: Position,
+    pub(super) position: Position,
     pub(super) message: String,
 }
 
@@ -48,7 +48,7 @@ impl<'a> Line<'a> {
 
     fn mistake_at(&self, column: u32, message: impl Into<String>) -> Mistake {
         Mistake {
-            place: Position {
+            position: Position {
                 line: self.number,
                 column,
             },
@@ -86,7 +86,7 @@ pub(super) fn find(text: &str, stop: Position, kind: &ErrorKind) -> Mistake {
         .filter(|line| !line.text.is_empty() && !line.text.starts_with('#'))
         .collect();
     let mut upwards = lines.iter().rev();
-    let Some(here) = upwards.next() else {
+    let Some(current) = upwards.next() else {
         return unknown(stop);
     };
     let above = upwards.next();
@@ -94,21 +94,21 @@ pub(super) fn find(text: &str, stop: Position, kind: &ErrorKind) -> Mistake {
         .iter()
         .find_map(leftover)
         .or_else(|| open(&lines, kind))
-        .or_else(|| value::find(here, stop, kind))
-        .or_else(|| missing_blank(here))
-        .or_else(|| above.and_then(|above| missing_hyphen_blank(above)))
-        .or_else(|| no_colon(here))
+        .or_else(|| value::find(current, stop, kind))
+        .or_else(|| missing_space(current))
+        .or_else(|| above.and_then(|above| missing_hyphen_space(above)))
+        .or_else(|| missing_colon(current))
         .or_else(|| {
-            let beside = above.filter(|above| above.column == here.column)?;
-            missing_blank(beside).or_else(|| no_colon(beside))
+            let sibling = above.filter(|above| above.column == current.column)?;
+            missing_space(sibling).or_else(|| missing_colon(sibling))
         })
         .or_else(|| indentation(&lines))
         .unwrap_or_else(|| unknown(stop))
 }
 
-fn unknown(place: Position) -> Mistake {
+fn unknown(position: Position) -> Mistake {
     Mistake {
-        place,
+        position,
         message:
             "check the quotation marks, brackets, colons and indentation here and on the line above"
                 .to_owned(),
@@ -134,7 +134,7 @@ fn leftover(line: &Line<'_>) -> Option<Mistake> {
 
 /// A quotation mark or bracket that is opened on a line and not closed there.
 fn open(lines: &[Line<'_>], kind: &ErrorKind) -> Option<Mistake> {
-    let is_quotation = matches!(
+    let is_quote = matches!(
         kind,
         ErrorKind::UnclosedQuotedScalar
             | ErrorKind::InvalidQuotedScalarIndent
@@ -153,13 +153,13 @@ fn open(lines: &[Line<'_>], kind: &ErrorKind) -> Option<Mistake> {
             | ErrorKind::InvalidFlowScalarIndent
             | ErrorKind::MismatchedFlowCollectionEnd { .. }
     );
-    if !is_quotation && !is_bracket {
+    if !is_quote && !is_bracket {
         return None;
     }
     let mut upwards = lines.iter().rev();
     upwards.find_map(|line| {
-        let (offset, character) = value::left_open(line.text)?;
-        if ['"', '\''].contains(&character) != is_quotation {
+        let (offset, character) = value::find_unclosed(line.text)?;
+        if ['"', '\''].contains(&character) != is_quote {
             return None;
         }
         let message = format!("`{character}` is opened here and not closed");
@@ -168,29 +168,29 @@ fn open(lines: &[Line<'_>], kind: &ErrorKind) -> Option<Mistake> {
 }
 
 /// `name:shop`.
-fn missing_blank(line: &Line<'_>) -> Option<Mistake> {
+fn missing_space(line: &Line<'_>) -> Option<Mistake> {
     let (column, text) = line.entry();
-    let advice = blank_after_colon(text)?;
+    let advice = space_after_colon(text)?;
     Some(line.mistake_at(column, advice))
 }
 
 /// What to write for a key whose colon is followed by the value without a space.
-fn blank_after_colon(text: &str) -> Option<String> {
+fn space_after_colon(text: &str) -> Option<String> {
     let (key, value) = text.split_once(':')?;
     let is_value = !value.is_empty() && !value.starts_with([' ', '\t', '/', ':']);
-    let why = if value.starts_with(NO_BREAK_SPACES) {
+    let reason = if value.starts_with(NO_BREAK_SPACES) {
         "a no-break space (U+00A0) follows the colon instead of an ordinary space"
     } else {
         "a space is missing after the colon"
     };
     (is_key(key) && is_value && !text.contains(": ")).then(|| {
-        let meant = format!("{key}: {}", value.trim_start());
-        format!("{why}; write {}", advice(&meant))
+        let corrected = format!("{key}: {}", value.trim_start());
+        format!("{reason}; write {}", advice(&corrected))
     })
 }
 
 /// `-name: web`.
-fn missing_hyphen_blank(line: &Line<'_>) -> Option<Mistake> {
+fn missing_hyphen_space(line: &Line<'_>) -> Option<Mistake> {
     let text = line.text.strip_prefix('-')?;
     let (key, _) = text.split_once(':')?;
     is_key(key).then(|| {
@@ -202,7 +202,7 @@ fn missing_hyphen_blank(line: &Line<'_>) -> Option<Mistake> {
 }
 
 /// `name shop`, `name = shop`, and text that is not indented far enough.
-fn no_colon(line: &Line<'_>) -> Option<Mistake> {
+fn missing_colon(line: &Line<'_>) -> Option<Mistake> {
     let is_entry = line.text.starts_with('-') || line.text.starts_with(['[', ']', '{', '}']);
     if is_entry || line.text.contains(':') {
         return None;
@@ -216,10 +216,10 @@ fn no_colon(line: &Line<'_>) -> Option<Mistake> {
 fn colon_for_equals(text: &str) -> Option<String> {
     let (key, value) = text.split_once('=')?;
     is_key(key.trim()).then(|| {
-        let meant = format!("{}: {}", key.trim(), value.trim());
+        let corrected = format!("{}: {}", key.trim(), value.trim());
         format!(
             "a colon is missing between the key and its value; write {}",
-            advice(&meant)
+            advice(&corrected)
         )
     })
 }
@@ -231,7 +231,7 @@ fn is_key(text: &str) -> bool {
 
 /// A line whose column matches none of the keys above it.
 fn indentation(lines: &[Line<'_>]) -> Option<Mistake> {
-    let (here, above) = lines.split_last()?;
+    let (current, above) = lines.split_last()?;
     let mut columns: Vec<u32> = Vec::new();
     for line in above.iter().rev() {
         for column in [line.entry().0, line.column] {
@@ -240,7 +240,7 @@ fn indentation(lines: &[Line<'_>]) -> Option<Mistake> {
             }
         }
     }
-    if columns.is_empty() || columns.contains(&here.column) {
+    if columns.is_empty() || columns.contains(&current.column) {
         return None;
     }
     columns.reverse();
@@ -250,16 +250,16 @@ fn indentation(lines: &[Line<'_>]) -> Option<Mistake> {
     } else {
         "columns"
     };
-    Some(here.mistake(format!(
+    Some(current.mistake(format!(
         "this line begins in column {}, but the keys above that it could belong to begin in {plural} {}",
-        here.column,
+        current.column,
         list.join(", ")
     )))
 }
 
 /// Why a value is text although a mapping is expected, if the reason is recognizable.
-pub(super) fn instead_of_a_mapping(text: &str) -> Option<String> {
-    blank_after_colon(text).or_else(|| colon_for_equals(text))
+pub(super) fn mapping_hint(text: &str) -> Option<String> {
+    space_after_colon(text).or_else(|| colon_for_equals(text))
 }
 
 /// A look-alike character from a word processor, a web page or a foreign keyboard layout.

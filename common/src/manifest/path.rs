@@ -16,12 +16,12 @@ impl Path {
 
     /// The value under `key`. Unusual keys are quoted: `env["a b"]`.
     pub(super) fn key(&self, key: &str) -> Self {
-        let reads_well = !key.is_empty()
+        let is_simple = !key.is_empty()
             && key.len() <= super::limits::LABEL_MAX_BYTES
             && key
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
-        if !reads_well {
+        if !is_simple {
             return Self(format!("{}[{}]", self.0, excerpt(key)));
         }
         if self.0.is_empty() {

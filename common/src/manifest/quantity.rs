@@ -9,10 +9,10 @@ use crate::time::Span;
 pub(super) const SPAN_PATTERN: &str = r"^[0-9]+(\.[0-9]{1,3})?(ms|s|m|h|d|y)?$";
 
 /// The smallest memory limit: no process starts with less.
-const MEMORY_LEAST_BYTES: u64 = 1 << 20;
+const MEMORY_MIN_BYTES: u64 = 1 << 20;
 
 /// The largest memory limit: more than any machine has.
-const MEMORY_MOST_BYTES: u64 = 16 << 40;
+const MEMORY_MAX_BYTES: u64 = 16 << 40;
 
 /// The largest limit on processes and threads: more than a kernel allows by default.
 pub const PIDS_MAX: u32 = 1_000_000;
@@ -40,15 +40,14 @@ pub fn span(text: &str) -> Option<Span> {
 }
 
 /// True for a duration within these bounds.
-pub(super) fn span_within(text: &str, least_ms: u64, most_ms: u64) -> bool {
-    span(text).is_some_and(|span| (least_ms..=most_ms).contains(&span.0))
+pub(super) fn span_within(text: &str, min_ms: u64, max_ms: u64) -> bool {
+    span(text).is_some_and(|span| (min_ms..=max_ms).contains(&span.0))
 }
 
 /// True for `512M`, `1G`, `1GiB`, or a plain number of bytes. Units are powers of 1024.
 #[must_use]
 pub fn is_memory(text: &str) -> bool {
-    memory_bytes(text)
-        .is_some_and(|bytes| (MEMORY_LEAST_BYTES..=MEMORY_MOST_BYTES).contains(&bytes))
+    memory_bytes(text).is_some_and(|bytes| (MEMORY_MIN_BYTES..=MEMORY_MAX_BYTES).contains(&bytes))
 }
 
 /// Converts a size that [`is_memory`] accepts to bytes.
@@ -108,13 +107,13 @@ pub(super) fn percent(text: &str) -> Option<u32> {
 
 /// Converts `1.5` to 1500. Returns `None` unless `text` is a decimal number with at most three decimals.
 fn thousandths(text: &str) -> Option<u64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if !is_digits(whole) || !is_digits(fraction) || fraction.len() > 3 {
+    if !is_digits(integer) || !is_digits(fraction) || fraction.len() > 3 {
         return None;
     }
     let fraction = format!("{fraction:0<3}").parse::<u64>().ok()?;
-    whole
+    integer
         .parse::<u64>()
         .ok()?
         .checked_mul(1000)?

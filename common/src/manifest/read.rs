@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::check::whole_number;
+use super::check::parse_integer;
 use super::format::default;
-use super::format::plugins::{LASTING_DIRECTORIES, PYTHON_PACKAGES};
+use super::format::plugins::{PERSISTENT_DIRECTORIES, PYTHON_PACKAGES};
 use super::quantity;
 use super::rule::routed_hostname;
 use super::tree::{Content, Node, Position, Scalar};
@@ -35,7 +35,7 @@ use crate::time::Span;
 /// A value that passed the checks but cannot be read.
 #[derive(Debug)]
 pub(super) struct UnreadableValue {
-    pub(super) place: Position,
+    pub(super) position: Position,
     pub(super) expected: &'static str,
 }
 
@@ -47,14 +47,14 @@ const RELEASE_TIMEOUT: Span = Span::seconds(30 * 60);
 
 /// Reads the whole document.
 pub(super) fn read(root: &Node) -> Read<VersionSpec> {
-    let application = need(root, "application")?;
+    let application = require(root, "application")?;
     let env = variables(application)?;
     let services = items(root, "services").map(service);
     let services = services.collect::<Read<Vec<_>>>()?;
     let directory = services.iter().find(|service| service.is_directory());
     let directory = directory.map(|service| service.name.as_str());
     let mut spec = VersionSpec {
-        application: name(need(application, "name")?, ApplicationName::parse)?,
+        application: name(require(application, "name")?, ApplicationName::parse)?,
         home: application.get("home").map(home).transpose()?,
         keep: Vec::new(),
         logs: application.get("logs").map(logs).transpose()?,
@@ -69,7 +69,7 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         services,
     };
     if let Some(paths) = application.get("keep") {
-        keep(paths, &mut spec)?;
+        add_kept_paths(paths, &mut spec)?;
     }
     add_build_of_system(application, &env, &mut spec)?;
     let mut file_servers = Vec::new();
@@ -104,29 +104,31 @@ fn add_build_of_system(
         (prepare.apt, prepare.env) = (apt, env.clone());
     }
     spec.store_volumes().then_some(()).ok_or(UnreadableValue {
-        place: application.place,
+        position: application.position,
         expected: "no service `image-volumes` next to volumes, which are stored under this name",
     })
 }
 
 /// Adds the kept paths, and the service that stores them.
-fn keep(list: &Node, spec: &mut VersionSpec) -> Read<()> {
+fn add_kept_paths(list: &Node, spec: &mut VersionSpec) -> Read<()> {
     let home = spec.home.as_deref().unwrap_or(HOME);
     let paths = list.items().iter();
     let paths = paths.map(|node| KeptPath::parse(node.text().unwrap_or_default(), home));
     let paths: Result<Vec<KeptPath>, _> = paths.collect();
-    let kept = paths.and_then(|paths| spec.keep_also(&paths));
-    kept.map_err(|_| UnreadableValue {
-        place: list.place,
+    let added = paths.and_then(|paths| spec.add_kept_paths(&paths));
+    added.map_err(|_| UnreadableValue {
+        position: list.position,
         expected: "no `keep` together with a service `kept` that is not a directory, or with a `filesystemlinker` for a directory above or below a kept path",
     })
 }
 
 /// The instance types whose quantity `pm scale` sets.
 pub(super) fn scaled(root: &Node) -> BTreeSet<InstanceTypeName> {
-    let is_left = |node: &&Node| whole(node, "quantity", 0).is_ok_and(|quantity| quantity == 0);
-    let left = items(root, "instances").filter(is_left);
-    left.filter_map(|node| InstanceTypeName::parse(&text(node.get("name")?).ok()?).ok())
+    let has_no_quantity =
+        |node: &&Node| integer(node, "quantity", 0).is_ok_and(|quantity| quantity == 0);
+    let scalable = items(root, "instances").filter(has_no_quantity);
+    scalable
+        .filter_map(|node| InstanceTypeName::parse(&text(node.get("name")?).ok()?).ok())
         .collect()
 }
 
@@ -136,10 +138,10 @@ fn home(node: &Node) -> Read<String> {
 }
 
 fn logs(node: &Node) -> Read<LogRetention> {
-    let usual = LogRetention::default();
+    let defaults = LogRetention::default();
     Ok(LogRetention {
-        bytes: amount(node, "size", quantity::memory_bytes)?.unwrap_or(usual.bytes),
-        age: span(node, "age", usual.age)?,
+        bytes: amount(node, "size", quantity::memory_bytes)?.unwrap_or(defaults.bytes),
+        age: span(node, "age", defaults.age)?,
     })
 }
 
@@ -184,12 +186,12 @@ fn instance_type(
     env: &BTreeMap<String, String>,
     directory: Option<&str>,
 ) -> Read<InstanceTypeSpec> {
-    let launch = need(node, "runtime")?;
+    let launch = require(node, "runtime")?;
     let parameters = launch.get("parameters");
     let mut merged = env.clone();
     merged.extend(variables(node)?);
     let standalone = boolean(node, "standalone")?;
-    let name = name(need(node, "name")?, InstanceTypeName::parse)?;
+    let name = name(require(node, "name")?, InstanceTypeName::parse)?;
     let runtime = runtime::program(launch, &name)?;
     let (start_timeout, grace) = match runtime.image() {
         Some(_) => (
@@ -199,7 +201,7 @@ fn instance_type(
         None => (default::START_TIMEOUT, StopSpec::default().grace),
     };
     let scale = node.get("scale").map(serving::scale).transpose()?;
-    let quantity = whole(
+    let quantity = integer(
         node,
         "quantity",
         scale.as_ref().map_or(default::QUANTITY, |scale| scale.min),
@@ -208,7 +210,7 @@ fn instance_type(
         name,
         quantity: scale
             .as_ref()
-            .map_or(quantity, |scale| scale.nearest(quantity)),
+            .map_or(quantity, |scale| scale.clamp_quantity(quantity)),
         scale,
         sleep: optional_span(Some(node), "sleep")?,
         directory: node.get("directory").map(text).transpose()?,
@@ -257,7 +259,7 @@ fn placement(parameters: &Node) -> Read<PlacementSpec> {
     Ok(PlacementSpec {
         tags: parameters
             .get("tags")
-            .map_or_else(|| Ok(BTreeMap::new()), free_map)?,
+            .map_or_else(|| Ok(BTreeMap::new()), json_map)?,
         zone: parameters.get("zone").map(text).transpose()?,
         node: None,
         spread_zones: parameters.get("spread").and_then(Node::text) == Some("zone"),
@@ -278,11 +280,11 @@ fn hostnames(instance: &Node) -> Read<Vec<HostPattern>> {
 
 fn health(node: &Node) -> Read<HealthSpec> {
     Ok(HealthSpec {
-        path: text(need(node, "path")?)?,
+        path: text(require(node, "path")?)?,
         interval: span(node, "interval", default::HEALTH_INTERVAL)?,
         timeout: span(node, "timeout", default::HEALTH_TIMEOUT)?,
-        unhealthy_after: whole(node, "unhealthy_after", default::UNHEALTHY_AFTER)?,
-        restart_after: whole(node, "restart_after", default::RESTART_AFTER)?,
+        unhealthy_after: integer(node, "unhealthy_after", default::UNHEALTHY_AFTER)?,
+        restart_after: integer(node, "restart_after", default::RESTART_AFTER)?,
     })
 }
 
@@ -290,7 +292,7 @@ fn stop(node: Option<&Node>, grace: Span) -> Read<StopSpec> {
     let signal = match node.and_then(|node| node.get("signal")) {
         None => StopSpec::default().signal,
         Some(signal) => StopSignal::parse(&text(signal)?).ok_or(UnreadableValue {
-            place: signal.place,
+            position: signal.position,
             expected: "a signal",
         })?,
     };
@@ -306,7 +308,7 @@ fn limits(node: &Node) -> Read<Limits> {
         cpu_milli: amount(node, "cpu", quantity::cpu_milli)?,
         pids: node
             .get("pids")
-            .map(|_| whole(node, "pids", 0))
+            .map(|_| integer(node, "pids", 0))
             .transpose()?,
         disk: amount(node, "disk", quantity::memory_bytes)?,
     })
@@ -318,18 +320,18 @@ fn amount<T>(node: &Node, key: &str, parse: fn(&str) -> Option<T>) -> Read<Optio
     };
     let read = value.text().and_then(parse);
     read.map(Some).ok_or(UnreadableValue {
-        place: value.place,
+        position: value.position,
         expected: "a quantity",
     })
 }
 
 fn service(node: &Node) -> Read<ServiceSpec> {
     Ok(ServiceSpec {
-        name: name(need(node, "name")?, ServiceName::parse)?,
-        plugin: name(need(node, "plugin")?, PluginName::parse)?,
+        name: name(require(node, "name")?, ServiceName::parse)?,
+        plugin: name(require(node, "plugin")?, PluginName::parse)?,
         parameters: Hidden::new(
             node.get("parameters")
-                .map_or_else(|| Ok(BTreeMap::new()), free_map)?,
+                .map_or_else(|| Ok(BTreeMap::new()), json_map)?,
         ),
         env: variables(node)?,
         extensions: items(node, "extensions").map(text).collect::<Read<_>>()?,
@@ -341,11 +343,11 @@ fn service(node: &Node) -> Read<ServiceSpec> {
 fn scripts(node: &Node, key: &str, directory: Option<&str>) -> Read<Vec<ShellScript>> {
     let plugins = items(node, key);
     let scripts = plugins.map(|plugin| {
-        let parameters = need(plugin, "parameters")?;
+        let parameters = require(plugin, "parameters")?;
         let commands = match plugin.get("plugin").and_then(Node::text) {
             Some(PYTHON_PACKAGES) => scripts::python_packages(parameters)?,
-            Some(LASTING_DIRECTORIES) => {
-                scripts::lasting_directories(parameters, directory.unwrap_or_default())?
+            Some(PERSISTENT_DIRECTORIES) => {
+                scripts::persistent_directories(parameters, directory.unwrap_or_default())?
             }
             _ => items(parameters, "commands")
                 .map(text)
@@ -366,27 +368,27 @@ fn variables(node: &Node) -> Read<BTreeMap<String, String>> {
 }
 
 /// Reads a mapping with arbitrary values.
-pub(super) fn free_map(node: &Node) -> Read<BTreeMap<String, Value>> {
+pub(super) fn json_map(node: &Node) -> Read<BTreeMap<String, Value>> {
     node.entries()
         .iter()
-        .map(|entry| Ok((entry.key.clone(), free(&entry.value)?)))
+        .map(|entry| Ok((entry.key.clone(), json_value(&entry.value)?)))
         .collect()
 }
 
-fn free(node: &Node) -> Read<Value> {
+fn json_value(node: &Node) -> Read<Value> {
     match &node.content {
-        Content::List(items) => items.iter().map(|item| free(item)).collect(),
-        Content::Map(_) => free_map(node).map(|map| Value::Object(map.into_iter().collect())),
+        Content::List(items) => items.iter().map(|item| json_value(item)).collect(),
+        Content::Map(_) => json_map(node).map(|map| Value::Object(map.into_iter().collect())),
         Content::Scalar(scalar) => scalar.json().map_err(|expected| UnreadableValue {
-            place: node.place,
+            position: node.position,
             expected,
         }),
     }
 }
 
-fn need<'a>(node: &'a Node, key: &str) -> Read<&'a Node> {
+fn require<'a>(node: &'a Node, key: &str) -> Read<&'a Node> {
     node.get(key).ok_or(UnreadableValue {
-        place: node.place,
+        position: node.position,
         expected: "a mapping with every required key",
     })
 }
@@ -397,10 +399,10 @@ fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<
 }
 
 /// Parses each entry of a list of texts.
-fn each<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> Read<Vec<T>> {
+fn parse_list<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> Read<Vec<T>> {
     let read = |item: &Node| {
         item.text().and_then(&parse).ok_or(UnreadableValue {
-            place: item.place,
+            position: item.position,
             expected: "a valid entry of this list",
         })
     };
@@ -409,28 +411,28 @@ fn each<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> Read<Ve
 
 fn text(node: &Node) -> Read<String> {
     node.text().map(str::to_owned).ok_or(UnreadableValue {
-        place: node.place,
+        position: node.position,
         expected: "text",
     })
 }
 
 fn name<T>(node: &Node, parse: impl Fn(&str) -> Result<T, NameError>) -> Read<T> {
     parse(&text(node)?).map_err(|error| UnreadableValue {
-        place: node.place,
+        position: node.position,
         expected: error.rule,
     })
 }
 
-fn whole(node: &Node, key: &str, default: u32) -> Read<u32> {
+fn integer(node: &Node, key: &str, default: u32) -> Read<u32> {
     let Some(value) = node.get(key) else {
         return Ok(default);
     };
     value
         .text()
-        .and_then(whole_number)
+        .and_then(parse_integer)
         .and_then(|number| u32::try_from(number).ok())
         .ok_or(UnreadableValue {
-            place: value.place,
+            position: value.position,
             expected: "a whole number",
         })
 }
@@ -443,7 +445,7 @@ fn boolean(node: &Node, key: &str) -> Read<bool> {
         .scalar()
         .and_then(Scalar::boolean)
         .ok_or(UnreadableValue {
-            place: value.place,
+            position: value.position,
             expected: "true or false",
         })
 }
@@ -462,7 +464,7 @@ fn span(node: &Node, key: &str, default: Span) -> Read<Span> {
         .text()
         .and_then(quantity::span)
         .ok_or(UnreadableValue {
-            place: value.place,
+            position: value.position,
             expected: "a duration",
         })
 }

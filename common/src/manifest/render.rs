@@ -19,7 +19,7 @@ pub fn render_faults(file: &str, text: &str, faults: &[Fault]) -> String {
     let lines: Vec<&str> = text.lines().collect();
     let mut result = String::new();
     for fault in faults {
-        result.push_str(&sentence(file, fault));
+        result.push_str(&headline(file, fault));
         let line = usize::try_from(fault.line)
             .ok()
             .and_then(|line| line.checked_sub(1))
@@ -31,7 +31,7 @@ pub fn render_faults(file: &str, text: &str, faults: &[Fault]) -> String {
     result
 }
 
-fn sentence(file: &str, fault: &Fault) -> String {
+fn headline(file: &str, fault: &Fault) -> String {
     let colon = if fault.path.is_empty() { "" } else { ": " };
     format!(
         "{file}:{}:{}: {}{colon}{}\n",
@@ -51,7 +51,7 @@ fn frame(line: &str, fault: &Fault) -> String {
     } else {
         column.saturating_sub(SHOWN_CHARACTERS / 2)
     };
-    let shown: String = line
+    let visible: String = line
         .chars()
         .skip(first)
         .take(SHOWN_CHARACTERS)
@@ -66,6 +66,6 @@ fn frame(line: &str, fault: &Fault) -> String {
     let indent = " ".repeat(column.saturating_sub(first));
     format!(
         "  {number} | {}\n  {margin} | {indent}^\n",
-        shown.trim_end()
+        visible.trim_end()
     )
 }

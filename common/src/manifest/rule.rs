@@ -24,42 +24,42 @@ pub(super) struct Rule {
 /// The application's name.
 pub(super) static APPLICATION_NAME: Rule = Rule {
     expected: "letters, digits, dots, and hyphens (no underscore: it becomes part of hostnames), each part between dots at most 63 characters that begin and end with a letter or digit, 128 characters in all",
-    check: |text| because(ApplicationName::parse(text).is_ok()),
+    check: |text| require(ApplicationName::parse(text).is_ok()),
     pattern: Some("^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$"),
 };
 
 /// The name of an instance type.
 pub(super) static INSTANCE_TYPE_NAME: Rule = Rule {
     expected: "one DNS label: at most 63 letters, digits, and inner hyphens (no underscore: it becomes part of hostnames)",
-    check: |text| because(InstanceTypeName::parse(text).is_ok()),
+    check: |text| require(InstanceTypeName::parse(text).is_ok()),
     pattern: Some("^[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?$"),
 };
 
 /// The name of a service.
 pub(super) static SERVICE_NAME: Rule = Rule {
     expected: "letters, digits, dots, hyphens, and underscores, at most 128 characters",
-    check: |text| because(ServiceName::parse(text).is_ok()),
+    check: |text| require(ServiceName::parse(text).is_ok()),
     pattern: Some("^[-A-Za-z0-9._]{1,128}$"),
 };
 
 /// The optional name of a plugin entry.
 pub(super) static LABEL: Rule = Rule {
     expected: "letters, digits, dots, hyphens, and underscores, at most 128 characters",
-    check: |text| because(text.is_empty() || ServiceName::parse(text).is_ok()),
+    check: |text| require(text.is_empty() || ServiceName::parse(text).is_ok()),
     pattern: Some("^[-A-Za-z0-9._]{0,128}$"),
 };
 
 /// The name of a plugin.
 pub(super) static PLUGIN_NAME: Rule = Rule {
     expected: "the name of a plugin: lower-case letters, digits, dots, hyphens, and underscores",
-    check: |text| because(PluginName::parse(text).is_ok()),
+    check: |text| require(PluginName::parse(text).is_ok()),
     pattern: Some("^[-a-z0-9._]{1,128}$"),
 };
 
 /// The version of a runtime.
 pub(super) static VERSION: Rule = Rule {
     expected: "a version such as 1, 5.4, or 1.9.3-p327",
-    check: |text| because(is_label(text)),
+    check: |text| require(is_label(text)),
     pattern: Some(r"^[-+A-Za-z0-9._]{1,256}$"),
 };
 
@@ -67,7 +67,7 @@ pub(super) static VERSION: Rule = Rule {
 pub(super) static LAUNCH_COMMAND: Rule = Rule {
     expected: "a command, which is split into words as in a shell, but runs without one",
     check: |text| {
-        fits(text, TEXT_MAX_BYTES)?;
+        check_length(text, TEXT_MAX_BYTES)?;
         // Checks only the form, so any port will do.
         launch::arguments(text, Some(1))
             .map(drop)
@@ -80,7 +80,7 @@ pub(super) static LAUNCH_COMMAND: Rule = Rule {
 pub(super) static CRON_COMMAND: Rule = Rule {
     expected: LAUNCH_COMMAND.expected,
     check: |text| {
-        fits(text, TEXT_MAX_BYTES)?;
+        check_length(text, TEXT_MAX_BYTES)?;
         launch::arguments(text, None)
             .map(drop)
             .map_err(|error| error.to_string())
@@ -91,7 +91,7 @@ pub(super) static CRON_COMMAND: Rule = Rule {
 /// A line of a script.
 pub(super) static COMMAND: Rule = Rule {
     expected: "a line of a bash script",
-    check: |text| fits(text, TEXT_MAX_BYTES),
+    check: |text| check_length(text, TEXT_MAX_BYTES),
     pattern: None,
 };
 
@@ -112,7 +112,7 @@ pub(super) static HOME: Rule = Rule {
 /// A path to keep. The rest of its rules depend on `home`, and are checked with it.
 pub(super) static KEPT_PATH: Rule = Rule {
     expected: "a directory or file of the application, such as `data` or `db.sqlite3`",
-    check: |text| fits(text, TEXT_MAX_BYTES),
+    check: |text| check_length(text, TEXT_MAX_BYTES),
     pattern: None,
 };
 
@@ -126,7 +126,7 @@ pub(super) static HOSTNAME: Rule = Rule {
 /// A zone.
 pub(super) static ZONE: Rule = Rule {
     expected: "the name of a zone: letters, digits, dots, hyphens, and underscores",
-    check: |text| because(is_label(text)),
+    check: |text| require(is_label(text)),
     pattern: Some("^[-+A-Za-z0-9._]{1,256}$"),
 };
 
@@ -134,10 +134,10 @@ pub(super) static ZONE: Rule = Rule {
 pub(super) static URI: Rule = Rule {
     expected: "a path that begins with `/`, such as /tasks/clean?all=1; `#`, `<`, `>`, quotes as in \"`, and everything but visible ASCII characters must be percent-encoded",
     check: |text| {
-        fits(text, URI_MAX_BYTES)?;
+        check_length(text, URI_MAX_BYTES)?;
         // The last four are not allowed anywhere in a request line.
-        let is_carried = |byte: u8| byte.is_ascii_graphic() && !b"#<>\"`".contains(&byte);
-        because(text.starts_with('/') && text.bytes().all(is_carried))
+        let is_url_safe = |byte: u8| byte.is_ascii_graphic() && !b"#<>\"`".contains(&byte);
+        require(text.starts_with('/') && text.bytes().all(is_url_safe))
     },
     pattern: Some("^/[!$-;=?-_a-~]*$"),
 };
@@ -160,8 +160,8 @@ pub(super) static TIMEZONE: Rule = Rule {
 pub(super) static USERNAME: Rule = Rule {
     expected: "a user name without a colon, because HTTP basic authentication does not allow one",
     check: |text| {
-        fits(text, LABEL_MAX_BYTES)?;
-        because(!text.contains([':', '\n', '\t']))
+        check_length(text, LABEL_MAX_BYTES)?;
+        require(!text.contains([':', '\n', '\t']))
     },
     pattern: Some("^[^:]*$"),
 };
@@ -170,8 +170,8 @@ pub(super) static USERNAME: Rule = Rule {
 pub(super) static PASSWORD: Rule = Rule {
     expected: "a password without line breaks",
     check: |text| {
-        fits(text, LABEL_MAX_BYTES)?;
-        because(!text.contains(['\n', '\t']))
+        check_length(text, LABEL_MAX_BYTES)?;
+        require(!text.contains(['\n', '\t']))
     },
     pattern: None,
 };
@@ -180,8 +180,8 @@ pub(super) static PASSWORD: Rule = Rule {
 pub(super) static CRON_NAME: Rule = Rule {
     expected: "a name without line breaks",
     check: |text| {
-        fits(text, LABEL_MAX_BYTES)?;
-        because(CronName::parse(text).is_ok())
+        check_length(text, LABEL_MAX_BYTES)?;
+        require(CronName::parse(text).is_ok())
     },
     pattern: None,
 };
@@ -189,35 +189,35 @@ pub(super) static CRON_NAME: Rule = Rule {
 /// How long a process may take to start, or to stop.
 pub(super) static UP_TO_AN_HOUR: Rule = Rule {
     expected: "a length of time up to 1h, such as 500ms, 30s, 5m, or a number of seconds",
-    check: |text| because(quantity::span_within(text, 0, 3_600_000)),
+    check: |text| require(quantity::span_within(text, 0, 3_600_000)),
     pattern: Some(quantity::SPAN_PATTERN),
 };
 
 /// The interval of health probes, or the time limit of a response.
 pub(super) static PROBE: Rule = Rule {
     expected: "a length of time from 10ms to 5m, such as 500ms, 2s, or a number of seconds",
-    check: |text| because(quantity::span_within(text, 10, 300_000)),
+    check: |text| require(quantity::span_within(text, 10, 300_000)),
     pattern: Some(quantity::SPAN_PATTERN),
 };
 
 /// How long a job may take.
 pub(super) static UP_TO_A_DAY: Rule = Rule {
     expected: "a length of time from 1s to 24h, such as 30s, 5m, 1h, or a number of seconds",
-    check: |text| because(quantity::span_within(text, 1000, 86_400_000)),
+    check: |text| require(quantity::span_within(text, 1000, 86_400_000)),
     pattern: Some(quantity::SPAN_PATTERN),
 };
 
 /// How long browsers remember a setting.
 pub(super) static UP_TO_TWO_YEARS: Rule = Rule {
     expected: "a length of time up to 2y, such as 1h, 180d, 1y, or a number of seconds",
-    check: |text| because(quantity::span_within(text, 0, 2 * 365 * 86_400_000)),
+    check: |text| require(quantity::span_within(text, 0, 2 * 365 * 86_400_000)),
     pattern: Some(quantity::SPAN_PATTERN),
 };
 
 /// Memory.
 pub(super) static MEMORY: Rule = Rule {
     expected: "a size from 1M to 16T, such as 512M or 1G",
-    check: |text| because(quantity::is_memory(text)),
+    check: |text| require(quantity::is_memory(text)),
     pattern: Some(r"^[0-9]+([KMGT](i?B)?)?$"),
 };
 
@@ -226,7 +226,7 @@ pub(super) static LOG_SIZE: Rule = Rule {
     expected: "a size from 8M to 10G, such as 100M or 1G",
     check: |text| {
         let bytes = quantity::memory_bytes(text);
-        because(bytes.is_some_and(|bytes| (8 << 20..=10 << 30).contains(&bytes)))
+        require(bytes.is_some_and(|bytes| (8 << 20..=10 << 30).contains(&bytes)))
     },
     pattern: MEMORY.pattern,
 };
@@ -234,35 +234,35 @@ pub(super) static LOG_SIZE: Rule = Rule {
 /// The age of log lines. A segment covers up to a day, so a shorter limit would not hold.
 pub(super) static LOG_AGE: Rule = Rule {
     expected: "a length of time from 1d to 1y, such as 30d",
-    check: |text| because(quantity::span_within(text, 86_400_000, 365 * 86_400_000)),
+    check: |text| require(quantity::span_within(text, 86_400_000, 365 * 86_400_000)),
     pattern: Some(quantity::SPAN_PATTERN),
 };
 
 /// Processor time.
 pub(super) static CPU: Rule = Rule {
     expected: "a number of cores from 0.01 to 1024, such as 1.5",
-    check: |text| because(quantity::is_cpu(text)),
+    check: |text| require(quantity::is_cpu(text)),
     pattern: Some(r"^[0-9]+(\.[0-9]{1,3})?$"),
 };
 
 /// The value of a variable.
 pub(super) static VARIABLE: Rule = Rule {
     expected: "the value of a variable",
-    check: |text| fits(text, TEXT_MAX_BYTES),
+    check: |text| check_length(text, TEXT_MAX_BYTES),
     pattern: None,
 };
 
 /// Nothing to add to `expected`.
-pub(super) fn because(kept: bool) -> Result<(), String> {
-    if kept { Ok(()) } else { Err(String::new()) }
+pub(super) fn require(is_valid: bool) -> Result<(), String> {
+    if is_valid { Ok(()) } else { Err(String::new()) }
 }
 
-fn fits(text: &str, most: usize) -> Result<(), String> {
-    if text.len() <= most {
+fn check_length(text: &str, max: usize) -> Result<(), String> {
+    if text.len() <= max {
         return Ok(());
     }
     Err(format!(
-        "it has {} bytes; at most {most} are allowed",
+        "it has {} bytes; at most {max} are allowed",
         text.len()
     ))
 }
@@ -279,15 +279,15 @@ fn runspec(text: &str) -> Result<(), String> {
     let Err(error) = Schedule::parse(text) else {
         return Ok(());
     };
-    let meant = match error {
+    let suggestion = match error {
         ScheduleError::UnknownNickname => nearest(text.trim(), Schedule::nicknames()),
         ScheduleError::TooLong
         | ScheduleError::FieldCount { .. }
         | ScheduleError::Field { .. }
         | ScheduleError::NeverFires => None,
     };
-    Err(match meant {
-        Some(meant) => format!("did you mean `{meant}`?"),
+    Err(match suggestion {
+        Some(suggestion) => format!("did you mean `{suggestion}`?"),
         None => error.to_string(),
     })
 }
@@ -297,12 +297,12 @@ fn timezone(text: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(nearest_zone(text)
-        .map(|meant| format!("did you mean `{meant}`?"))
+        .map(|suggestion| format!("did you mean `{suggestion}`?"))
         .unwrap_or_default())
 }
 
 fn document_root(text: &str) -> Result<(), String> {
-    fits(text, URI_MAX_BYTES)?;
+    check_length(text, URI_MAX_BYTES)?;
     if text.is_empty() {
         return Err(String::new());
     }
@@ -312,26 +312,26 @@ fn document_root(text: &str) -> Result<(), String> {
     if text.split('/').any(|part| part == "..") {
         return Err("it must not leave the application with `..`".to_owned());
     }
-    because(!text.contains(['\n', '\t', '\\']))
+    require(!text.contains(['\n', '\t', '\\']))
 }
 
 /// Directories that belong to the node's system or to the platform.
-const TAKEN: [&str; 19] = [
+const RESERVED_PATHS: [&str; 19] = [
     "bin", "boot", "data", "dev", "etc", "gnu", "lib", "lib32", "lib64", "libx32", "nix", "proc",
     "root", "run", "sbin", "sys", "tmp", "usr", "var",
 ];
 
 fn home(text: &str) -> Result<(), String> {
-    fits(text, LABEL_MAX_BYTES)?;
+    check_length(text, LABEL_MAX_BYTES)?;
     let Some(path) = text.strip_prefix('/') else {
         return Err(String::new());
     };
     let mut parts = path.trim_end_matches('/').split('/');
     let is_plain =
         |part: &str| !matches!(part, "" | "." | "..") && !part.contains(['\n', '\t', ':']);
-    because(parts.clone().all(is_plain))?;
+    require(parts.clone().all(is_plain))?;
     match parts.next() {
-        Some(first) if TAKEN.contains(&first) => Err(format!(
+        Some(first) if RESERVED_PATHS.contains(&first) => Err(format!(
             "/{first} belongs to the node: choose a directory such as /app, /home/NAME, /opt/NAME, or /srv/NAME"
         )),
         _ => Ok(()),

@@ -28,13 +28,13 @@ pub const GO: &str = "paasmaker.runtime.go";
 pub const IMAGE: &str = "paasmaker.runtime.image";
 
 /// Runtime names of 2013, and the runtimes that replace them.
-const FORMER: [(&str, &str); 2] = [
+const LEGACY_NAMES: [(&str, &str); 2] = [
     ("paasmaker.runtime.node.nvm", NODE),
     ("paasmaker.runtime.ruby.rbenv", RUBY),
 ];
 
 /// The first parts of versions from 2013 that are no longer maintained.
-const ENDED: [(&str, &[&str]); 3] = [
+const END_OF_LIFE: [(&str, &[&str]); 3] = [
     (PHP, &["5.2", "5.3", "5.4", "5.5"]),
     (NODE, &["0"]),
     (RUBY, &["1"]),
@@ -82,11 +82,11 @@ pub(super) const RUNTIMES: &[KnownPlugin] = &[
         parameters: Parameters::Table(&super::format::image::PARAMETERS),
     },
     KnownPlugin {
-        name: FORMER[0].0,
+        name: LEGACY_NAMES[0].0,
         parameters: Parameters::Table(&PROGRAM),
     },
     KnownPlugin {
-        name: FORMER[1].0,
+        name: LEGACY_NAMES[1].0,
         parameters: Parameters::Table(&PROGRAM),
     },
 ];
@@ -135,29 +135,31 @@ static FILES_OR_PROGRAM: Table = Table {
 /// The names of all runtimes, without those of 2013.
 pub fn names() -> impl Iterator<Item = &'static str> {
     let names = RUNTIMES.iter().map(|runtime| runtime.name);
-    names.filter(|name| today(name) == *name)
+    names.filter(|name| current_name(name) == *name)
 }
 
 /// The runtime for a name, including those of 2013.
-pub(super) fn today(name: &str) -> &str {
-    let mut former = FORMER.iter().filter(|(former, _)| *former == name);
-    former.next().map_or(name, |(_, today)| today)
+pub(super) fn current_name(name: &str) -> &str {
+    let mut legacy = LEGACY_NAMES.iter().filter(|(legacy, _)| *legacy == name);
+    legacy.next().map_or(name, |(_, current_name)| current_name)
 }
 
 /// The version that a manifest means: `v0.8` of `nvm` is `0.8`. The newest version replaces those that are no longer
 /// maintained.
 pub(super) fn version<'a>(name: &str, text: &'a str) -> &'a str {
     match text.strip_prefix('v') {
-        _ if is_ended(name, text) => LATEST,
-        Some(number) if today(name) == NODE => number,
+        _ if is_end_of_life(name, text) => LATEST,
+        Some(number) if current_name(name) == NODE => number,
         Some(_) | None => text,
     }
 }
 
 /// True for a version that is no longer maintained, so that the newest one replaces it.
-pub(super) fn is_ended(name: &str, version: &str) -> bool {
+pub(super) fn is_end_of_life(name: &str, version: &str) -> bool {
     let number = version.trim_start_matches('v');
-    let mut ended = ENDED.iter().filter(|(runtime, _)| *runtime == today(name));
+    let mut ended = END_OF_LIFE
+        .iter()
+        .filter(|(runtime, _)| *runtime == current_name(name));
     ended.any(|(_, versions)| {
         versions.iter().any(|ended| {
             let rest = number.strip_prefix(ended);
@@ -167,7 +169,7 @@ pub(super) fn is_ended(name: &str, version: &str) -> bool {
 }
 
 /// True if the runtime exists and has this parameter.
-pub(super) fn takes(name: &str, parameter: &str) -> bool {
+pub(super) fn has_parameter(name: &str, parameter: &str) -> bool {
     let mut runtimes = RUNTIMES.iter().filter(|runtime| runtime.name == name);
     runtimes.any(|runtime| match &runtime.parameters {
         Parameters::Table(table) => table.key(parameter).is_some(),

@@ -57,7 +57,7 @@ fn number(text: &str) -> Option<Result<Number, &'static str>> {
         return radix(digits, 8);
     }
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    if is_infinite_or_not_a_number(unsigned, unsigned.len() == text.len()) {
+    if is_inf_or_nan(unsigned, unsigned.len() == text.len()) {
         return Some(Err("a number must be finite"));
     }
     if is_digits(unsigned) {
@@ -93,7 +93,7 @@ fn float(text: &str) -> Result<Number, &'static str> {
         .ok_or("a number must fit into 64 bits; quote it to keep it as text")
 }
 
-fn is_infinite_or_not_a_number(unsigned: &str, has_no_sign: bool) -> bool {
+fn is_inf_or_nan(unsigned: &str, has_no_sign: bool) -> bool {
     matches!(unsigned, ".inf" | ".Inf" | ".INF")
         || has_no_sign && matches!(unsigned, ".nan" | ".NaN" | ".NAN")
 }

@@ -69,8 +69,8 @@ fn shape(shape: &Shape) -> Map<String, Value> {
         Shape::Free | Shape::Parameters => object(json!({"type": "object"})),
         Shape::Text(rule) => text(rule, &[]),
         Shape::OptionalText(rule) => text(rule, &["null"]),
-        Shape::Whole { least, most } => object(json!({
-            "type": "integer", "minimum": least, "maximum": most,
+        Shape::Whole { min, max } => object(json!({
+            "type": "integer", "minimum": min, "maximum": max,
         })),
         Shape::Boolean => object(json!({"type": "boolean"})),
         Shape::Word(words) => object(json!({"enum": words})),
@@ -103,8 +103,8 @@ fn text(rule: &Rule, others: &[&str]) -> Map<String, Value> {
 fn list(list: &List) -> Map<String, Value> {
     object(json!({
         "type": "array",
-        "minItems": list.least,
-        "maxItems": list.most,
+        "minItems": list.min,
+        "maxItems": list.max,
         "items": shape(&list.of),
     }))
 }

@@ -54,9 +54,9 @@ pub struct DatabaseKind {
     /// The extension of files with an export.
     pub extension: &'static str,
     /// What its provider copies.
-    pub copies: Copies,
+    pub exported_data: ExportedData,
     /// True if a dump is loaded next to the live database, and only replaces what it names.
-    pub imports_beside: bool,
+    pub stages_imports: bool,
     /// Its own programs.
     pub client: ClientPrograms,
     /// Its server, if the platform can run one.
@@ -66,7 +66,7 @@ pub struct DatabaseKind {
 /// The data of a service that its provider exports, and that goes into backups from there. The service's own client,
 /// inside the application, copies the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Copies {
+pub enum ExportedData {
     /// The client copies everything.
     Nothing,
     /// What no account of an application may read. It comes before the rest.
@@ -101,8 +101,8 @@ pub struct ClientPrograms {
 
 /// The name of the database next to `live` into which the order with this number loads data.
 #[must_use]
-pub fn loaded_database(live: &str, order: u64) -> String {
-    format!("{live}_new_{order}")
+pub fn staging_database(live: &str, task_number: u64) -> String {
+    format!("{live}_new_{task_number}")
 }
 
 /// A managed server: the platform runs it for one service of one application.
@@ -197,7 +197,7 @@ pub fn directory_credentials(name: &ServiceName) -> serde_json::Map<String, serd
 }
 
 /// The names of all services that need no server.
-pub fn free() -> impl Iterator<Item = &'static str> {
+pub fn serverless() -> impl Iterator<Item = &'static str> {
     SERVICES.iter().map(|service| service.name)
 }
 
@@ -205,7 +205,7 @@ pub fn free() -> impl Iterator<Item = &'static str> {
 pub fn names() -> impl Iterator<Item = &'static str> {
     let offered = KINDS.iter().map(|kind| kind.plugin);
     let managed = servers().map(|server| server.managed);
-    free().chain(offered).chain(managed)
+    serverless().chain(offered).chain(managed)
 }
 
 /// The kind of service with this name.
@@ -222,8 +222,8 @@ pub fn database(plugin: &str) -> Option<&'static DatabaseKind> {
 
 /// What the provider of a service copies.
 #[must_use]
-pub fn copies(plugin: &str) -> Copies {
-    database(plugin).map_or(Copies::Nothing, |database| database.copies)
+pub fn exported_data(plugin: &str) -> ExportedData {
+    database(plugin).map_or(ExportedData::Nothing, |database| database.exported_data)
 }
 
 /// All managed servers.

@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::Fault;
 use super::check::did_you_mean;
 use super::excerpt::excerpt;
-use super::fault::{Faults, found};
+use super::fault::{Faults, describe_node};
 use super::mistake;
 use super::path::Path;
-use super::read::free_map;
+use super::read::json_map;
 use super::suggest::nearest;
 use super::tree::{self, Content, Entry, Node, Position};
 
@@ -73,13 +73,13 @@ pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
         }
         Content::Scalar(scalar) if scalar.is_null() => {}
         Content::Scalar(_) | Content::List(_) => {
-            let hint = root.text().and_then(mistake::instead_of_a_mapping);
+            let hint = root.text().and_then(mistake::mapping_hint);
             let hint = hint.map(|hint| format!(": {hint}")).unwrap_or_default();
             let message = format!(
                 "found {}{hint}; expected lines such as `name: one`",
-                found(&root)
+                describe_node(&root)
             );
-            faults.push(root.place, &Path::root(), message);
+            faults.push(root.position, &Path::root(), message);
         }
     }
     faults.into_result().map(|_| settings)
@@ -88,44 +88,49 @@ pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
 fn setting(entry: &Entry, keys: &[&str], faults: &mut Faults) -> Option<Setting> {
     let path = Path::root().key(&entry.key);
     if !keys.contains(&entry.key.as_str()) {
-        let meant = did_you_mean(nearest(&entry.key, keys.iter().copied()));
+        let suggestion = did_you_mean(nearest(&entry.key, keys.iter().copied()));
         let message = format!(
-            "unknown key {}{meant} (allowed: {})",
+            "unknown key {}{suggestion} (allowed: {})",
             excerpt(&entry.key),
             keys.join(", ")
         );
-        faults.push(entry.place, &path, message);
+        faults.push(entry.position, &path, message);
         return None;
     }
-    let Position { line, column } = entry.value.place;
-    match given(&entry.value) {
+    let Position { line, column } = entry.value.position;
+    match read_value(&entry.value) {
         Ok(value) => Some(Setting {
             key: entry.key.clone(),
             line,
             column,
             value,
         }),
-        Err((place, message)) => {
-            faults.push(place, &path, message);
+        Err((location, message)) => {
+            faults.push(location, &path, message);
             None
         }
     }
 }
 
-fn given(node: &Node) -> Result<SettingValue, (Position, String)> {
+fn read_value(node: &Node) -> Result<SettingValue, (Position, String)> {
     match &node.content {
         Content::Scalar(scalar) if scalar.is_null() => Ok(SettingValue::Nothing),
         Content::Scalar(scalar) => Ok(SettingValue::Text(scalar.text.clone())),
         Content::List(items) => {
             let text = |item: &Node| {
                 let text = item.text().map(str::to_owned);
-                text.ok_or_else(|| (item.place, format!("found {}; expected text", found(item))))
+                text.ok_or_else(|| {
+                    (
+                        item.position,
+                        format!("found {}; expected text", describe_node(item)),
+                    )
+                })
             };
             let texts: Result<Vec<String>, _> = items.iter().map(|item| text(item)).collect();
             texts.map(SettingValue::List)
         }
-        Content::Map(_) => free_map(node)
+        Content::Map(_) => json_map(node)
             .map(SettingValue::Map)
-            .map_err(|misread| (misread.place, misread.expected.to_owned())),
+            .map_err(|misread| (misread.position, misread.expected.to_owned())),
     }
 }

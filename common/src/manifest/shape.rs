@@ -90,7 +90,7 @@ pub(super) enum Shape {
     /// Text that follows a rule, or null.
     OptionalText(&'static Rule),
     /// A whole number.
-    Whole { least: u64, most: u64 },
+    Whole { min: u64, max: u64 },
     /// True or false.
     Boolean,
     /// One of several words.
@@ -105,8 +105,8 @@ pub(super) enum Shape {
 #[derive(Debug)]
 pub(super) struct List {
     pub(super) of: Shape,
-    pub(super) least: usize,
-    pub(super) most: usize,
+    pub(super) min: usize,
+    pub(super) max: usize,
 }
 
 /// The part of a manifest where a plugin is named.

@@ -6,21 +6,21 @@ use crate::cron::Zone;
 const COMPARED_MAX_BYTES: usize = 64;
 
 /// How many letters may be wrong in the longest words.
-const TOLERATED_MOST: usize = 3;
+const DISTANCE_MAX: usize = 3;
 
 /// Shorter words are the beginning of too many others.
-const STEM_LEAST_BYTES: usize = 4;
+const STEM_MIN_BYTES: usize = 4;
 
 /// The candidate of which `found` is probably a misspelling.
 pub fn nearest<'a>(found: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if found.len() > COMPARED_MAX_BYTES {
         return None;
     }
-    let wanted = normal(found);
+    let wanted = normalize(found);
     candidates
         .into_iter()
         .map(|candidate| (distance(&wanted, candidate), candidate))
-        .filter(|(distance, candidate)| *distance <= tolerated(candidate))
+        .filter(|(distance, candidate)| *distance <= max_distance(candidate))
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
 }
@@ -29,25 +29,25 @@ pub fn nearest<'a>(found: &str, candidates: impl IntoIterator<Item = &'a str>) -
 pub(super) fn nearest_zone(found: &str) -> Option<String> {
     let wanted = found.trim().replace(' ', "_");
     let names: Vec<String> = Zone::names().collect();
-    let is_near = |name: &&str| name.len().abs_diff(wanted.len()) <= TOLERATED_MOST;
+    let is_near = |name: &&str| name.len().abs_diff(wanted.len()) <= DISTANCE_MAX;
     if wanted.contains('/') {
         let near = names.iter().map(String::as_str).filter(is_near);
         return nearest(&wanted, near).map(str::to_owned);
     }
-    let of_city = |wanted: &str| {
+    let zone_for_city = |wanted: &str| {
         let mut names = names.iter();
         names.find(|name| city(name).is_some_and(|city| city.eq_ignore_ascii_case(wanted)))
     };
     // Abbreviations such as PST or CEST resemble words with another meaning.
     let misspelt = || {
         let cities = names.iter().filter_map(|name| city(name)).filter(is_near);
-        let is_word = wanted.len() > STEM_LEAST_BYTES;
+        let is_word = wanted.len() > STEM_MIN_BYTES;
         is_word
             .then(|| nearest(&wanted, cities))
             .flatten()
-            .and_then(of_city)
+            .and_then(zone_for_city)
     };
-    of_city(&wanted).or_else(misspelt).cloned()
+    zone_for_city(&wanted).or_else(misspelt).cloned()
 }
 
 /// The last part of a time zone's name, if it has several.
@@ -57,21 +57,21 @@ fn city(zone: &str) -> Option<&str> {
 
 /// A wrong ending counts as one wrong letter.
 fn distance(wanted: &str, candidate: &str) -> usize {
-    let candidate = normal(candidate);
-    if candidate.len() >= STEM_LEAST_BYTES && wanted.starts_with(&candidate) {
+    let candidate = normalize(candidate);
+    if candidate.len() >= STEM_MIN_BYTES && wanted.starts_with(&candidate) {
         return 1;
     }
     strsim::osa_distance(wanted, &candidate)
 }
 
 /// Wrong case and wrong separators are the most common mistakes, so they cost nothing.
-fn normal(word: &str) -> String {
+fn normalize(word: &str) -> String {
     word.to_lowercase().replace('-', "_")
 }
 
 /// Allows one wrong letter in a short word, and one in three in longer words, but never more than three.
-fn tolerated(candidate: &str) -> usize {
-    candidate.len().div_ceil(3).clamp(1, TOLERATED_MOST)
+fn max_distance(candidate: &str) -> usize {
+    candidate.len().div_ceil(3).clamp(1, DISTANCE_MAX)
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl Position {
 #[derive(Debug)]
 pub struct Node {
     /// The position of the value.
-    pub place: Position,
+    pub position: Position,
     pub(crate) content: Content,
     cost: Cost,
 }
@@ -61,7 +61,7 @@ pub struct Entry {
     /// The key.
     pub key: String,
     /// The position of the key.
-    pub place: Position,
+    pub position: Position,
     /// The value.
     pub value: Rc<Node>,
 }

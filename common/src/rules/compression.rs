@@ -1,7 +1,7 @@
 //! Decides which responses are worth compressing, for routers and for the static runtime.
 
 /// Smaller bodies fit into one packet anyway.
-pub const LEAST_BYTES: u64 = 1 << 10;
+pub const MIN_BYTES: u64 = 1 << 10;
 
 /// True for a `Content-Type` that compresses well.
 #[must_use]

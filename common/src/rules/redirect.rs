@@ -25,22 +25,22 @@ impl Redirect {
     /// The reason, which completes "the line …".
     pub fn parse(line: &str) -> Result<Option<Self>, &'static str> {
         // A target may contain `#`, but only a comment begins with it.
-        let mut words = line
+        let mut fields = line
             .split_whitespace()
             .take_while(|word| !word.starts_with('#'))
             .fuse();
-        let Some(from) = words.next() else {
+        let Some(from) = fields.next() else {
             return Ok(None);
         };
-        let to = words
+        let to = fields
             .next()
             .ok_or("is not a line such as `/old /new 301`")?;
-        let code = words.next().unwrap_or("301");
+        let code = fields.next().unwrap_or("301");
         let Ok(status @ (200 | 301..=303 | 307 | 308 | 404)) = code.trim_end_matches('!').parse()
         else {
             return Err("has conditions or a status that this server does not support");
         };
-        if !from.starts_with('/') || words.next().is_some() {
+        if !from.starts_with('/') || fields.next().is_some() {
             return Err("has conditions that this server does not support");
         }
         let is_partial = |part: &str| {
@@ -66,7 +66,7 @@ impl Redirect {
             status,
             is_forced: code.ends_with('!'),
         };
-        if !redirect.is_redirection() && !to.starts_with('/') {
+        if !redirect.is_redirect() && !to.starts_with('/') {
             return Err("requests pages from another server");
         }
         Ok(Some(redirect))
@@ -74,7 +74,7 @@ impl Redirect {
 
     /// True if the client is sent to the target.
     #[must_use]
-    pub fn is_redirection(&self) -> bool {
+    pub fn is_redirect(&self) -> bool {
         (300..400).contains(&self.status)
     }
 
@@ -94,10 +94,10 @@ impl Redirect {
         let mut pieces = self.to.split(':');
         let mut to = pieces.next()?.to_owned();
         for piece in pieces {
-            let filled = values
+            let substituted = values
                 .iter()
                 .find_map(|(name, value)| Some([value.as_str(), piece.strip_prefix(name)?]));
-            to.extend(filled.unwrap_or([":", piece]));
+            to.extend(substituted.unwrap_or([":", piece]));
             if to.len() > TARGET_MAX_BYTES {
                 return None;
             }
@@ -108,7 +108,7 @@ impl Redirect {
         }
         let path = to.split(['?', '#']).next().unwrap_or_default();
         let parts = path.split('/').filter(|part| !part.is_empty());
-        let is_loop = self.is_redirection()
+        let is_loop = self.is_redirect()
             && to.starts_with('/')
             && parts.eq(names.iter().map(|name| encode(name)));
         (!is_loop).then_some(to)

@@ -19,7 +19,7 @@ const NAMED_MIN_BYTES: usize = 4;
 /// The shortest text that is masked because of its appearance. Shorter ones occur in many ordinary words.
 const UNNAMED_MIN_BYTES: usize = 6;
 /// Parts of names that indicate a secret.
-const TELLING: [&str; 7] = [
+const SECRET_MARKERS: [&str; 7] = [
     "PASSWORD",
     "PASSWD",
     "PASSPHRASE",
@@ -29,9 +29,9 @@ const TELLING: [&str; 7] = [
     "APIKEY",
 ];
 /// Whole words that indicate a secret: `PASS`, but not `PASSENGER`.
-const TELLING_WORDS: [&str; 8] = ["DSN", "KEY", "KEYS", "PASS", "PIN", "PW", "PWD", "SALT"];
+const SECRET_WORDS: [&str; 8] = ["DSN", "KEY", "KEYS", "PASS", "PIN", "PW", "PWD", "SALT"];
 /// Endings of names that are about a secret, but do not contain one: `PASSWORD_RESET_TIMEOUT`, `API_KEY_HEADER`.
-const ABOUT: [&str; 18] = [
+const METADATA_SUFFIXES: [&str; 18] = [
     "ALGORITHM",
     "DAYS",
     "EXPIRES",
@@ -65,17 +65,17 @@ const NUMBER_MAX_DIGITS: usize = 13;
 
 /// True for the name of a secret, such as `DB_PASSWORD` or `apiKey`.
 #[must_use]
-pub fn names_a_secret(name: &str) -> bool {
-    let words = words_of(name);
-    let is_about = words
+pub fn is_secret_name(name: &str) -> bool {
+    let words = split_words(name);
+    let is_metadata = words
         .last()
-        .is_some_and(|last| ABOUT.contains(&last.as_str()));
+        .is_some_and(|last| METADATA_SUFFIXES.contains(&last.as_str()));
     let joined = words.concat();
-    !is_about
-        && (TELLING.iter().any(|part| joined.contains(part))
+    !is_metadata
+        && (SECRET_MARKERS.iter().any(|part| joined.contains(part))
             || words
                 .iter()
-                .any(|word| TELLING_WORDS.contains(&word.as_str())))
+                .any(|word| SECRET_WORDS.contains(&word.as_str())))
 }
 
 /// The texts of a secret variable that must not appear in logs: its lines, and any passwords in them.
@@ -84,7 +84,7 @@ pub fn texts_to_mask(name: &str, value: &str) -> BTreeSet<String> {
     let mut texts = BTreeSet::new();
     match serde_json::from_str(value) {
         Ok(json @ (Value::Object(_) | Value::Array(_))) => {
-            add_members(name, &json, names_a_secret(name), &mut texts);
+            add_members(name, &json, is_secret_name(name), &mut texts);
         }
         _ => add_value(name, value, &mut texts),
     }
@@ -92,17 +92,17 @@ pub fn texts_to_mask(name: &str, value: &str) -> BTreeSet<String> {
 }
 
 /// The words of a name in upper case. `apiKey` and `API_KEY` have the same ones.
-fn words_of(name: &str) -> Vec<String> {
+fn split_words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
-    let mut was_small = false;
+    let mut was_lowercase = false;
     for letter in name.chars() {
-        if !letter.is_alphanumeric() || was_small && letter.is_uppercase() {
+        if !letter.is_alphanumeric() || was_lowercase && letter.is_uppercase() {
             words.push(String::new());
         }
         if let Some(word) = words.last_mut().filter(|_| letter.is_alphanumeric()) {
             word.extend(letter.to_uppercase());
         }
-        was_small = letter.is_lowercase();
+        was_lowercase = letter.is_lowercase();
     }
     words.retain(|word| !word.is_empty());
     words
@@ -121,14 +121,16 @@ fn add_members(name: &str, json: &Value, is_named: bool, texts: &mut BTreeSet<St
                 add_members(name, member, is_named, texts);
             }
         }
-        Value::String(text) if is_named || names_a_secret(name) => add_value(name, text, texts),
-        Value::String(text) => texts.extend(password_in_url(text).filter(|one| is_worth(one))),
+        Value::String(text) if is_named || is_secret_name(name) => add_value(name, text, texts),
+        Value::String(text) => {
+            texts.extend(password_in_url(text).filter(|one| is_worth_masking(one)));
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
 fn add_value(name: &str, value: &str, texts: &mut BTreeSet<String>) {
-    let is_named = names_a_secret(name);
+    let is_named = is_secret_name(name);
     // Keys are often printed line by line, and many `.env` files have `\n` instead of line breaks.
     let parts = value.lines().flat_map(|line| {
         let parts = line.split("\\n").map(str::trim);
@@ -138,13 +140,14 @@ fn add_value(name: &str, value: &str, texts: &mut BTreeSet<String>) {
         let in_url = password_in_url(text);
         let in_pairs = text.split([';', '&', '?', ' ']).filter_map(|pair| {
             let (name, value) = pair.split_once('=')?;
-            names_a_secret(name).then(|| value.to_owned())
+            is_secret_name(name).then(|| value.to_owned())
         });
         let passwords = in_url.into_iter().chain(in_pairs);
-        texts.extend(passwords.filter(|one| is_worth(one)));
-        let is_place = text.contains("://") || text.starts_with('/') && text.rfind('/') > Some(0);
-        let is_masked = match is_named && !is_place {
-            true => is_worth(text),
+        texts.extend(passwords.filter(|one| is_worth_masking(one)));
+        let is_location =
+            text.contains("://") || text.starts_with('/') && text.rfind('/') > Some(0);
+        let is_masked = match is_named && !is_location {
+            true => is_worth_masking(text),
             false => text.len() >= UNNAMED_MIN_BYTES && !is_ordinary(text),
         };
         if is_masked {
@@ -154,9 +157,9 @@ fn add_value(name: &str, value: &str, texts: &mut BTreeSet<String>) {
 }
 
 /// True if masking the password protects anything.
-fn is_worth(password: &str) -> bool {
-    let small = password.to_lowercase();
-    password.len() >= NAMED_MIN_BYTES && !PLACEHOLDERS.contains(&small.as_str())
+fn is_worth_masking(password: &str) -> bool {
+    let lowercase = password.to_lowercase();
+    password.len() >= NAMED_MIN_BYTES && !PLACEHOLDERS.contains(&lowercase.as_str())
 }
 
 /// Splits a URL without its scheme into the login and the part after the host.
@@ -208,13 +211,14 @@ fn is_word(word: &str) -> bool {
     let without_number = word.trim_start_matches(is_digit);
     let letters = without_number.trim_end_matches(is_digit);
     let before = word.strip_suffix(without_number).map_or(0, str::len);
-    let behind = without_number.strip_prefix(letters).map_or(0, str::len);
+    let suffix_length = without_number.strip_prefix(letters).map_or(0, str::len);
     let count = letters.chars().count();
     let pairs = letters.chars().zip(letters.chars().skip(1));
-    let humps = pairs.filter(|(one, next)| one.is_lowercase() && next.is_uppercase());
-    let is_name =
-        letters.chars().all(char::is_alphabetic) && count <= WORD_MAX_LETTERS && humps.count() <= 2;
-    match (before, behind) {
+    let case_changes = pairs.filter(|(one, next)| one.is_lowercase() && next.is_uppercase());
+    let is_name = letters.chars().all(char::is_alphabetic)
+        && count <= WORD_MAX_LETTERS
+        && case_changes.count() <= 2;
+    match (before, suffix_length) {
         (digits, _) if count == 0 => digits <= NUMBER_MAX_DIGITS,
         (0, 0..=2) => is_name,
         (0..=4, 0) => is_name && count <= 2,
@@ -243,7 +247,7 @@ mod tests {
             "GITHUB_TOKEN",
             "TLS_KEYS",
         ] {
-            assert!(names_a_secret(name), "{name}");
+            assert!(is_secret_name(name), "{name}");
         }
         for name in [
             "MONKEY",
@@ -254,7 +258,7 @@ mod tests {
             "APP_NAME",
             "",
         ] {
-            assert!(!names_a_secret(name), "{name}");
+            assert!(!is_secret_name(name), "{name}");
         }
     }
 

@@ -5,7 +5,7 @@ use crate::time::Span;
 
 /// The metrics of an application, or a part of one, in one period.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Amount {
+pub struct PeriodMetrics {
     /// The number of completed requests, by latency.
     pub latency: Latency,
     /// How many of them got a 5xx response, or were broken off by the application.
@@ -20,15 +20,15 @@ pub struct Amount {
     pub cpu_ms: u64,
 }
 
-impl Amount {
+impl PeriodMetrics {
     /// Adds the metrics of another part in the same period.
-    pub fn beside(&mut self, other: &Self) {
+    pub fn add_part(&mut self, other: &Self) {
         self.add(other);
         self.memory = self.memory.saturating_add(other.memory);
     }
 
     /// Adds the metrics of the same part in another period.
-    pub fn then(&mut self, later: &Self) {
+    pub fn add_period(&mut self, later: &Self) {
         self.add(later);
         self.memory = self.memory.max(later.memory);
     }
@@ -57,7 +57,7 @@ pub struct Machine {
 
 impl Machine {
     /// Adds the metrics of another period.
-    pub fn then(&mut self, later: &Self) {
+    pub fn add_period(&mut self, later: &Self) {
         self.known = Span(self.known.0.saturating_add(later.known.0));
         self.cpu_ms = self.cpu_ms.saturating_add(later.cpu_ms);
         self.memory = self.memory.max(later.memory);

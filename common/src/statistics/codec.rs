@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Amount, BUCKETS, Latency, Machine, Moment, Record, Subject};
-use crate::api::statistics::SeriesOf;
+use super::{BUCKETS, Latency, Machine, Moment, PeriodMetrics, Record, Subject};
+use crate::api::statistics::SeriesGrouping;
 use crate::id::{ApplicationId, InstanceId, InstanceTypeName, VersionNumber};
 use crate::time::Span;
 
@@ -20,7 +20,7 @@ const HAS_TYPE: u64 = 1;
 const HAS_VERSION: u64 = 2;
 const HAS_INSTANCE: u64 = 4;
 const HAS_REQUESTS: u64 = 8;
-const HAS_USE: u64 = 16;
+const HAS_USAGE: u64 = 16;
 
 /// The size of a page, the kernel's unit for memory, as a power of two.
 const PAGE_POWER: u32 = 12;
@@ -37,8 +37,8 @@ impl Moment {
         let types = subjects.filter_map(|subject| subject.instance_type.as_ref());
         let mut names: BTreeMap<&InstanceTypeName, u64> = types.map(|name| (name, 0)).collect();
         write(bytes, length(names.len()));
-        for (index, (name, place)) in (0..).zip(&mut names) {
-            *place = index;
+        for (index, (name, slot)) in (0..).zip(&mut names) {
+            *slot = index;
             write(bytes, length(name.as_str().len()));
             bytes.extend_from_slice(name.as_str().as_bytes());
         }
@@ -59,7 +59,7 @@ impl Moment {
                 (HAS_VERSION, subject.version.map(|version| version.0)),
                 (HAS_INSTANCE, subject.instance.map(|instance| instance.0)),
             ];
-            write_amount(bytes, application.saturating_sub(before), names, amount);
+            write_metrics(bytes, application.saturating_sub(before), names, amount);
             before = application;
         }
     }
@@ -69,7 +69,7 @@ impl Moment {
     /// # Errors
     /// If there is no moment.
     pub fn read(bytes: &mut &[u8]) -> Result<Self, DecodeError> {
-        Self::read_within(bytes, SeriesOf::Instance, None)
+        Self::read_within(bytes, SeriesGrouping::Instance, None)
     }
 
     /// Decodes a moment with reduced detail, for one application or for all. A month has millions of amounts, so they
@@ -79,10 +79,10 @@ impl Moment {
     /// If there is no moment.
     pub fn read_within(
         bytes: &mut &[u8],
-        series: SeriesOf,
+        series: SeriesGrouping,
         only: Option<ApplicationId>,
     ) -> Result<Self, DecodeError> {
-        let (names, machine) = read_head(bytes)?;
+        let (names, machine) = read_header(bytes)?;
         let mut moment = Self {
             machine,
             amounts: BTreeMap::new(),
@@ -102,7 +102,7 @@ impl Moment {
             let name = name.transpose()?;
             let version = optional(HAS_VERSION)?.map(VersionNumber);
             let instance = optional(HAS_INSTANCE)?.map(InstanceId);
-            let amount = read_amount(bytes, flags)?;
+            let amount = read_metrics(bytes, flags)?;
             let application = ApplicationId(application);
             if only.is_none_or(|only| only == application) {
                 let subject = Subject {
@@ -122,7 +122,7 @@ impl Moment {
     /// # Errors
     /// If there is no moment.
     pub fn read_machine(mut bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (_, machine) = read_head(&mut bytes)?;
+        let (_, machine) = read_header(&mut bytes)?;
         Ok(Self {
             machine,
             amounts: BTreeMap::new(),
@@ -130,7 +130,7 @@ impl Moment {
     }
 }
 
-fn read_head(bytes: &mut &[u8]) -> Result<(Vec<InstanceTypeName>, Option<Machine>), DecodeError> {
+fn read_header(bytes: &mut &[u8]) -> Result<(Vec<InstanceTypeName>, Option<Machine>), DecodeError> {
     let mut names = Vec::new();
     for _ in 0..read(bytes)? {
         let length = usize::try_from(read(bytes)?).map_err(|_| DecodeError)?;
@@ -151,7 +151,12 @@ fn read_head(bytes: &mut &[u8]) -> Result<(Vec<InstanceTypeName>, Option<Machine
     Ok((names, machine))
 }
 
-fn write_amount(bytes: &mut Vec<u8>, distance: u64, names: [(u64, Option<u64>); 3], of: &Amount) {
+fn write_metrics(
+    bytes: &mut Vec<u8>,
+    distance: u64,
+    names: [(u64, Option<u64>); 3],
+    of: &PeriodMetrics,
+) {
     let counts = of.latency.counts();
     let mut flags = 0;
     for (flag, name) in names {
@@ -161,7 +166,7 @@ fn write_amount(bytes: &mut Vec<u8>, distance: u64, names: [(u64, Option<u64>); 
         flags |= HAS_REQUESTS;
     }
     if of.memory > 0 || of.cpu_ms > 0 {
-        flags |= HAS_USE;
+        flags |= HAS_USAGE;
     }
     write(bytes, flags);
     write(bytes, distance);
@@ -185,8 +190,8 @@ fn write_amount(bytes: &mut Vec<u8>, distance: u64, names: [(u64, Option<u64>); 
     }
 }
 
-fn read_amount(bytes: &mut &[u8], flags: u64) -> Result<Amount, DecodeError> {
-    let mut amount = Amount::default();
+fn read_metrics(bytes: &mut &[u8], flags: u64) -> Result<PeriodMetrics, DecodeError> {
+    let mut amount = PeriodMetrics::default();
     if flags & HAS_REQUESTS != 0 {
         amount.errors = read(bytes)?;
         amount.bytes_in = read(bytes)?;
@@ -203,7 +208,7 @@ fn read_amount(bytes: &mut &[u8], flags: u64) -> Result<Amount, DecodeError> {
         }
         amount.latency = Latency::new(counts);
     }
-    if flags & HAS_USE != 0 {
+    if flags & HAS_USAGE != 0 {
         amount.memory = bytes_of(read(bytes)?);
         amount.cpu_ms = read(bytes)?;
     }
@@ -301,7 +306,7 @@ mod tests {
             instance: instance.map(InstanceId),
         };
         let counts = [vec![0; bucket(2_000)], vec![300, 0, 0, 1]].concat();
-        let busy = Amount {
+        let busy = PeriodMetrics {
             latency: Latency::new(counts),
             errors: 1,
             bytes_in: 10,
@@ -309,9 +314,9 @@ mod tests {
             memory: 100 << 20,
             cpu_ms: 450,
         };
-        let idle = Amount {
+        let idle = PeriodMetrics {
             memory: 20 << 20,
-            ..Amount::default()
+            ..PeriodMetrics::default()
         };
         let machine = Machine {
             known: Span(1000),

@@ -21,13 +21,13 @@ pub fn bucket(us: u64) -> usize {
     }
     let parts = 1_u64 << PARTS_POWER;
     let part = (us >> power.saturating_sub(PARTS_POWER)).saturating_sub(parts);
-    let whole = u64::from(power.saturating_sub(FIRST_POWER)) << PARTS_POWER;
-    let index = whole.saturating_add(part).saturating_add(1);
+    let base = u64::from(power.saturating_sub(FIRST_POWER)) << PARTS_POWER;
+    let index = base.saturating_add(part).saturating_add(1);
     usize::try_from(index).unwrap_or(0)
 }
 
 /// The lower bound of a bucket in microseconds.
-fn begin(bucket: usize) -> u64 {
+fn lower_bound(bucket: usize) -> u64 {
     let Some(index) = bucket.checked_sub(1) else {
         return 0;
     };
@@ -75,8 +75,8 @@ impl Latency {
         if self.counts.len() < other.counts.len() {
             self.counts.resize(other.counts.len(), 0);
         }
-        for (sum, more) in self.counts.iter_mut().zip(&other.counts) {
-            *sum = sum.saturating_add(*more);
+        for (sum, count) in self.counts.iter_mut().zip(&other.counts) {
+            *sum = sum.saturating_add(*count);
         }
     }
 
@@ -89,11 +89,11 @@ impl Latency {
         for (bucket, count) in self.counts.iter().enumerate() {
             let within = rank.saturating_sub(before);
             if *count > 0 && within <= *count {
-                let from = begin(bucket);
+                let from = lower_bound(bucket);
                 let next = bucket.saturating_add(1);
                 let width = match next {
                     BUCKETS => 0,
-                    _ => begin(next).saturating_sub(from),
+                    _ => lower_bound(next).saturating_sub(from),
                 };
                 // Assumes that the requests are spread evenly over the bucket.
                 let part = u128::from(width).saturating_mul(u128::from(within));
@@ -122,8 +122,8 @@ mod tests {
     #[test]
     fn each_bucket_begins_where_the_one_before_ends() {
         for index in 1..BUCKETS {
-            assert_eq!(bucket(begin(index)), index);
-            assert_eq!(bucket(begin(index) - 1), index - 1);
+            assert_eq!(bucket(lower_bound(index)), index);
+            assert_eq!(bucket(lower_bound(index) - 1), index - 1);
         }
         assert_eq!(bucket(0), 0);
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use super::{Amount, Machine};
-use crate::api::statistics::SeriesOf;
+use super::{Machine, PeriodMetrics};
+use crate::api::statistics::SeriesGrouping;
 use crate::id::{ApplicationId, InstanceId, InstanceTypeName, VersionNumber};
 
 /// An application, or a part of one, that metrics belong to.
@@ -23,24 +23,24 @@ pub struct Subject {
 impl Subject {
     /// The key for metrics with reduced detail.
     #[must_use]
-    pub fn within(self, series: SeriesOf) -> Self {
-        let whole = Self {
+    pub fn within(self, series: SeriesGrouping) -> Self {
+        let total = Self {
             application: self.application,
             instance_type: None,
             version: None,
             instance: None,
         };
         match series {
-            SeriesOf::Application => whole,
-            SeriesOf::InstanceType => Self {
+            SeriesGrouping::Application => total,
+            SeriesGrouping::InstanceType => Self {
                 instance_type: self.instance_type,
-                ..whole
+                ..total
             },
-            SeriesOf::Version => Self {
+            SeriesGrouping::Version => Self {
                 version: self.version,
-                ..whole
+                ..total
             },
-            SeriesOf::Instance => self,
+            SeriesGrouping::Instance => self,
         }
     }
 }
@@ -51,29 +51,29 @@ pub struct Moment {
     /// The metrics of the node itself; none if they were not measured.
     pub machine: Option<Machine>,
     /// The metrics of the applications that were active.
-    pub amounts: BTreeMap<Subject, Amount>,
+    pub amounts: BTreeMap<Subject, PeriodMetrics>,
 }
 
 impl Moment {
     /// Adds metrics of an application in the same period.
-    pub fn add(&mut self, subject: Subject, amount: Amount) {
+    pub fn add(&mut self, subject: Subject, amount: PeriodMetrics) {
         match self.amounts.entry(subject) {
-            Entry::Vacant(place) => _ = place.insert(amount),
-            Entry::Occupied(mut sum) => sum.get_mut().beside(&amount),
+            Entry::Vacant(location) => _ = location.insert(amount),
+            Entry::Occupied(mut sum) => sum.get_mut().add_part(&amount),
         }
     }
 
     /// Adds a later period.
-    pub fn then(&mut self, later: Self) {
+    pub fn add_period(&mut self, later: Self) {
         match (&mut self.machine, later.machine) {
-            (Some(machine), Some(later)) => machine.then(&later),
+            (Some(machine), Some(later)) => machine.add_period(&later),
             (machine @ None, later) => *machine = later,
             (Some(_), None) => {}
         }
         for (subject, amount) in later.amounts {
             match self.amounts.entry(subject) {
-                Entry::Vacant(place) => _ = place.insert(amount),
-                Entry::Occupied(mut sum) => sum.get_mut().then(&amount),
+                Entry::Vacant(location) => _ = location.insert(amount),
+                Entry::Occupied(mut sum) => sum.get_mut().add_period(&amount),
             }
         }
     }

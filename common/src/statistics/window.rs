@@ -51,9 +51,9 @@ impl Window {
         };
         let count = last.div_ceil(step).min(POINTS_MAX);
         // The previous second has ended on every machine. Long steps change rarely, so that responses can be cached.
-        let moves = step.checked_div(MINUTE).unwrap_or(1).clamp(1, MINUTE);
+        let interval = step.checked_div(MINUTE).unwrap_or(1).clamp(1, MINUTE);
         let until = now.0.checked_div(1000).unwrap_or(0).saturating_sub(1);
-        let until = until.saturating_sub(until.checked_rem(moves).unwrap_or(0));
+        let until = until.saturating_sub(until.checked_rem(interval).unwrap_or(0));
         Self {
             from: until.saturating_sub(step.saturating_mul(count)),
             step,
@@ -63,7 +63,7 @@ impl Window {
 
     /// The same steps by a clock that is ahead by this many seconds.
     #[must_use]
-    pub fn moved(self, ahead: i64) -> Self {
+    pub fn shifted(self, ahead: i64) -> Self {
         Self {
             from: self.from.saturating_add_signed(ahead),
             ..self
@@ -86,15 +86,15 @@ impl Window {
 
     /// The start of a step.
     #[must_use]
-    pub fn begin(&self, index: u64) -> u64 {
+    pub fn step_start(&self, index: u64) -> u64 {
         self.from.saturating_add(self.step.saturating_mul(index))
     }
 
     /// How long a response stays valid.
     #[must_use]
-    pub fn moves_every(&self) -> Span {
-        let moves = self.step.checked_div(MINUTE).unwrap_or(1);
-        Span::seconds(moves.clamp(1, MINUTE))
+    pub fn shift_interval(&self) -> Span {
+        let interval = self.step.checked_div(MINUTE).unwrap_or(1);
+        Span::seconds(interval.clamp(1, MINUTE))
     }
 }
 
@@ -166,6 +166,6 @@ mod tests {
         assert_eq!(window.step_of(1_800_000_122), None);
         assert_eq!(window.step_of(window.from), Some(0));
         assert_eq!(window.step_of(window.from - 1), None);
-        assert_eq!(window.moved(-5).until(), 1_800_000_117);
+        assert_eq!(window.shifted(-5).until(), 1_800_000_117);
     }
 }

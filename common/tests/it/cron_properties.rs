@@ -106,8 +106,8 @@ proptest! {
             };
             prop_assert!(slot > after, "{text} in {zone}: {slot} after {after}");
             // Nothing lies between: any time before leads to the same slot.
-            let between = Timestamp(after.0.midpoint(slot.0));
-            prop_assert_eq!(schedule.next_after(between, &zone), Some(slot));
+            let midpoint = Timestamp(after.0.midpoint(slot.0));
+            prop_assert_eq!(schedule.next_after(midpoint, &zone), Some(slot));
             prop_assert_eq!(schedule.next_after(Timestamp(slot.0 - 1), &zone), Some(slot));
             after = slot;
         }

@@ -46,14 +46,14 @@ const MINUTE_MS: u64 = 60_000;
 #[test]
 fn slots_of_ten_years_are_those_of_the_reference() {
     let expressions = expressions();
-    let mut questions = String::new();
+    let mut queries = String::new();
     for zone in ZONES {
         for expression in &expressions {
-            writeln!(questions, "{zone}|{expression}").unwrap();
+            writeln!(queries, "{zone}|{expression}").unwrap();
         }
     }
 
-    let output = ask_reference(&questions);
+    let output = run_reference(&queries);
     if output.status.code() == Some(NO_ZONES) {
         need::TIME_ZONES.skip();
     }
@@ -61,13 +61,13 @@ fn slots_of_ten_years_are_those_of_the_reference() {
     let answers = String::from_utf8(output.stdout).unwrap();
 
     let mut compared = 0;
-    assert_eq!(answers.lines().count(), questions.lines().count());
-    for (question, answer) in questions.lines().zip(answers.lines()) {
-        let (zone, expression) = question.split_once('|').unwrap();
+    assert_eq!(answers.lines().count(), queries.lines().count());
+    for (query, answer) in queries.lines().zip(answers.lines()) {
+        let (zone, expression) = query.split_once('|').unwrap();
         let zone = Zone::parse(zone).unwrap();
         let schedule = Schedule::parse(expression).unwrap();
         for window in answer.split(';') {
-            compared += compare(question, &schedule, &zone, window);
+            compared += compare(query, &schedule, &zone, window);
         }
     }
     assert!(compared > 100_000, "only {compared} slots were compared");
@@ -95,7 +95,7 @@ fn expressions() -> Vec<String> {
     expressions
 }
 
-fn ask_reference(questions: &str) -> Output {
+fn run_reference(queries: &str) -> Output {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cron_reference.py");
     let mut reference = Command::new("python3")
         .arg(script)
@@ -104,18 +104,18 @@ fn ask_reference(questions: &str) -> Output {
         .spawn()
         .unwrap();
     // It reads all before it answers; one that ends at once says why by its status.
-    let asked = reference
+    let written = reference
         .stdin
         .take()
         .unwrap()
-        .write_all(questions.as_bytes());
+        .write_all(queries.as_bytes());
     let output = reference.wait_with_output().unwrap();
-    assert!(asked.is_ok() || !output.status.success(), "{asked:?}");
+    assert!(written.is_ok() || !output.status.success(), "{written:?}");
     output
 }
 
 /// Compares the slots of `FROM:TO:SLOT SLOT …`, in minutes, and returns how many they are.
-fn compare(question: &str, schedule: &Schedule, zone: &Zone, window: &str) -> usize {
+fn compare(query: &str, schedule: &Schedule, zone: &Zone, window: &str) -> usize {
     let mut parts = window.splitn(3, ':');
     let mut part = || parts.next().unwrap();
     let from: u64 = part().parse().unwrap();
@@ -130,7 +130,7 @@ fn compare(question: &str, schedule: &Schedule, zone: &Zone, window: &str) -> us
     let mut rest = expected.iter();
     loop {
         let found = schedule.next_after(after, zone).filter(|slot| *slot <= end);
-        assert_eq!(found, rest.next().copied(), "{question} after {after}");
+        assert_eq!(found, rest.next().copied(), "{query} after {after}");
         let Some(slot) = found else {
             break;
         };
@@ -143,7 +143,7 @@ fn compare(question: &str, schedule: &Schedule, zone: &Zone, window: &str) -> us
         assert_eq!(
             schedule.next_after(after, zone).filter(|slot| *slot <= end),
             expected.get(next).copied(),
-            "{question} after {after}"
+            "{query} after {after}"
         );
     }
     expected.len()

@@ -39,7 +39,7 @@ fn check(expression: &str, zone: &str, from: &str, to: &str, expected: &[&str]) 
 }
 
 /// Some slots after a time in UTC.
-fn following(expression: &str, after: &str, count: usize) -> Vec<String> {
+fn next_slots(expression: &str, after: &str, count: usize) -> Vec<String> {
     let schedule = Schedule::parse(expression).expect(expression);
     let utc = Zone::utc();
     std::iter::successors(schedule.next_after(at(after), &utc), |previous| {
@@ -170,7 +170,7 @@ fn half_an_hour_is_skipped_and_repeated_at_lord_howe() {
 
 #[test]
 fn days_of_clock_changes_have_these_numbers_of_slots() {
-    for (expression, usual, forward, back) in [
+    for (expression, usual, forward, backward) in [
         ("@daily", 1, 1, 1),
         ("30 2 * * *", 1, 1, 1),
         ("@hourly", 24, 23, 24),
@@ -182,7 +182,11 @@ fn days_of_clock_changes_have_these_numbers_of_slots() {
             ("Europe/Berlin", "2026-06-01", "2026-03-29", "2026-10-25"),
             ("America/New_York", "2026-06-01", "2026-03-08", "2026-11-01"),
         ] {
-            for (day, expected) in [(usual_day, usual), (forward_day, forward), (back_day, back)] {
+            for (day, expected) in [
+                (usual_day, usual),
+                (forward_day, forward),
+                (back_day, backward),
+            ] {
                 let date: jiff::civil::Date = day.parse().unwrap();
                 let tomorrow = date.tomorrow().unwrap().to_string();
                 let found = slots(
@@ -236,7 +240,7 @@ fn gap_may_end_between_two_minutes() {
 #[test]
 fn leap_days_are_those_of_the_calendar() {
     assert_eq!(
-        following("0 0 29 2 *", "2023-01-01T00:00:00Z", 3),
+        next_slots("0 0 29 2 *", "2023-01-01T00:00:00Z", 3),
         [
             "2024-02-29T00:00:00Z",
             "2028-02-29T00:00:00Z",
@@ -244,12 +248,12 @@ fn leap_days_are_those_of_the_calendar() {
         ]
     );
     assert_eq!(
-        following("0 0 29 2 *", "2096-03-01T00:00:00Z", 1),
+        next_slots("0 0 29 2 *", "2096-03-01T00:00:00Z", 1),
         ["2104-02-29T00:00:00Z"]
     );
     // A fifth Monday needs a leap year that begins its February with one.
     assert_eq!(
-        following("0 0 * 2 MON#5", "2077-01-01T00:00:00Z", 2),
+        next_slots("0 0 * 2 MON#5", "2077-01-01T00:00:00Z", 2),
         ["2112-02-29T00:00:00Z", "2140-02-29T00:00:00Z"]
     );
 }
@@ -257,7 +261,7 @@ fn leap_days_are_those_of_the_calendar() {
 #[test]
 fn months_end_when_they_end() {
     assert_eq!(
-        following("0 0 31 * *", "2026-01-31T00:00:00Z", 3),
+        next_slots("0 0 31 * *", "2026-01-31T00:00:00Z", 3),
         [
             "2026-03-31T00:00:00Z",
             "2026-05-31T00:00:00Z",
@@ -265,7 +269,7 @@ fn months_end_when_they_end() {
         ]
     );
     assert_eq!(
-        following("0 12 L * *", "2027-12-31T12:00:00Z", 3),
+        next_slots("0 12 L * *", "2027-12-31T12:00:00Z", 3),
         [
             "2028-01-31T12:00:00Z",
             "2028-02-29T12:00:00Z",
@@ -274,20 +278,20 @@ fn months_end_when_they_end() {
     );
     // 2026-01-31 is a Saturday.
     assert_eq!(
-        following("0 12 LW 1 *", "2026-01-01T00:00:00Z", 1),
+        next_slots("0 12 LW 1 *", "2026-01-01T00:00:00Z", 1),
         ["2026-01-30T12:00:00Z"]
     );
     // 2026-02-15 is a Sunday; 2026-08-01 is a Saturday, and a month is not left.
     assert_eq!(
-        following("0 12 15W 2 *", "2026-01-01T00:00:00Z", 1),
+        next_slots("0 12 15W 2 *", "2026-01-01T00:00:00Z", 1),
         ["2026-02-16T12:00:00Z"]
     );
     assert_eq!(
-        following("0 12 1W 8 *", "2026-01-01T00:00:00Z", 1),
+        next_slots("0 12 1W 8 *", "2026-01-01T00:00:00Z", 1),
         ["2026-08-03T12:00:00Z"]
     );
     assert_eq!(
-        following("0 12 * * 7L", "2026-01-01T00:00:00Z", 2),
+        next_slots("0 12 * * 7L", "2026-01-01T00:00:00Z", 2),
         ["2026-01-25T12:00:00Z", "2026-02-22T12:00:00Z"]
     );
 }
@@ -295,15 +299,15 @@ fn months_end_when_they_end() {
 #[test]
 fn years_end_when_they_end() {
     assert_eq!(
-        following("59 23 31 12 *", "2026-12-31T23:58:59.999Z", 2),
+        next_slots("59 23 31 12 *", "2026-12-31T23:58:59.999Z", 2),
         ["2026-12-31T23:59:00Z", "2027-12-31T23:59:00Z"]
     );
     assert_eq!(
-        following("@yearly", "2026-12-31T23:59:59.999Z", 1),
+        next_slots("@yearly", "2026-12-31T23:59:59.999Z", 1),
         ["2027-01-01T00:00:00Z"]
     );
     assert_eq!(
-        following("* * * * *", "2026-12-31T23:59:00Z", 1),
+        next_slots("* * * * *", "2026-12-31T23:59:00Z", 1),
         ["2027-01-01T00:00:00Z"]
     );
 }
@@ -311,7 +315,7 @@ fn years_end_when_they_end() {
 #[test]
 fn either_field_of_days_will_do_when_both_say_something() {
     assert_eq!(
-        following("0 0 13 * FRI", "2026-02-01T00:00:00Z", 3),
+        next_slots("0 0 13 * FRI", "2026-02-01T00:00:00Z", 3),
         [
             "2026-02-06T00:00:00Z",
             "2026-02-13T00:00:00Z",
@@ -323,21 +327,21 @@ fn either_field_of_days_will_do_when_both_say_something() {
 #[test]
 fn periods_count_from_1970_in_local_time() {
     assert_eq!(
-        following("%90 * * * *", "1970-01-01T00:00:00Z", 2),
+        next_slots("%90 * * * *", "1970-01-01T00:00:00Z", 2),
         ["1970-01-01T01:30:00Z", "1970-01-01T03:00:00Z"]
     );
     assert_eq!(
-        following("0 %36 * * *", "1970-01-01T00:00:00Z", 2),
+        next_slots("0 %36 * * *", "1970-01-01T00:00:00Z", 2),
         ["1970-01-02T12:00:00Z", "1970-01-04T00:00:00Z"]
     );
     for days in ["0 0 %10 * *", "0 0 * * %10"] {
         assert_eq!(
-            following(days, "1970-01-01T00:00:00Z", 2),
+            next_slots(days, "1970-01-01T00:00:00Z", 2),
             ["1970-01-11T00:00:00Z", "1970-01-21T00:00:00Z"]
         );
     }
     assert_eq!(
-        following("0 0 1 %5 *", "1970-01-01T00:00:00Z", 3),
+        next_slots("0 0 1 %5 *", "1970-01-01T00:00:00Z", 3),
         [
             "1970-06-01T00:00:00Z",
             "1970-11-01T00:00:00Z",
@@ -345,7 +349,7 @@ fn periods_count_from_1970_in_local_time() {
         ]
     );
     assert_eq!(
-        following("0 0 %10 * THU", "1970-01-01T00:00:00Z", 3),
+        next_slots("0 0 %10 * THU", "1970-01-01T00:00:00Z", 3),
         [
             "1970-01-08T00:00:00Z",
             "1970-01-11T00:00:00Z",
@@ -364,12 +368,12 @@ fn periods_count_from_1970_in_local_time() {
 #[test]
 fn long_period_is_found_without_walking_to_it() {
     assert_eq!(
-        following("%99999 * * * *", "2026-01-01T00:00:00Z", 2),
+        next_slots("%99999 * * * *", "2026-01-01T00:00:00Z", 2),
         ["2026-02-01T21:45:00Z", "2026-04-12T08:24:00Z"]
     );
     // Every 1439 minutes is a minute earlier each day: it is in the hour for an hour of days.
     assert_eq!(
-        following("%1439 3 29 2 *", "2026-01-01T00:00:00Z", 1).len(),
+        next_slots("%1439 3 29 2 *", "2026-01-01T00:00:00Z", 1).len(),
         1
     );
 }
@@ -444,6 +448,6 @@ fn local_times_are_written_with_their_offset() {
     let time = at("2026-11-20T13:05:00Z");
 
     assert_eq!(berlin.rfc3339(time), "2026-11-20T14:05:00+01:00");
-    assert_eq!(berlin.in_words(time), "Fri 2026-11-20 14:05 +01:00");
+    assert_eq!(berlin.describe(time), "Fri 2026-11-20 14:05 +01:00");
     assert_eq!(Zone::utc().rfc3339(time), "2026-11-20T13:05:00+00:00");
 }

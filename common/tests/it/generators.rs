@@ -40,10 +40,10 @@ pub(crate) fn valid() -> impl Strategy<Value = Value> {
 /// A sample with bytes taken out, put in, or repeated; still UTF-8.
 pub(crate) fn mutated() -> impl Strategy<Value = String> {
     let sample = prop::sample::select(vec![HELLO, GUESTBOOK, CHORES, WORKER, INVALID]);
-    let pieces = "[-\\[\\]{}:,#&*!|>'\"%@`?~ \n\ta-c0]{0,8}";
+    let fragments = "[-\\[\\]{}:,#&*!|>'\"%@`?~ \n\ta-c0]{0,8}";
     (
         sample,
-        prop::collection::vec((any::<prop::sample::Index>(), 0..12_usize, pieces), 1..5),
+        prop::collection::vec((any::<prop::sample::Index>(), 0..12_usize, fragments), 1..5),
     )
         .prop_map(|(sample, edits)| {
             edits
@@ -200,12 +200,14 @@ impl Times {
 }
 
 pub(crate) fn times() -> impl Strategy<Value = Times> {
-    let some =
-        |range: std::ops::Range<i8>, most: usize| prop::collection::btree_set(range, 1..most);
-    (some(0..60, 8), some(0..24, 8), some(1..13, 6)).prop_map(|(minutes, hours, months)| Times {
-        minutes,
-        hours,
-        months,
+    let subset =
+        |range: std::ops::Range<i8>, max: usize| prop::collection::btree_set(range, 1..max);
+    (subset(0..60, 8), subset(0..24, 8), subset(1..13, 6)).prop_map(|(minutes, hours, months)| {
+        Times {
+            minutes,
+            hours,
+            months,
+        }
     })
 }
 

@@ -4,19 +4,19 @@ use common::application::VersionSpec;
 use common::manifest::{self, Fault};
 
 /// Reads a manifest with these kept paths, and more keys for its only type.
-fn read(keep: &str, more: &str) -> Result<VersionSpec, Vec<Fault>> {
+fn read(keep: &str, extra: &str) -> Result<VersionSpec, Vec<Fault>> {
     let text = format!(
         "manifest: {{format: 1}}
 application: {{name: shop, keep: {keep}}}
 instances:
   - name: web
     runtime: {{plugin: paasmaker.runtime.static, version: 1, parameters: {{document_root: .}}}}
-    {more}"
+    {extra}"
     );
     manifest::parse(&text).map(|checked| checked.spec)
 }
 
-fn kept(spec: &VersionSpec) -> Vec<String> {
+fn kept_paths(spec: &VersionSpec) -> Vec<String> {
     spec.keep.iter().map(ToString::to_string).collect()
 }
 
@@ -26,7 +26,7 @@ fn every_spelling_of_a_path_is_kept_once() {
 
     let spec = read(paths, "").unwrap();
 
-    assert_eq!(kept(&spec), ["data", "conf.d/", "db.sqlite3"]);
+    assert_eq!(kept_paths(&spec), ["data", "conf.d/", "db.sqlite3"]);
     let directories: Vec<bool> = spec.keep.iter().map(|one| one.is_directory()).collect();
     assert_eq!(directories, [true, true, false]);
     assert!(spec.services[0].is_directory() && spec.instance_types[0].exclusive);
@@ -35,7 +35,7 @@ fn every_spelling_of_a_path_is_kept_once() {
 
 #[test]
 fn paths_that_are_not_below_the_application_are_refused() {
-    for (path, why) in [
+    for (path, reason) in [
         ("../data", "below /app"),
         ("a/../../b", "below /app"),
         ("/application/data", "below /app"),
@@ -48,7 +48,7 @@ fn paths_that_are_not_below_the_application_are_refused() {
         let faults = read(&format!("[{path}]"), "").unwrap_err();
 
         assert_eq!(faults[0].path, "application.keep[0]");
-        assert!(faults[0].message.contains(why), "{path}: {faults:?}");
+        assert!(faults[0].message.contains(reason), "{path}: {faults:?}");
     }
 }
 

@@ -162,8 +162,8 @@ services: [{name: files, plugin: paasmaker.service.filesystem}]
             .message
             .contains("version 5.3 is no longer maintained")
     );
-    let without = text.replace("{name: files, plugin: paasmaker.service.filesystem}", "");
-    let fault = &parse(&without).unwrap_err()[0];
+    let stripped = text.replace("{name: files, plugin: paasmaker.service.filesystem}", "");
+    let fault = &parse(&stripped).unwrap_err()[0];
     assert!(
         fault.message.contains("stores files in a service"),
         "{fault:?}"

@@ -112,14 +112,14 @@ fn text_that_is_not_yaml_has_one_fault_with_its_place() {
 
 #[test]
 fn tab_that_indents_is_shown_where_it_is() {
-    for (text, place) in [
+    for (text, position) in [
         ("manifest:\n  format: 1\n\tname: a\n", (3, 1)),
         ("manifest:\n  format: 1\n\t\n\tname: a\n", (4, 1)),
         ("instances:\n  - name: web\n \t  runtime: x\n", (3, 2)),
     ] {
         let fault = fault(text);
         assert!(fault.message.contains("indent with spaces"), "{fault:?}");
-        assert_eq!((fault.line, fault.column), place, "{fault:?}");
+        assert_eq!((fault.line, fault.column), position, "{fault:?}");
     }
 }
 

@@ -169,8 +169,8 @@ fn control_characters_are_refused_in_every_text() {
             )),
         ] {
             let refusal = refusal(&text);
-            let named = format!("U+{:04X}", u32::from(control));
-            assert!(refusal.contains(&named), "{refusal}");
+            let code_point = format!("U+{:04X}", u32::from(control));
+            assert!(refusal.contains(&code_point), "{refusal}");
             assert!(!refusal.contains(control), "{refusal:?}");
         }
     }

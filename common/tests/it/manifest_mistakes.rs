@@ -17,7 +17,7 @@ instances:
 "#;
 
 /// What no message may have: words of the parser.
-const WORDS_OF_LIBRARIES: [&str; 6] = [
+const LIBRARY_JARGON: [&str; 6] = [
     "expected key",
     "block mapping",
     "flow",
@@ -27,15 +27,15 @@ const WORDS_OF_LIBRARIES: [&str; 6] = [
 ];
 
 /// The last fault after `from` became `to`.
-fn broken(from: &str, to: &str) -> Fault {
+fn fault_with(from: &str, to: &str) -> Fault {
     assert!(TEXT.contains(from), "{from}");
     let text = TEXT.replacen(from, to, 1);
     let mut faults = parse(&text).expect_err(&text);
     for fault in &faults {
         let message = &fault.message;
-        let is_strange = WORDS_OF_LIBRARIES.iter().any(|word| message.contains(word));
+        let has_jargon = LIBRARY_JARGON.iter().any(|word| message.contains(word));
         assert!(
-            !is_strange,
+            !has_jargon,
             "{}",
             render_faults("manifest.yml", &text, &faults)
         );
@@ -44,17 +44,17 @@ fn broken(from: &str, to: &str) -> Fault {
 }
 
 /// Checks a value that is not in quotation marks, or in wrong ones.
-fn check_command(written: &str, meant: &str) {
-    let fault = broken(r#""python3 app.py --port=%(port)d""#, written);
+fn check_command(written: &str, intended: &str) {
+    let fault = fault_with(r#""python3 app.py --port=%(port)d""#, written);
     assert_eq!((fault.line, fault.column), (11, 25), "{written}: {fault:?}");
-    let advice = format!("write `launch_command: {meant}`");
+    let advice = format!("write `launch_command: {intended}`");
     assert!(fault.message.contains(&advice), "{written}: {fault:?}");
 }
 
-fn check(from: &str, to: &str, place: (u32, u32), message: &str) {
-    let fault = broken(from, to);
+fn check(from: &str, to: &str, location: (u32, u32), message: &str) {
+    let fault = fault_with(from, to);
     assert!(fault.message.contains(message), "{to}: {fault:?}");
-    assert_eq!((fault.line, fault.column), place, "{to}: {fault:?}");
+    assert_eq!((fault.line, fault.column), location, "{to}: {fault:?}");
 }
 
 #[test]

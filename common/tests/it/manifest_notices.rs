@@ -68,7 +68,7 @@ fn launch_command_for_a_shell_is_named() {
 
 #[test]
 fn each_thing_that_is_meant_for_a_shell_says_what_to_write_instead() {
-    let said = |command: &str| {
+    let output = |command: &str| {
         let text =
             instance("").replace("launch_command: run", &format!("launch_command: {command}"));
         let notices = parse(&text).unwrap().notices;
@@ -90,13 +90,13 @@ fn each_thing_that_is_meant_for_a_shell_says_what_to_write_instead() {
         ("run\u{a0}-x", "use an ordinary space"),
         ("run –x", "use one or two hyphens"),
     ] {
-        let said = said(command);
+        let output = output(command);
         assert!(
-            said.len() == 1 && said[0].contains(advice),
-            "{command}: {said:?}"
+            output.len() == 1 && output[0].contains(advice),
+            "{command}: {output:?}"
         );
     }
-    assert_eq!(said("run “a $PORT").len(), 2);
+    assert_eq!(output("run “a $PORT").len(), 2);
 }
 
 #[test]

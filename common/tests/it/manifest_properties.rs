@@ -9,11 +9,11 @@ use crate::generators::{mutated, valid};
 /// Faults are what they are promised to be, and can be shown.
 fn check_faults(text: &str, faults: &[Fault]) {
     assert!(!faults.is_empty());
-    let places: Vec<_> = faults
+    let positions: Vec<_> = faults
         .iter()
         .map(|fault| (fault.line, fault.column))
         .collect();
-    assert!(places.is_sorted(), "{places:?}");
+    assert!(positions.is_sorted(), "{positions:?}");
     assert!(
         faults
             .iter()
@@ -80,10 +80,10 @@ proptest! {
     }
 
     #[test]
-    fn key_that_is_not_known_is_found_wherever_it_is(manifest in valid(), place in any::<prop::sample::Index>()) {
+    fn key_that_is_not_known_is_found_wherever_it_is(manifest in valid(), location in any::<prop::sample::Index>()) {
         let mut manifest = manifest;
         let mut count = count_strict(&manifest);
-        count = place.index(count);
+        count = location.index(count);
         put_unknown_key(&mut manifest, &mut count);
 
         let faults = parse(&manifest.to_string()).unwrap_err();
@@ -97,7 +97,7 @@ proptest! {
 fn count_strict(value: &Value) -> usize {
     match value {
         Value::Object(map) => {
-            1 + strict(map)
+            1 + strict_entries(map)
                 .map(|(_, inner)| count_strict(inner))
                 .sum::<usize>()
         }
@@ -106,7 +106,7 @@ fn count_strict(value: &Value) -> usize {
     }
 }
 
-fn strict(map: &serde_json::Map<String, Value>) -> impl Iterator<Item = (&String, &Value)> {
+fn strict_entries(map: &serde_json::Map<String, Value>) -> impl Iterator<Item = (&String, &Value)> {
     map.iter()
         .filter(|(key, _)| !matches!(key.as_str(), "env" | "tags" | "parameters"))
 }

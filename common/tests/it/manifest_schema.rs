@@ -14,8 +14,8 @@ fn from_yaml(text: &str) -> Value {
 /// What `value` breaks in `schema`: the keywords that the schema uses, but for `pattern`.
 fn violations(schema: &Value, value: &Value, path: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let mut expect = |kept: bool, keyword: &str| {
-        if !kept {
+    let mut expect = |is_valid: bool, keyword: &str| {
+        if !is_valid {
             found.push(format!("{path}: {keyword}"));
         }
     };

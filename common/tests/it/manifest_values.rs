@@ -115,10 +115,16 @@ fn crons_without_a_name_are_told_apart() {
         .iter()
         .map(|cron| cron.name.as_str())
         .collect();
-    let cut = &long[..248];
+    let truncated = &long[..248];
     assert_eq!(
         names,
-        ["/clean", "/clean#3", "/clean#2", cut, &format!("{cut}#2")]
+        [
+            "/clean",
+            "/clean#3",
+            "/clean#2",
+            truncated,
+            &format!("{truncated}#2")
+        ]
     );
 }
 

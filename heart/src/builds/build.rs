@@ -25,13 +25,13 @@ use common::id::{ApplicationId, InstanceId, JobId};
 use common::instance::{Failure, FailureCode};
 use common::job::waiting_for_builds;
 use host::remove_if_present;
-use package::{Contents, LeftOut, PackError, Packed};
+use package::{Contents, PackError, Packed, SkippedFile};
 use tokio_util::sync::CancellationToken;
 
 use super::cache::Cache;
 use crate::failure::{failure, failure_of};
 use crate::instances::execute::container::ContainedProcess;
-use crate::instances::execute::kept_paths::Keeping;
+use crate::instances::execute::kept_paths::KeepSetup;
 use crate::instances::execute::{Executor, Shared};
 use crate::instances::local::Event;
 use crate::instances::sandbox_planner::SandboxInputs;
@@ -69,20 +69,22 @@ impl Executor {
         self.spawn(async move {
             let job = assigned.job;
             tracing::info!(%job, "build started");
-            let state = match executor.carry_out(&assigned, &cancelled).await {
+            let state = match executor.execute_build(&assigned, &cancelled).await {
                 Ok(package) => BuildState::Succeeded { package },
                 Err(failure) => {
                     tracing::info!(%job, reason = %failure.message, "build failed");
                     BuildState::Failed { failure }
                 }
             };
-            executor.tell(Event::BuildChanged { job, state }).await;
+            executor
+                .send_event(Event::BuildChanged { job, state })
+                .await;
         });
     }
 }
 
 impl Shared {
-    async fn carry_out(
+    async fn execute_build(
         &self,
         assigned: &AssignedBuild,
         cancelled: &CancellationToken,
@@ -99,10 +101,10 @@ impl Shared {
         }
         let job = assigned.job;
         let on_wait =
-            |others: Vec<JobId>| self.tell_in_log(job, 0, waiting_for_builds("its node", &others));
-        let _turn = tokio::select! {
-            turn = self.builds.enter(job, on_wait) => turn,
-            () = cancelled.cancelled() => return Err(given_up()),
+            |others: Vec<JobId>| self.write_to_log(job, 0, waiting_for_builds("its node", &others));
+        let _permit = tokio::select! {
+            turn = self.builds.acquire(job, on_wait) => turn,
+            () = cancelled.cancelled() => return Err(aborted()),
         };
         let directory = self.directories.build(assigned.job);
         let outcome = self.work(assigned, &directory, cancelled).await;
@@ -138,22 +140,22 @@ impl Shared {
         }
         if self.planner.home(assigned.home.as_deref()).is_none() {
             let code = directory.code();
-            blocking(move || virtual_environments::make_movable(&code)).await?;
+            blocking(move || virtual_environments::make_relocatable(&code)).await?;
         }
         let file = directory.root().join("package");
         let packed = pack(directory.code(), file.clone()).await?;
-        if let Some(notice) = LeftOut::notice(&packed.left_out) {
-            self.tell_in_log(assigned.job, logged, notice).await;
+        if let Some(notice) = SkippedFile::notice(&packed.left_out) {
+            self.write_to_log(assigned.job, logged, notice).await;
         }
         tokio::select! {
             uploaded = self.upload(&packed.reference, file) => uploaded?,
-            () = cancelled.cancelled() => return Err(given_up()),
+            () = cancelled.cancelled() => return Err(aborted()),
         }
         Ok(packed.reference)
     }
 
     /// Adds a line to a job's log, which has `length` bytes. Not retried, because the line is not important enough.
-    async fn tell_in_log(&self, job: JobId, length: u64, line: String) {
+    async fn write_to_log(&self, job: JobId, length: u64, line: String) {
         let line = bytes::Bytes::from(format!("{line}\n"));
         if let Err(error) = self.client.append_job_log(job, length, line).await {
             let error = host::error_chain(&error);
@@ -177,10 +179,10 @@ impl Shared {
             .as_ref()
             .and_then(RuntimeSpec::image)
             .cloned();
-        let own = directory.clone();
+        let work_dir = directory.clone();
         blocking(move || {
-            remove_if_present(own.root())?;
-            planner.make_writable(&own, owner)
+            remove_if_present(work_dir.root())?;
+            planner.make_writable(&work_dir, owner)
         })
         .await?;
         tokio::task::spawn_blocking(move || {
@@ -210,7 +212,7 @@ impl Shared {
         user: Option<u32>,
     ) -> Result<Cache, Failure> {
         let cache = Cache(self.directories.cache(application));
-        cache.make(user).map_err(|error| {
+        cache.create(user).map_err(|error| {
             let text = format!("could not create the build cache: {error}");
             failure(FailureCode::Disk, text)
         })?;
@@ -239,7 +241,7 @@ impl Shared {
         let Some(keep) = assigned.keep.as_ref().filter(|_| image.is_none()) else {
             return Ok(None);
         };
-        let keeping = Keeping {
+        let keep_setup = KeepSetup {
             heart: self,
             keep,
             subject: &assigned.subject,
@@ -250,7 +252,7 @@ impl Shared {
             run: format!("build.{}", assigned.job),
             cancelled,
         };
-        keeping.prepare().await.map(Some)
+        keep_setup.prepare().await.map(Some)
     }
 
     /// Returns the length of the job's log.
@@ -266,9 +268,9 @@ impl Shared {
         )
         .await?;
         let (mut scripts, cache) = self.scripts_of(assigned, directory)?;
-        let kept = self.kept_mounts(assigned, directory, cancelled).await?;
+        let kept_mounts = self.kept_mounts(assigned, directory, cancelled).await?;
         if let Some(sandbox) = &mut scripts.sandbox {
-            sandbox.kept = kept;
+            sandbox.kept = kept_mounts;
         }
         let process = ContainedProcess {
             runtime: assigned.runtime.as_ref(),
@@ -281,7 +283,7 @@ impl Shared {
             port: None,
         };
         let image = self
-            .contain(&process, scripts.sandbox.as_mut(), &mut scripts.environment)
+            .containerize(&process, scripts.sandbox.as_mut(), &mut scripts.environment)
             .await?;
         scripts
             .environment
@@ -298,7 +300,7 @@ impl Shared {
         };
         let outcome = self.show(assigned, directory, &scripts, cancelled).await;
         if let Some(cache) = cache
-            && let Err(failure) = blocking(move || cache.tidy()).await
+            && let Err(failure) = blocking(move || cache.prune()).await
         {
             tracing::warn!(job = %assigned.job, reason = %failure.message, "could not check or clear the build cache: it may be too large");
         }
@@ -312,14 +314,14 @@ impl Shared {
         directory: &WorkDirectory,
     ) -> Result<(Scripts<'static>, Option<Cache>), Failure> {
         let home = self.planner.home(assigned.home.as_deref());
-        let places = ProcessPaths::of(home, directory);
-        let mut environment = environment::of_build(assigned, &self.node_tags, &places);
+        let paths = ProcessPaths::of(home, directory);
+        let mut environment = environment::for_build(assigned, &self.node_tags, &paths);
         environment
             .retain(|name, _| !name.starts_with(common::application::image::REGISTRY_PREFIX));
         if let Some(runtime) = &assigned.runtime {
             NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
         } else {
-            runtimes::add_usual_names(&mut environment, directory, home.is_some())?;
+            runtimes::add_python_alias(&mut environment, directory, home.is_some())?;
         }
         let user = self.owner(home, &assigned.subject)?;
         let shared = &assigned.shared_directories;
@@ -327,13 +329,13 @@ impl Shared {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
         };
-        data.make(user).map_err(|error| {
+        data.create(user).map_err(|error| {
             let text = format!("could not create the application's directories: {error}");
             failure(FailureCode::Disk, text)
         })?;
         if home.is_none() {
-            data.show_as_it_is(&mut environment);
-            shared_directories::show_as_they_are(shared, &mut environment);
+            data.use_host_paths(&mut environment);
+            shared_directories::use_host_paths(shared, &mut environment);
         }
         let cache = self.cache_of(assigned, user)?;
         if let Some(cache) = &cache {
@@ -361,7 +363,7 @@ impl Shared {
                 .run
                 .iter()
                 .flat_map(|run| &run.directory)
-                .fold(places.home, |home, below| home.join(below)),
+                .fold(paths.home, |home, below| home.join(below)),
             environment,
             secrets,
             log_directory: directory.log(),
@@ -386,14 +388,14 @@ impl Shared {
         scripts: &Scripts<'_>,
         cancelled: &CancellationToken,
     ) -> Result<u64, Failure> {
-        let over = CancellationToken::new();
+        let finished = CancellationToken::new();
         let forwarder =
             Forwarder::new(self.client.clone(), assigned.job, directory.log()).skipping_earlier();
         // The log may have the output of the build, or say that it waited.
-        let forwarding = async { forwarder.behind_the_rest().await.run(over.clone()).await };
+        let forwarding = async { forwarder.appending().await.run(finished.clone()).await };
         let running = async {
             let outcome = scripts.run(&self.runs, cancelled).await;
-            over.cancel();
+            finished.cancel();
             outcome
         };
         let (logged, outcome) = tokio::join!(forwarding, running);
@@ -403,10 +405,10 @@ impl Shared {
     /// Retries until the upload succeeds or is refused, because an unreachable pacemaker comes back.
     async fn upload(&self, package: &PackageReference, file: PathBuf) -> Result<(), Failure> {
         /// The pause between two attempts, in addition to the client's own retries.
-        const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
-        let mut pauses = tokio::time::interval(PAUSE);
+        const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
+        let mut retries = tokio::time::interval(RETRY_DELAY);
         loop {
-            pauses.tick().await;
+            retries.tick().await;
             match self.client.upload_package(package, &file, &|_| {}).await {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_unreachable() => {}
@@ -421,10 +423,10 @@ impl Shared {
 }
 
 /// The scripts of a build, then a user's one-off command. Its arguments are passed to the last script unchanged, so
-/// that no shell interprets them. Release commands without a line run the program of their type, or `of_image`.
+/// that no shell interprets them. Release commands without a line run the program of their type, or `image_command`.
 fn with_run(
     assigned: &AssignedBuild,
-    of_image: Option<Vec<String>>,
+    image_command: Option<Vec<String>>,
 ) -> Result<(Vec<ShellScript>, Vec<String>), Failure> {
     let mut scripts = assigned.scripts.clone();
     if !assigned.is_release && assigned.run.is_none() {
@@ -457,7 +459,7 @@ fn with_run(
             common::launch::arguments(launch_command, None)
                 .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
         }
-        (None, _) => of_image.ok_or_else(|| {
+        (None, _) => image_command.ok_or_else(|| {
             failure(
                 FailureCode::LaunchFailed,
                 "the type under `release` has no program",
@@ -473,13 +475,13 @@ fn with_run(
 /// Packs the result of the commands, with modes and times, because compiled files contain the times of their sources.
 async fn pack(code: PathBuf, file: PathBuf) -> Result<Packed, Failure> {
     let packed = tokio::task::spawn_blocking(move || {
-        Contents::of_build(&code).and_then(|contents| contents.pack(&file, &|_| {}))
+        Contents::from_build(&code).and_then(|contents| contents.pack(&file, &|_| {}))
     });
     let packed = packed
         .await
         .map_err(|error| failure_of(FailureCode::Disk, &error))?;
     packed.map_err(|error| {
-        let code = match PackError::is_too_much(&error) {
+        let code = match PackError::exceeds_limit(&error) {
             true => FailureCode::PackageRefused,
             false => FailureCode::Disk,
         };
@@ -495,7 +497,7 @@ async fn remove(job: JobId, root: PathBuf) {
     }
 }
 
-fn given_up() -> Failure {
+fn aborted() -> Failure {
     failure(FailureCode::Aborted, "the build was canceled")
 }
 

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use crate::machine::removal::discard;
-use crate::sandbox::{Mount, own_all};
+use crate::sandbox::{Mount, chown_all};
 
 /// Where `prepare` commands see it.
-const INSIDE: &str = "/cache";
+const SANDBOX_PATH: &str = "/cache";
 /// `cached DIRECTORY FILE… -- COMMAND…`, for `prepare` scripts: runs a command that creates a directory, unless the
 /// directory already exists and was made from the same files.
 pub(super) const COMMAND: &str = include_str!("cached.sh");
 /// The size above which the cache is cleared. A few gigabytes hold several versions of everything that an application
 /// installs.
-const KEPT_BYTES: u64 = 5_000_000_000;
+const MAX_BYTES: u64 = 5_000_000_000;
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
 const OTHERS: [(&str, &str); 3] = [
     ("npm_config_cache", "npm"),
@@ -24,7 +24,7 @@ const OTHERS: [(&str, &str); 3] = [
     ("GOMODCACHE", "go-modules"),
 ];
 /// Turns off progress bars and update notices, but not the log of what tools do.
-const QUIET: [(&str, &str); 4] = [
+const QUIET_ENV: [(&str, &str); 4] = [
     ("PIP_PROGRESS_BAR", "off"),
     ("PIP_DISABLE_PIP_VERSION_CHECK", "1"),
     ("npm_config_update_notifier", "false"),
@@ -39,43 +39,43 @@ pub(crate) struct Cache(pub(super) PathBuf);
 
 impl Cache {
     /// Creates the cache if it does not exist.
-    pub(super) fn make(&self, user: Option<u32>) -> io::Result<()> {
+    pub(super) fn create(&self, user: Option<u32>) -> io::Result<()> {
         fs::create_dir_all(&self.0)?;
         let owner = fs::metadata(&self.0)?.uid();
         match user {
-            Some(user) if user != owner => own_all(&self.0, Some(user)),
+            Some(user) if user != owner => chown_all(&self.0, Some(user)),
             _ => Ok(()),
         }
     }
 
     /// The mount for a sandbox.
     pub(crate) fn mounts(&self) -> Mount {
-        Mount::write(&self.0, INSIDE)
+        Mount::write(&self.0, SANDBOX_PATH)
     }
 
     /// Sets the variables that make common tools use the cache, unless the application sets them.
     pub(crate) fn show(&self, environment: &mut BTreeMap<String, String>, has_sandbox: bool) {
-        let place = if has_sandbox {
-            Path::new(INSIDE)
+        let cache_dir = if has_sandbox {
+            Path::new(SANDBOX_PATH)
         } else {
             &self.0
         };
         let all = [("XDG_CACHE_HOME", "")].into_iter().chain(OTHERS);
         for (name, directory) in all {
-            let path = place.join(directory).to_string_lossy().into_owned();
+            let path = cache_dir.join(directory).to_string_lossy().into_owned();
             environment.entry(name.to_owned()).or_insert(path);
         }
         let headers = Path::new(HEADERS).exists();
         let headers = headers.then_some(("npm_config_nodedir", "/usr"));
-        for (name, value) in QUIET.into_iter().chain(headers) {
+        for (name, value) in QUIET_ENV.into_iter().chain(headers) {
             let value = value.to_owned();
             environment.entry(name.to_owned()).or_insert(value);
         }
     }
 
     /// Clears the cache if it is too large, which takes a walk through all its files.
-    pub(super) fn tidy(&self) -> io::Result<()> {
-        if host::directory_size(&self.0) > KEPT_BYTES {
+    pub(super) fn prune(&self) -> io::Result<()> {
+        if host::directory_size(&self.0) > MAX_BYTES {
             discard(&self.0)
         } else {
             Ok(())
@@ -99,12 +99,12 @@ mod tests {
 
     #[test]
     fn tools_are_told_where_it_is_and_the_application_wins() {
-        let place = tempfile::tempdir().unwrap();
-        let cache = Cache(place.path().join("cache/5"));
-        cache.make(None).unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
+        let cache = Cache(temp_dir.path().join("cache/5"));
+        cache.create(None).unwrap();
         fs::write(cache.0.join("wheel"), "kept").unwrap();
-        cache.make(None).unwrap();
-        cache.tidy().unwrap();
+        cache.create(None).unwrap();
+        cache.prune().unwrap();
         assert!(cache.0.join("wheel").exists());
 
         let mut environment = BTreeMap::from([("GOMODCACHE".to_owned(), "/app/mod".to_owned())]);

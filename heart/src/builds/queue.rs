@@ -15,7 +15,7 @@ pub(crate) struct BuildQueue {
 
 /// The right to build, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct BuildTurn<'queue> {
+pub(crate) struct BuildPermit<'queue> {
     queue: &'queue BuildQueue,
     job: JobId,
     _permit: SemaphorePermit<'queue>,
@@ -23,19 +23,19 @@ pub(crate) struct BuildTurn<'queue> {
 
 impl BuildQueue {
     /// A queue that runs at least one build: it may have been assigned before the node was excluded from builds.
-    pub(crate) fn new(at_once: u16) -> Self {
+    pub(crate) fn new(concurrency: u16) -> Self {
         Self {
-            permits: Semaphore::new(usize::from(at_once.max(1))),
+            permits: Semaphore::new(usize::from(concurrency.max(1))),
             running: Mutex::default(),
         }
     }
 
     /// Waits for a job's turn. If that takes time, `on_wait` gets the jobs that are being built.
-    pub(crate) async fn enter<F: Future<Output = ()>>(
+    pub(crate) async fn acquire<F: Future<Output = ()>>(
         &self,
         job: JobId,
         on_wait: impl FnOnce(Vec<JobId>) -> F,
-    ) -> BuildTurn<'_> {
+    ) -> BuildPermit<'_> {
         let permit = if let Ok(permit) = self.permits.try_acquire() {
             permit
         } else {
@@ -44,7 +44,7 @@ impl BuildQueue {
             permit.expect("the semaphore is never closed")
         };
         self.running().insert(job);
-        BuildTurn {
+        BuildPermit {
             queue: self,
             job,
             _permit: permit,
@@ -56,7 +56,7 @@ impl BuildQueue {
     }
 }
 
-impl Drop for BuildTurn<'_> {
+impl Drop for BuildPermit<'_> {
     fn drop(&mut self) {
         self.queue.running().remove(&self.job);
     }

@@ -19,7 +19,7 @@ use crate::machine::clock::{Clock, Moment};
 use crate::machine::directories::Directories;
 
 /// The pause of both tasks after the cluster has removed this node, because there is little left to ask.
-pub(crate) const REMOVED_PAUSE: Duration = Duration::from_secs(60);
+pub(crate) const REMOVED_DELAY: Duration = Duration::from_secs(60);
 
 /// The context of the two tasks that talk to pacemakers.
 #[derive(Clone, Debug)]
@@ -38,9 +38,9 @@ pub(crate) struct PacemakerContext {
 /// What the tasks that talk to pacemakers share with the main loop.
 #[derive(Debug)]
 pub(crate) struct Contact {
-    known: Mutex<ContactState>,
+    state: Mutex<ContactState>,
     /// Wakes the main loop when a pacemaker responds while the fence is not open.
-    pub(crate) heard_again: Notify,
+    pub(crate) reconnected: Notify,
     /// Requests the current assignment, without waiting for a newer one.
     pub(crate) confirm: Notify,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Contact {
 /// Under one lock, so that a response right after a judgement is not missed.
 #[derive(Debug, Default)]
 struct ContactState {
-    heard: ContactTimes,
+    last_contact: ContactTimes,
     /// The result of the last judgement.
     fence: Fence,
     /// True once the cluster has removed this node.
@@ -69,77 +69,81 @@ pub(crate) struct ContactTimes {
 impl Contact {
     /// The state of a heart that is starting; `until` is left from the heart before it.
     pub(crate) fn new(until: Moment) -> Self {
-        let heard = ContactTimes {
+        let last_contact = ContactTimes {
             until,
             ..ContactTimes::default()
         };
         Self {
-            known: Mutex::new(ContactState {
-                heard,
+            state: Mutex::new(ContactState {
+                last_contact,
                 ..ContactState::default()
             }),
-            heard_again: Notify::new(),
+            reconnected: Notify::new(),
             confirm: Notify::new(),
         }
     }
 
     /// Records that a report sent at `sent` was acknowledged, which is valid for one TTL.
-    pub(crate) fn note_acknowledged(&self, sent: Moment, ttl: Span) {
-        self.change(|heard| {
-            heard.acknowledged = heard.acknowledged.max(sent);
-            heard.until = heard.until.max(sent.after(ttl));
+    pub(crate) fn record_acknowledged(&self, sent: Moment, ttl: Span) {
+        self.change(|last_contact| {
+            last_contact.acknowledged = last_contact.acknowledged.max(sent);
+            last_contact.until = last_contact.until.max(sent.after(ttl));
         });
     }
 
     /// Records that a request for the assignment, sent at `sent`, was answered.
-    pub(crate) fn note_confirmed(&self, sent: Moment) {
-        self.change(|heard| heard.confirmed = heard.confirmed.max(Some(sent)));
+    pub(crate) fn record_confirmed(&self, sent: Moment) {
+        self.change(|last_contact| last_contact.confirmed = last_contact.confirmed.max(Some(sent)));
     }
 
     /// Records whether the cluster has removed this node.
-    pub(crate) fn note_removed(&self, is_removed: bool) {
-        self.known().is_removed = is_removed;
+    pub(crate) fn record_removed(&self, is_removed: bool) {
+        self.state().is_removed = is_removed;
     }
 
     /// True while the cluster says that it has removed this node, so requests are not urgent.
     pub(crate) fn is_removed(&self) -> bool {
-        self.known().is_removed
+        self.state().is_removed
     }
 
     /// The time since the last acknowledged report was sent.
-    pub(crate) fn silence(&self, now: Moment) -> Span {
-        now.since(self.heard().acknowledged)
+    pub(crate) fn since_contact(&self, now: Moment) -> Span {
+        now.since(self.last_contact().acknowledged)
     }
 
     /// When pacemakers responded so far.
-    pub(crate) fn heard(&self) -> ContactTimes {
-        self.known().heard
+    pub(crate) fn last_contact(&self) -> ContactTimes {
+        self.state().last_contact
     }
 
     /// The state of the fence at `now`, according to this rule.
-    pub(crate) fn judge(&self, rule: &mut FenceRule, now: Moment) -> Fence {
-        let mut known = self.known();
-        known.fence = rule.judge(known.heard, now);
-        known.fence
+    pub(crate) fn evaluate(&self, rule: &mut FenceRule, now: Moment) -> Fence {
+        let mut state = self.state();
+        state.fence = rule.evaluate(state.last_contact, now);
+        state.fence
     }
 
     fn change(&self, change: impl FnOnce(&mut ContactTimes)) {
-        let mut known = self.known();
-        change(&mut known.heard);
-        if known.fence != Fence::Open {
-            self.heard_again.notify_one();
+        let mut state = self.state();
+        change(&mut state.last_contact);
+        if state.fence != Fence::Open {
+            self.reconnected.notify_one();
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, ContactState> {
+    fn state(&self) -> MutexGuard<'_, ContactState> {
         // Each update is a single assignment, so a panic elsewhere leaves the state consistent.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The node's TTL: that of the cluster (`said`), or else the configured one (`told`).
-pub(crate) fn node_ttl(said: Span, told: Span) -> Span {
-    if said == Span(0) { told } else { said }
+/// The node's TTL: that of the cluster (`cluster_ttl`), or else the configured one (`configured`).
+pub(crate) fn node_ttl(cluster_ttl: Span, configured: Span) -> Span {
+    if cluster_ttl == Span(0) {
+        configured
+    } else {
+        cluster_ttl
+    }
 }
 
 /// Decides whether exclusive instances may run. Pure: the time is an argument.
@@ -168,14 +172,15 @@ impl FenceRule {
     }
 
     /// The state of the fence at `now`.
-    pub(crate) fn judge(&mut self, heard: ContactTimes, now: Moment) -> Fence {
+    pub(crate) fn evaluate(&mut self, last_contact: ContactTimes, now: Moment) -> Fence {
         if !self.is_needed {
             return Fence::Open;
         }
-        self.fence = if now > heard.until {
+        self.fence = if now > last_contact.until {
             self.lost_at = now;
             Fence::Closed
-        } else if self.fence == Fence::Open || heard.confirmed.is_some_and(|at| at >= self.lost_at)
+        } else if self.fence == Fence::Open
+            || last_contact.confirmed.is_some_and(|at| at >= self.lost_at)
         {
             Fence::Open
         } else {
@@ -185,11 +190,11 @@ impl FenceRule {
     }
 
     /// When the fence closes unless a pacemaker responds.
-    pub(crate) fn deadline(&self, heard: ContactTimes) -> Option<Moment> {
+    pub(crate) fn deadline(&self, last_contact: ContactTimes) -> Option<Moment> {
         match self.fence {
             _ if !self.is_needed => None,
             Fence::Closed => None,
-            Fence::Open | Fence::Unconfirmed => Some(heard.until.after(Span(1))),
+            Fence::Open | Fence::Unconfirmed => Some(last_contact.until.after(Span(1))),
         }
     }
 }
@@ -199,7 +204,7 @@ mod tests {
     use super::*;
 
     /// The contact of a node with a TTL of three seconds.
-    fn heard(acknowledged: u64, confirmed: Option<u64>) -> ContactTimes {
+    fn last_contact(acknowledged: u64, confirmed: Option<u64>) -> ContactTimes {
         ContactTimes {
             until: Moment(acknowledged + 3000),
             acknowledged: Moment(acknowledged),
@@ -211,28 +216,40 @@ mod tests {
     fn a_node_that_is_cut_off_for_the_ttl_closes_and_opens_only_when_confirmed() {
         let mut rule = FenceRule::new(true);
 
-        assert_eq!(rule.judge(heard(0, None), Moment(10)), Fence::Unconfirmed);
-        assert_eq!(rule.judge(heard(0, Some(5)), Moment(20)), Fence::Open);
-        assert_eq!(rule.judge(heard(0, Some(5)), Moment(3000)), Fence::Open);
-        assert_eq!(rule.judge(heard(0, Some(5)), Moment(3001)), Fence::Closed);
+        assert_eq!(
+            rule.evaluate(last_contact(0, None), Moment(10)),
+            Fence::Unconfirmed
+        );
+        assert_eq!(
+            rule.evaluate(last_contact(0, Some(5)), Moment(20)),
+            Fence::Open
+        );
+        assert_eq!(
+            rule.evaluate(last_contact(0, Some(5)), Moment(3000)),
+            Fence::Open
+        );
+        assert_eq!(
+            rule.evaluate(last_contact(0, Some(5)), Moment(3001)),
+            Fence::Closed
+        );
 
         // A pacemaker responds again, but the assignment may be outdated.
-        let again = heard(3900, Some(5));
-        assert_eq!(rule.judge(again, Moment(4000)), Fence::Unconfirmed);
-        let confirmed = heard(3900, Some(4000));
-        assert_eq!(rule.judge(confirmed, Moment(4001)), Fence::Open);
+        let reconnected = last_contact(3900, Some(5));
+        assert_eq!(rule.evaluate(reconnected, Moment(4000)), Fence::Unconfirmed);
+        let confirmed = last_contact(3900, Some(4000));
+        assert_eq!(rule.evaluate(confirmed, Moment(4001)), Fence::Open);
     }
 
     #[test]
     fn the_deadline_is_the_first_moment_of_a_closed_fence() {
         let mut rule = FenceRule::new(true);
-        let heard = heard(100, Some(100));
-        assert_eq!(rule.judge(heard, Moment(200)), Fence::Open);
+        let heard = last_contact(100, Some(100));
+        assert_eq!(rule.evaluate(heard, Moment(200)), Fence::Open);
 
         let deadline = rule.deadline(heard).unwrap();
 
-        assert_eq!(rule.judge(heard, Moment(deadline.0 - 1)), Fence::Open);
-        assert_eq!(rule.judge(heard, deadline), Fence::Closed);
+        assert_eq!(rule.evaluate(heard, Moment(deadline.0 - 1)), Fence::Open);
+        assert_eq!(rule.evaluate(heard, deadline), Fence::Closed);
     }
 
     #[test]
@@ -240,7 +257,7 @@ mod tests {
         let mut rule = FenceRule::new(false);
 
         assert_eq!(
-            rule.judge(ContactTimes::default(), Moment(u64::MAX)),
+            rule.evaluate(ContactTimes::default(), Moment(u64::MAX)),
             Fence::Open
         );
         assert_eq!(rule.deadline(ContactTimes::default()), None);
@@ -251,20 +268,23 @@ mod tests {
         let contact = Contact::new(Moment(3000));
         let mut rule = FenceRule::new(true);
         let is_woken = async || {
-            let woken = contact.heard_again.notified();
+            let woken = contact.reconnected.notified();
             tokio::time::timeout(Duration::ZERO, woken).await.is_ok()
         };
 
-        assert_eq!(contact.judge(&mut rule, Moment(4000)), Fence::Closed);
-        contact.note_acknowledged(Moment(4100), Span(3000));
+        assert_eq!(contact.evaluate(&mut rule, Moment(4000)), Fence::Closed);
+        contact.record_acknowledged(Moment(4100), Span(3000));
         assert!(is_woken().await);
 
-        assert_eq!(contact.judge(&mut rule, Moment(4200)), Fence::Unconfirmed);
-        contact.note_confirmed(Moment(4300));
+        assert_eq!(
+            contact.evaluate(&mut rule, Moment(4200)),
+            Fence::Unconfirmed
+        );
+        contact.record_confirmed(Moment(4300));
         assert!(is_woken().await);
 
-        assert_eq!(contact.judge(&mut rule, Moment(4400)), Fence::Open);
-        contact.note_acknowledged(Moment(4500), Span(3000));
+        assert_eq!(contact.evaluate(&mut rule, Moment(4400)), Fence::Open);
+        contact.record_acknowledged(Moment(4500), Span(3000));
         assert!(!is_woken().await);
     }
 }

@@ -17,8 +17,8 @@ use pacemaker_client::{DiskKey, Removal};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::contact::{PacemakerContext, REMOVED_PAUSE};
-use super::stored_assignment::KeptAssignment;
+use super::contact::{PacemakerContext, REMOVED_DELAY};
+use super::stored_assignment::AssignmentStore;
 use crate::crash_point::CrashPoint;
 
 /// The pauses after failed requests. A restarted pacemaker is noticed within a second.
@@ -27,7 +27,7 @@ const WATCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 /// Follows the assignment until the heart shuts down.
 #[derive(Debug)]
 pub(crate) struct Follower {
-    pub(crate) talking: PacemakerContext,
+    pub(crate) context: PacemakerContext,
     /// The newest assignment. This is a state, not a queue, so the main loop may skip older ones.
     pub(crate) newest: watch::Sender<Option<Arc<Assignment>>>,
     /// The key that encrypts the stored assignment.
@@ -40,45 +40,45 @@ impl Follower {
         let mut backoff = WATCH_BACKOFF;
         // The first request returns immediately: it confirms the current assignment.
         let mut is_confirmed = false;
-        let held = self.newest.borrow().clone();
-        let path = self.talking.directories.assignment();
-        let mut kept = KeptAssignment::new(path, Arc::clone(&self.key), held);
+        let current = self.newest.borrow().clone();
+        let path = self.context.directories.assignment();
+        let mut store = AssignmentStore::new(path, Arc::clone(&self.key), current);
         let mut removal = Removal::default();
         loop {
             let after = if is_confirmed {
-                self.held()
+                self.generation()
             } else {
                 Generation(0)
             };
-            let sent = self.talking.clock.now();
+            let sent = self.context.clock.now();
             let answer = tokio::select! {
-                () = self.talking.shutdown.cancelled() => return,
-                answer = self.ask(after, is_confirmed, &mut kept) => answer,
+                () = self.context.shutdown.cancelled() => return,
+                answer = self.poll(after, is_confirmed, &mut store) => answer,
             };
             let Some(answer) = answer else {
                 is_confirmed = false;
                 continue;
             };
-            if removal.is_believed(&answer, Instant::now().into_std()) {
-                self.leave(&mut kept).await;
+            if removal.is_confirmed(&answer, Instant::now().into_std()) {
+                self.clear_assignment(&mut store).await;
             }
-            let trouble = match answer {
+            let problem = match answer {
                 Ok(None) => None,
                 Ok(Some(assignment)) => self
-                    .take(assignment, &mut kept)
+                    .apply(assignment, &mut store)
                     .await
                     .err()
                     .map(|refusal| refusal.to_string()),
                 Err(error) => Some(error_chain(&error)),
             };
-            match trouble {
+            match problem {
                 None => {
                     // If asked for a newer assignment, a pacemaker that lags behind answers from its own state. Only a
                     // request from generation zero returns the newest assignment that has been acknowledged anywhere.
                     if after == Generation(0) {
-                        self.talking.contact.note_confirmed(sent);
+                        self.context.contact.record_confirmed(sent);
                     }
-                    self.talking.contact.note_removed(false);
+                    self.context.contact.record_removed(false);
                     is_confirmed = true;
                     backoff.reset();
                 }
@@ -90,13 +90,13 @@ impl Follower {
                         );
                     }
                     is_confirmed = false;
-                    let is_removed = removal.is_said() && self.talking.contact.is_removed();
-                    let pause = if is_removed {
-                        REMOVED_PAUSE
+                    let is_removed = removal.is_reported() && self.context.contact.is_removed();
+                    let delay = if is_removed {
+                        REMOVED_DELAY
                     } else {
                         backoff.next_wait()
                     };
-                    if tokio::time::timeout(pause, self.talking.shutdown.cancelled())
+                    if tokio::time::timeout(delay, self.context.shutdown.cancelled())
                         .await
                         .is_ok()
                     {
@@ -109,36 +109,40 @@ impl Follower {
 
     /// Requests a newer assignment, and stores the current one meanwhile. `None` if the current one must be confirmed
     /// first.
-    async fn ask(
+    async fn poll(
         &self,
         after: Generation,
         is_confirmed: bool,
-        kept: &mut KeptAssignment,
+        store: &mut AssignmentStore,
     ) -> Option<Result<Option<Assignment>, pacemaker_client::Error>> {
-        let PacemakerContext { client, node, .. } = &self.talking;
+        let PacemakerContext { client, node, .. } = &self.context;
         let mut watch = std::pin::pin!(client.watch_assignment(*node, after));
         loop {
             tokio::select! {
-                () = self.talking.contact.confirm.notified(), if is_confirmed => return None,
-                () = kept.due() => kept.store().await,
+                () = self.context.contact.confirm.notified(), if is_confirmed => return None,
+                () = store.due() => store.store().await,
                 answer = &mut watch => return Some(answer),
             }
         }
     }
 
-    fn held(&self) -> Generation {
+    fn generation(&self) -> Generation {
         self.newest
             .borrow()
             .as_ref()
-            .map_or(Generation(0), |held| held.generation)
+            .map_or(Generation(0), |current| current.generation)
     }
 
     /// Applies a newer assignment, or one of the same generation with a later term.
-    async fn take(&self, assignment: Assignment, kept: &mut KeptAssignment) -> Result<(), Refusal> {
-        let verdict = judge(
+    async fn apply(
+        &self,
+        assignment: Assignment,
+        store: &mut AssignmentStore,
+    ) -> Result<(), Refusal> {
+        let verdict = evaluate(
             &assignment,
-            self.talking.node,
-            &self.talking.cluster,
+            self.context.node,
+            &self.context.cluster,
             self.newest.borrow().as_deref(),
         );
         if verdict? == Verdict::Known {
@@ -147,33 +151,33 @@ impl Follower {
         let assignment = Arc::new(assignment);
         // If this fails, the assignment is applied anyway: a full disk must not prevent applications from being
         // stopped.
-        kept.write(&assignment).await;
-        self.talking.crash.at(CrashPoint::AfterAssignment);
+        store.write(&assignment).await;
+        self.context.crash.at(CrashPoint::AfterAssignment);
         self.newest.send_replace(Some(assignment));
         Ok(())
     }
 
     /// Empties the assignment, because the cluster has removed this node.
-    async fn leave(&self, kept: &mut KeptAssignment) {
-        self.talking.contact.note_removed(true);
-        let held = self.newest.borrow().clone();
-        let Some(held) = held.filter(|held| !is_empty(held)) else {
+    async fn clear_assignment(&self, store: &mut AssignmentStore) {
+        self.context.contact.record_removed(true);
+        let current = self.newest.borrow().clone();
+        let Some(current) = current.filter(|current| !is_empty(current)) else {
             return;
         };
         tracing::error!(
-            instances = held.instances.len(),
+            instances = current.instances.len(),
             "this node was removed from its cluster: stopping all its instances"
         );
-        let nothing = Arc::new(Assignment {
+        let empty = Arc::new(Assignment {
             instances: Vec::new(),
             builds: Vec::new(),
             log_drains: Vec::new(),
-            ..(*held).clone()
+            ..(*current).clone()
         });
-        kept.write(&nothing).await;
-        self.newest.send_replace(Some(nothing));
+        store.write(&empty).await;
+        self.newest.send_replace(Some(empty));
         // No pacemaker may ever send this again.
-        kept.store().await;
+        store.store().await;
     }
 }
 
@@ -200,17 +204,17 @@ enum Refusal {
     OtherNode(NodeId),
     /// The cluster was created again, or the node uses the addresses of another cluster.
     #[error(
-        "refused the assignment of cluster {found}: this node belongs to cluster {own}; give it the addresses of its own pacemakers, or let it join the other cluster with a new data directory"
+        "refused the assignment of cluster {found}: this node belongs to cluster {own_cluster}; give it the addresses of its own pacemakers, or let it join the other cluster with a new data directory"
     )]
     OtherCluster {
         /// This node's cluster.
-        own: String,
+        own_cluster: String,
         /// The assignment's cluster.
         found: String,
     },
     /// The leader that created it was replaced, or the pacemaker that sent it lags behind.
     #[error(
-        "refused an assignment of term {term}, generation {generation}: older than the current one of term {held_term}, generation {held_generation}"
+        "refused an assignment of term {term}, generation {generation}: older than the current one of term {current_term}, generation {current_generation}"
     )]
     Older {
         /// Its term.
@@ -218,47 +222,47 @@ enum Refusal {
         /// Its generation.
         generation: Generation,
         /// The highest term seen.
-        held_term: u64,
+        current_term: u64,
         /// The highest generation seen.
-        held_generation: Generation,
+        current_generation: Generation,
     },
 }
 
 /// Decides what to do with an assignment. Within a cluster, a generation always has the same content.
-fn judge(
+fn evaluate(
     assignment: &Assignment,
     node: NodeId,
     cluster: &str,
-    held: Option<&Assignment>,
+    current: Option<&Assignment>,
 ) -> Result<Verdict, Refusal> {
     if assignment.node != node {
         return Err(Refusal::OtherNode(assignment.node));
     }
-    let own = match (cluster, held) {
-        ("", Some(held)) => held.cluster.as_str(),
-        (told, _) => told,
+    let own_cluster = match (cluster, current) {
+        ("", Some(current)) => current.cluster.as_str(),
+        (event, _) => event,
     };
-    if is_other_cluster(own, &assignment.cluster) {
+    if is_other_cluster(own_cluster, &assignment.cluster) {
         return Err(Refusal::OtherCluster {
-            own: own.to_owned(),
+            own_cluster: own_cluster.to_owned(),
             found: assignment.cluster.clone(),
         });
     }
-    let Some(held) = held else {
+    let Some(current) = current else {
         return Ok(Verdict::News);
     };
-    if assignment.term < held.term || assignment.generation < held.generation {
+    if assignment.term < current.term || assignment.generation < current.generation {
         return Err(Refusal::Older {
             term: assignment.term,
             generation: assignment.generation,
-            held_term: held.term,
-            held_generation: held.generation,
+            current_term: current.term,
+            current_generation: current.generation,
         });
     }
-    let is_known = (assignment.term, assignment.generation) == (held.term, held.generation)
-        && assignment.cluster == held.cluster
+    let is_known = (assignment.term, assignment.generation) == (current.term, current.generation)
+        && assignment.cluster == current.cluster
         // An older `pm` stored this generation without them.
-        && assignment.log_drains.len() == held.log_drains.len();
+        && assignment.log_drains.len() == current.log_drains.len();
     Ok(if is_known {
         Verdict::Known
     } else {
@@ -274,23 +278,23 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    fn judged(term: u64, generation: u64) -> Result<Verdict, Refusal> {
-        let mut held = samples::assignment(Vec::new());
-        (held.term, held.generation) = (5, Generation(10));
-        let mut next = held.clone();
+    fn verdict_for(term: u64, generation: u64) -> Result<Verdict, Refusal> {
+        let mut current = samples::assignment(Vec::new());
+        (current.term, current.generation) = (5, Generation(10));
+        let mut next = current.clone();
         (next.term, next.generation) = (term, Generation(generation));
-        judge(&next, NodeId(1), "", Some(&held))
+        evaluate(&next, NodeId(1), "", Some(&current))
     }
 
     #[test]
     fn only_newer_assignments_of_a_current_term_are_obeyed() {
-        assert_eq!(judged(5, 11), Ok(Verdict::News));
-        assert_eq!(judged(6, 11), Ok(Verdict::News));
-        assert_eq!(judged(6, 10), Ok(Verdict::News));
-        assert_eq!(judged(5, 10), Ok(Verdict::Known));
+        assert_eq!(verdict_for(5, 11), Ok(Verdict::News));
+        assert_eq!(verdict_for(6, 11), Ok(Verdict::News));
+        assert_eq!(verdict_for(6, 10), Ok(Verdict::News));
+        assert_eq!(verdict_for(5, 10), Ok(Verdict::Known));
         for (term, generation) in [(5, 9), (4, 11), (4, 10), (6, 9)] {
             assert!(matches!(
-                judged(term, generation),
+                verdict_for(term, generation),
                 Err(Refusal::Older { .. })
             ));
         }
@@ -299,7 +303,7 @@ mod tests {
     #[test]
     fn an_assignment_of_another_node_is_refused() {
         assert_eq!(
-            judge(&samples::assignment(Vec::new()), NodeId(2), "", None),
+            evaluate(&samples::assignment(Vec::new()), NodeId(2), "", None),
             Err(Refusal::OtherNode(NodeId(1)))
         );
     }
@@ -311,19 +315,22 @@ mod tests {
             generation: Generation(99),
             ..samples::assignment(Vec::new())
         };
-        let other = |own: &str| {
+        let other = |own_cluster: &str| {
             Err(Refusal::OtherCluster {
-                own: own.to_owned(),
+                own_cluster: own_cluster.to_owned(),
                 found: "b".to_owned(),
             })
         };
 
-        assert_eq!(judge(&of("b"), NodeId(1), "a", None), other("a"));
-        assert_eq!(judge(&of("b"), NodeId(1), "", Some(&of("a"))), other("a"));
-        assert_eq!(judge(&of(""), NodeId(1), "a", None), Ok(Verdict::News));
+        assert_eq!(evaluate(&of("b"), NodeId(1), "a", None), other("a"));
+        assert_eq!(
+            evaluate(&of("b"), NodeId(1), "", Some(&of("a"))),
+            other("a")
+        );
+        assert_eq!(evaluate(&of(""), NodeId(1), "a", None), Ok(Verdict::News));
         // The first cluster that an assignment names is accepted.
         assert_eq!(
-            judge(&of("b"), NodeId(1), "", Some(&of(""))),
+            evaluate(&of("b"), NodeId(1), "", Some(&of(""))),
             Ok(Verdict::News)
         );
     }

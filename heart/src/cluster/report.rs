@@ -19,7 +19,7 @@ use host::error_chain;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use super::contact::{PacemakerContext, REMOVED_PAUSE, node_ttl};
+use super::contact::{PacemakerContext, REMOVED_DELAY, node_ttl};
 use super::follow::Assignments;
 use crate::crash_point::CrashPoint;
 use crate::instances::keep_lease::LeaseKeeper;
@@ -32,12 +32,12 @@ use crate::runtimes::server::watch_programs;
 /// How long to wait for the acknowledgment of a report before posting a newer one. This lets the client try each of
 /// five pacemakers for a second. With less time, it would always start with the same ones, and never reach the one
 /// that responds.
-const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(6);
+const ACK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Posts reports until the heart shuts down.
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    pub(crate) talking: PacemakerContext,
+    pub(crate) context: PacemakerContext,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) snapshot: watch::Receiver<Snapshot>,
     /// The TTL until an assignment contains it.
@@ -55,12 +55,12 @@ pub(crate) struct Reporter {
 }
 
 /// Logs that reports have begun to fail, or work again.
-fn log_change(outcome: &Result<(), String>, was_heard: bool) {
+fn log_change(outcome: &Result<(), String>, was_acked: bool) {
     match outcome {
-        Err(reason) if was_heard => {
+        Err(reason) if was_acked => {
             tracing::warn!(reason, "could not report to any pacemaker: retrying");
         }
-        Ok(()) if !was_heard => tracing::info!("reporting to a pacemaker works again"),
+        Ok(()) if !was_acked => tracing::info!("reporting to a pacemaker works again"),
         Ok(()) | Err(_) => {}
     }
 }
@@ -70,19 +70,19 @@ impl Reporter {
     pub(crate) async fn run(mut self) {
         let incarnation = getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()));
         let mut sequence = 0;
-        let mut beat = tokio::time::interval(REPORT_INTERVAL.duration());
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut is_heard = true;
+        let mut ticker = tokio::time::interval(REPORT_INTERVAL.duration());
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut is_acked = true;
         let mut overloads = overload::Overloads::default();
-        let missing = watch_programs(self.assignments.clone(), self.talking.directories.clone());
+        let missing = watch_programs(self.assignments.clone(), self.context.directories.clone());
         loop {
             tokio::select! {
-                () = self.talking.shutdown.cancelled() => return,
-                _ = beat.tick() => {}
+                () = self.context.shutdown.cancelled() => return,
+                _ = ticker.tick() => {}
                 // Where an instance has written, which `pm deploy` shows at its end.
-                Ok(()) = self.usages.changed(), if is_heard => {}
+                Ok(()) = self.usages.changed(), if is_acked => {}
                 // If no pacemaker responds, changes wait for the next interval.
-                changed = self.snapshot.changed(), if is_heard => if changed.is_err() {
+                changed = self.snapshot.changed(), if is_acked => if changed.is_err() {
                     return;
                 },
             }
@@ -96,40 +96,40 @@ impl Reporter {
                 instance.usage = usages.get(&instance.id).cloned();
             }
             if snapshot.instances.iter().any(|one| one.pid.is_some()) {
-                self.talking.crash.at(CrashPoint::BeforeReport);
+                self.context.crash.at(CrashPoint::BeforeReport);
             }
             let report = Report {
-                cluster: match self.talking.cluster.as_str() {
+                cluster: match self.context.cluster.as_str() {
                     "" => snapshot.cluster,
-                    told => told.to_owned(),
+                    reported => reported.to_owned(),
                 },
-                node: self.talking.node,
+                node: self.context.node,
                 heart: Some(HeartReport {
                     incarnation,
                     sequence,
                     assignment: snapshot.assignment,
-                    overloaded: overloads.look(&snapshot.instances),
+                    overloaded: overloads.check(&snapshot.instances),
                     instances: snapshot.instances,
                     builds: snapshot.builds,
-                    load: load::read(self.talking.directories.root()),
+                    load: load::read(self.context.directories.root()),
                     isolation: Some(self.isolation.clone()),
                     missing_programs: missing.borrow().clone(),
                     log_drains: self.log_drains.borrow().clone(),
-                    protocol: ProtocolVersion::THIS,
+                    protocol: ProtocolVersion::CURRENT,
                 }),
                 router: None,
             };
             let ttl = node_ttl(snapshot.node_ttl, self.node_ttl);
-            let shutdown = self.talking.shutdown.clone();
+            let shutdown = self.context.shutdown.clone();
             let outcome = tokio::select! {
                 () = shutdown.cancelled() => return,
                 outcome = self.post(&report, ttl) => outcome,
             };
-            log_change(&outcome, is_heard);
-            is_heard = outcome.is_ok();
-            if self.talking.contact.is_removed() {
-                let pause = tokio::time::timeout(REMOVED_PAUSE, shutdown.cancelled());
-                if pause.await.is_ok() {
+            log_change(&outcome, is_acked);
+            is_acked = outcome.is_ok();
+            if self.context.contact.is_removed() {
+                let delay = tokio::time::timeout(REMOVED_DELAY, shutdown.cancelled());
+                if delay.await.is_ok() {
                     return;
                 }
             }
@@ -138,23 +138,22 @@ impl Reporter {
 
     /// Posts a report. An error says why it was not acknowledged.
     async fn post(&mut self, report: &Report, ttl: Span) -> Result<(), String> {
-        let sent = self.talking.clock.now();
-        let posted =
-            tokio::time::timeout(ACKNOWLEDGED_WITHIN, self.talking.client.report(report)).await;
+        let sent = self.context.clock.now();
+        let posted = tokio::time::timeout(ACK_TIMEOUT, self.context.client.report(report)).await;
         let reason = match posted {
             Ok(Ok(_)) => {
                 let until = sent.after(ttl);
                 // Extend the lease first, because the main loop may start exclusive instances as soon as it knows.
                 if let Some(lease) = &mut self.lease {
-                    lease.extend(self.talking.clock.boot_time(until)).await;
+                    lease.extend(self.context.clock.boot_time(until)).await;
                 }
-                self.talking.contact.note_acknowledged(sent, ttl);
+                self.context.contact.record_acknowledged(sent, ttl);
                 return Ok(());
             }
             Ok(Err(error)) => error_chain(&error),
-            Err(_) => format!("not acknowledged within {}s", ACKNOWLEDGED_WITHIN.as_secs()),
+            Err(_) => format!("not acknowledged within {}s", ACK_TIMEOUT.as_secs()),
         };
-        self.metrics.note_report_failure();
+        self.metrics.record_report_failure();
         Err(reason)
     }
 }

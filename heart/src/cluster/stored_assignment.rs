@@ -26,10 +26,10 @@ const STORE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration
 
 /// Keeps the newest assignment on disk.
 #[derive(Debug)]
-pub(crate) struct KeptAssignment {
+pub(crate) struct AssignmentStore {
     path: PathBuf,
     key: Arc<DiskKey>,
-    unstored: Option<UnsyncedAssignment>,
+    unsynced: Option<UnsyncedAssignment>,
 }
 
 /// The newest assignment, which would not survive a power cut yet.
@@ -44,10 +44,10 @@ struct UnsyncedAssignment {
     backoff: Backoff,
 }
 
-impl KeptAssignment {
+impl AssignmentStore {
     /// Starts with the assignment that was [loaded](load), which the last heart may not have flushed.
     pub(crate) fn new(path: PathBuf, key: Arc<DiskKey>, loaded: Option<Arc<Assignment>>) -> Self {
-        let unstored = loaded.map(|assignment| UnsyncedAssignment {
+        let unsynced = loaded.map(|assignment| UnsyncedAssignment {
             assignment,
             is_written: false,
             at: Instant::now() + SYNC_AFTER,
@@ -56,19 +56,19 @@ impl KeptAssignment {
         Self {
             path,
             key,
-            unstored,
+            unsynced,
         }
     }
 
     /// Writes an assignment where the next heart finds it. With an older one, that heart would remove instances that
     /// only this one has. If the write fails, it is repeated later.
     pub(crate) async fn write(&mut self, assignment: &Arc<Assignment>) {
-        let written = self.on_disk(assignment, write_early).await;
+        let written = self.on_disk(assignment, write_unsynced).await;
         if let Err(error) = &written {
             tracing::error!(%error, "could not write the assignment to disk: retrying");
         }
-        let planned = self.unstored.take();
-        self.unstored = Some(UnsyncedAssignment {
+        let planned = self.unsynced.take();
+        self.unsynced = Some(UnsyncedAssignment {
             assignment: Arc::clone(assignment),
             is_written: written.is_ok(),
             at: planned
@@ -80,29 +80,29 @@ impl KeptAssignment {
 
     /// Resolves when it is time to [store](Self::store); never if everything is stored.
     pub(crate) async fn due(&self) {
-        match &self.unstored {
-            Some(unstored) => tokio::time::sleep_until(unstored.at).await,
+        match &self.unsynced {
+            Some(unsynced) => tokio::time::sleep_until(unsynced.at).await,
             None => std::future::pending().await,
         }
     }
 
     /// Flushes the newest assignment, so that it survives a power cut, or schedules another attempt.
     pub(crate) async fn store(&mut self) {
-        let Some(mut unstored) = self.unstored.take() else {
+        let Some(mut unsynced) = self.unsynced.take() else {
             return;
         };
-        let store = if unstored.is_written {
+        let store = if unsynced.is_written {
             promote
         } else {
-            store_anew
+            rewrite
         };
-        let Err(error) = self.on_disk(&unstored.assignment, store).await else {
+        let Err(error) = self.on_disk(&unsynced.assignment, store).await else {
             return;
         };
         tracing::error!(%error, "could not flush the assignment to disk: retrying");
-        unstored.is_written = false;
-        unstored.at = Instant::now() + unstored.backoff.next_wait();
-        self.unstored = Some(unstored);
+        unsynced.is_written = false;
+        unsynced.at = Instant::now() + unsynced.backoff.next_wait();
+        self.unsynced = Some(unsynced);
     }
 
     async fn on_disk(
@@ -129,21 +129,21 @@ pub(crate) fn load(
 ) -> io::Result<Option<Assignment>> {
     let read = |path: &Path| Ok::<_, io::Error>(read(path, key)?.filter(&is_ours));
     // After a power cut, it may be incomplete.
-    let early = read(&early(path)).unwrap_or_else(|error| {
+    let unsynced = read(&unsynced_path(path)).unwrap_or_else(|error| {
         tracing::warn!(%error, "could not read the newest assignment: continuing with the previous one");
         None
     });
     let stored = match read(path) {
-        Err(error) if early.is_some() => {
+        Err(error) if unsynced.is_some() => {
             tracing::warn!(%error, "could not read the previous assignment: continuing with the newest one");
             None
         }
         stored => stored?,
     };
     let age = |assignment: &Assignment| (assignment.term, assignment.generation);
-    Ok(match (stored, early) {
-        (Some(stored), Some(early)) if age(&early) < age(&stored) => Some(stored),
-        (stored, early) => early.or(stored),
+    Ok(match (stored, unsynced) {
+        (Some(stored), Some(unsynced)) if age(&unsynced) < age(&stored) => Some(stored),
+        (stored, unsynced) => unsynced.or(stored),
     })
 }
 
@@ -156,17 +156,17 @@ fn read(path: &Path, key: &DiskKey) -> io::Result<Option<Assignment>> {
 }
 
 /// The path of an assignment that has not been flushed.
-fn early(path: &Path) -> PathBuf {
+fn unsynced_path(path: &Path) -> PathBuf {
     path.with_extension("new.json")
 }
 
 /// Writes an assignment, which contains secrets, encrypted. A power cut may still lose it.
-fn write_early(path: &Path, key: &DiskKey, assignment: &Assignment) -> io::Result<()> {
+fn write_unsynced(path: &Path, key: &DiskKey, assignment: &Assignment) -> io::Result<()> {
     let partial = path.with_extension("partial");
     let sealed = seal(key, assignment)?;
     let written = create_private(&partial).and_then(|mut file| {
         file.write_all(&sealed)?;
-        fs::rename(&partial, early(path))
+        fs::rename(&partial, unsynced_path(path))
     });
     if written.is_err() {
         // The next attempt needs the space. An error here is ignored, because the first one matters.
@@ -179,19 +179,19 @@ fn seal(key: &DiskKey, assignment: &Assignment) -> io::Result<Vec<u8>> {
     key.seal(&serde_json::to_vec(assignment)?)
 }
 
-/// Flushes the file that [`write_early`] has written, and renames it to its final path.
+/// Flushes the file that [`write_unsynced`] has written, and renames it to its final path.
 fn promote(path: &Path, _: &DiskKey, _: &Assignment) -> io::Result<()> {
-    let early = early(path);
-    File::open(&early)?.sync_all()?;
-    fs::rename(early, path)?;
+    let unsynced = unsynced_path(path);
+    File::open(&unsynced)?.sync_all()?;
+    fs::rename(unsynced, path)?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 
 /// Writes an assignment to its final path, and flushes it.
-fn store_anew(path: &Path, key: &DiskKey, assignment: &Assignment) -> io::Result<()> {
+fn rewrite(path: &Path, key: &DiskKey, assignment: &Assignment) -> io::Result<()> {
     write_private(path, &seal(key, assignment)?)?;
     // What it contains is on the disk now, or is older.
-    remove_if_present(&early(path))?;
+    remove_if_present(&unsynced_path(path))?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 
@@ -231,21 +231,21 @@ mod tests {
     async fn the_assignment_that_was_written_last_counts() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
-        let mut kept = KeptAssignment::new(path.clone(), key(&path), None);
+        let mut store = AssignmentStore::new(path.clone(), key(&path), None);
         assert_eq!(loaded(&path), None);
 
-        kept.write(&of(1, "")).await;
+        store.write(&of(1, "")).await;
         assert_eq!(loaded(&path), Some(1));
-        assert!(is_private(&early(&path)));
-        kept.store().await;
+        assert!(is_private(&unsynced_path(&path)));
+        store.store().await;
         assert_eq!(loaded(&path), Some(1));
-        assert!(is_private(&path) && !early(&path).exists());
-        assert!(kept.unstored.is_none());
+        assert!(is_private(&path) && !unsynced_path(&path).exists());
+        assert!(store.unsynced.is_none());
 
-        kept.write(&of(2, "")).await;
+        store.write(&of(2, "")).await;
         assert_eq!(loaded(&path), Some(2));
         // What a power cut may leave behind.
-        fs::write(early(&path), "").unwrap();
+        fs::write(unsynced_path(&path), "").unwrap();
         assert_eq!(loaded(&path), Some(1));
     }
 
@@ -253,8 +253,8 @@ mod tests {
     async fn what_the_disk_did_not_take_is_stored_later() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
-        let mut kept = KeptAssignment::new(path.clone(), key(&path), None);
-        kept.write(&of(1, "")).await;
+        let mut store = AssignmentStore::new(path.clone(), key(&path), None);
+        store.write(&of(1, "")).await;
         // Directories with these names prevent both writes.
         let partial = format!("assignment.json.{}.partial", std::process::id());
         let obstacles = ["assignment.partial", &partial].map(|name| directory.path().join(name));
@@ -262,33 +262,33 @@ mod tests {
             fs::create_dir(obstacle).unwrap();
         }
 
-        kept.write(&of(2, "")).await;
+        store.write(&of(2, "")).await;
         for _ in 0..3 {
-            kept.store().await;
+            store.store().await;
         }
         assert_eq!(loaded(&path), Some(1));
         for obstacle in &obstacles {
             fs::remove_dir(obstacle).unwrap();
         }
-        kept.store().await;
+        store.store().await;
 
         assert_eq!(loaded(&path), Some(2));
-        assert!(!early(&path).exists());
+        assert!(!unsynced_path(&path).exists());
     }
 
     #[tokio::test]
     async fn what_the_last_heart_did_not_sync_is_synced() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
-        let mut first = KeptAssignment::new(path.clone(), key(&path), None);
+        let mut first = AssignmentStore::new(path.clone(), key(&path), None);
         first.write(&of(1, "")).await;
         drop(first);
 
         let found = load(&path, &key(&path), |_| true).unwrap().map(Arc::new);
-        let mut next = KeptAssignment::new(path.clone(), key(&path), found);
+        let mut next = AssignmentStore::new(path.clone(), key(&path), found);
         next.store().await;
 
-        assert!(path.exists() && !early(&path).exists());
+        assert!(path.exists() && !unsynced_path(&path).exists());
         assert_eq!(loaded(&path), Some(1));
     }
 
@@ -296,11 +296,11 @@ mod tests {
     async fn an_assignment_of_another_cluster_hides_none_of_ours() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
-        let mut kept = KeptAssignment::new(path.clone(), key(&path), None);
-        kept.write(&of(1_000, "other")).await;
-        kept.store().await;
+        let mut store = AssignmentStore::new(path.clone(), key(&path), None);
+        store.write(&of(1_000, "other")).await;
+        store.store().await;
 
-        kept.write(&of(3, "own")).await;
+        store.write(&of(3, "own")).await;
 
         let found = load(&path, &key(&path), |assignment| assignment.cluster == "own").unwrap();
         assert_eq!(found.as_ref(), Some(&*of(3, "own")));

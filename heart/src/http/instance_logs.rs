@@ -33,7 +33,7 @@ use crate::output::instance_logs;
 const ANSWER_MAX_BYTES: usize = 256 * 1024;
 
 /// The pauses between two looks for output while a reader waits: an idle reader costs five looks per second.
-const LOOK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
 
 /// The most readers that may wait for output at once; others get an immediate response.
 const FOLLOWERS_MAX: usize = 256;
@@ -70,10 +70,10 @@ pub(super) fn routes(directories: Directories) -> Router {
         .with_state(Arc::new(logs))
 }
 
-async fn search(State(state): State<Arc<Logs>>, Json(asked): Json<NodeLogSearch>) -> Body {
+async fn search(State(state): State<Arc<Logs>>, Json(request): Json<NodeLogSearch>) -> Body {
     Body::from_stream(logs::json_lines(move || {
-        let found = instance_logs::of_application(&state.directories, asked.application)?;
-        logs::search(found, &asked.search)
+        let found = instance_logs::for_application(&state.directories, request.application)?;
+        logs::search(found, &request.search)
     }))
 }
 
@@ -96,7 +96,7 @@ async fn instance_log(
     headers: HeaderMap,
 ) -> Response {
     let times = headers.get(LOG_TIMES);
-    query.times = times.and_then(|most| most.to_str().ok()?.parse().ok());
+    query.times = times.and_then(|max| max.to_str().ok()?.parse().ok());
     let permit = logs.followers.try_acquire().ok();
     let wait = if query.follow && permit.is_some() {
         Duration::from_secs(WATCH_SECONDS)
@@ -119,7 +119,7 @@ async fn instance_log(
 
 /// A part of a log.
 #[derive(Default)]
-struct Piece {
+struct LogPart {
     chunk: Chunk,
     times: LogTimes,
     /// True if it reaches the end of a removed instance's log.
@@ -132,63 +132,63 @@ async fn read(
     instance: InstanceId,
     mut query: LogQuery,
     wait: Duration,
-) -> io::Result<Option<Piece>> {
+) -> io::Result<Option<LogPart>> {
     let deadline = Instant::now() + wait;
-    let mut backoff = LOOK_BACKOFF;
+    let mut backoff = POLL_BACKOFF;
     loop {
         let directories = directories.clone();
-        let look = move || look(&directories, instance, query);
-        let Some(piece) = blocking(look).await? else {
+        let poll = move || read_once(&directories, instance, query);
+        let Some(part) = blocking(poll).await? else {
             return Ok(None);
         };
         let now = Instant::now();
-        if piece.is_end || !piece.chunk.bytes.is_empty() || now >= deadline {
-            return Ok(Some(piece));
+        if part.is_end || !part.chunk.bytes.is_empty() || now >= deadline {
+            return Ok(Some(part));
         }
-        query.after = Some(piece.chunk.next_offset);
+        query.after = Some(part.chunk.next_offset);
         tokio::time::sleep_until(deadline.min(now + backoff.next_wait())).await;
     }
 }
 
 /// Reads once. The log may move meanwhile, if its instance is being removed.
-fn look(
+fn read_once(
     directories: &Directories,
     instance: InstanceId,
     query: LogQuery,
-) -> io::Result<Option<Piece>> {
+) -> io::Result<Option<LogPart>> {
     let directory = directories.instance(instance);
     let live = directory.log();
     if live.is_dir() {
-        let piece = read_from(&live, query);
+        let part = read_from(&live, query);
         // If the log has just moved, it may have seemed empty.
         if live.is_dir() {
-            return piece.map(Some);
+            return part.map(Some);
         }
     }
-    if let Some(kept) = directories.kept_logs().find(instance) {
-        let mut piece = read_from(&kept, query)?;
-        piece.is_end = piece.chunk.next_offset >= logs::length(&kept)?;
-        return Ok(Some(piece));
+    if let Some(kept_log) = directories.kept_logs().find(instance) {
+        let mut part = read_from(&kept_log, query)?;
+        part.is_end = part.chunk.next_offset >= logs::length(&kept_log)?;
+        return Ok(Some(part));
     }
-    let mut nothing_yet = Piece::default();
-    nothing_yet.chunk.next_offset = query.after.unwrap_or(0);
-    Ok(directory.root().is_dir().then_some(nothing_yet))
+    let mut empty = LogPart::default();
+    empty.chunk.next_offset = query.after.unwrap_or(0);
+    Ok(directory.root().is_dir().then_some(empty))
 }
 
-fn read_from(directory: &Path, query: LogQuery) -> io::Result<Piece> {
+fn read_from(directory: &Path, query: LogQuery) -> io::Result<LogPart> {
     let after = match (query.after, query.tail) {
         (Some(after), _) => after,
         (None, Some(lines)) => logs::offset_of_last_lines(directory, lines)?,
         (None, None) => 0,
     };
-    let mut piece = Piece {
+    let mut part = LogPart {
         chunk: logs::read(directory, after, ANSWER_MAX_BYTES)?,
-        ..Piece::default()
+        ..LogPart::default()
     };
-    if let Some(most) = query.times.filter(|_| !piece.chunk.bytes.is_empty()) {
-        piece.times = logs::times_of_lines(directory, &mut piece.chunk, most.min(TIMES_MAX))?;
+    if let Some(max) = query.times.filter(|_| !part.chunk.bytes.is_empty()) {
+        part.times = logs::times_of_lines(directory, &mut part.chunk, max.min(TIMES_MAX))?;
     }
-    Ok(piece)
+    Ok(part)
 }
 
 /// Reads files on a thread that may block.
@@ -200,7 +200,7 @@ async fn blocking<T: Send + 'static>(
         .map_err(io::Error::other)?
 }
 
-impl IntoResponse for Piece {
+impl IntoResponse for LogPart {
     fn into_response(self) -> Response {
         let headers = [
             (

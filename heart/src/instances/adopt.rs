@@ -30,10 +30,10 @@ use crate::process::runs;
 use crate::process::shim::{self, ExitRecord, ProcessRecord, StoredSpecification};
 
 /// How long to wait for the record of a shim that a killed heart had just started. It normally takes a millisecond.
-const SHIM_BEGINS_WITHIN: Duration = Duration::from_millis(500);
+const SHIM_START_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The pause between two checks for that record.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Could not read an earlier heart's directory.
 #[derive(Debug, thiserror::Error)]
@@ -87,8 +87,8 @@ pub(crate) fn adopt(
     remove_builds(directories)?;
     let mut instances = BTreeMap::new();
     for (id, entry) in entries {
-        let held = adopt_instance(directories, id, entry, boot_id, can_use)?;
-        instances.insert(id, held);
+        let instance = adopt_instance(directories, id, entry, boot_id, can_use)?;
+        instances.insert(id, instance);
     }
     Ok(instances)
 }
@@ -104,7 +104,7 @@ fn adopt_instance(
     if entry.boot_id != boot_id {
         // No process survives a reboot, and its records may be incomplete on disk.
         for path in directory.runs() {
-            remove_or_leave(&path);
+            try_remove(&path);
         }
     }
     end_run(&directory.keep_run(), id);
@@ -112,7 +112,7 @@ fn adopt_instance(
     let found = find_run(&directory.run(), id).unwrap_or_else(|error| {
         // An instance with unreadable records must not prevent the adoption of others.
         tracing::error!(instance = %id, error = error_chain(&error), "could not adopt an instance");
-        unclear(&directory.run(), id)
+        handle_unknown_run(&directory.run(), id)
     });
     let has_passed = runs::has_passed(&directory.run());
     let is_lost = entry.boot_id != boot_id && !entry.is_synced;
@@ -150,22 +150,22 @@ fn adopt_instance(
         }
         EarlierRun::Ended => {
             let end = End::read(&directory.run());
-            entry.needs_startup |= end.was_asked && !entry.is_asleep;
-            (Condition::Idle, unwatched(end, &entry))
+            entry.needs_startup |= end.stop_requested && !entry.is_asleep;
+            (Condition::Idle, record_missed_exit(end, &entry))
         }
         EarlierRun::Nothing => (Condition::Idle, None),
     };
-    let is_over = condition == Condition::Idle;
-    let mut held = LocalInstance::idle(entry);
-    held.condition = condition;
+    let has_ended = condition == Condition::Idle;
+    let mut local = LocalInstance::idle(entry);
+    local.condition = condition;
     if failure.is_some() {
-        held.entry.failure = failure;
+        local.entry.failure = failure;
     }
-    if is_over && held.entry.failure.is_some() {
-        let delay = delay_before_restart(held.entry.restarts, has_passed);
-        held.retry_at = Some(Moment(0).after(delay));
+    if has_ended && local.entry.failure.is_some() {
+        let delay = delay_before_restart(local.entry.restarts, has_passed);
+        local.retry_at = Some(Moment(0).after(delay));
     }
-    Ok(held)
+    Ok(local)
 }
 
 /// True if the instance's process was started in another directory, which was then moved or copied here.
@@ -191,30 +191,30 @@ fn stop_moved(process: ProcessRecord, id: InstanceId, entry: &Entry) -> Conditio
 
 /// The failure of a run that ended without being asked to, after adding it to the log. None if the heart that saw the
 /// end has recorded it in the journal, or if the shim was killed too: in a power cut, nothing has crashed.
-fn unwatched(end: End, entry: &Entry) -> Option<Failure> {
-    if end.is_noted && entry.failure.is_some() {
+fn record_missed_exit(end: End, entry: &Entry) -> Option<Failure> {
+    if end.is_logged && entry.failure.is_some() {
         return None;
     }
     // An earlier release noticed ends without adding them to the log.
-    let may_be_known = end.was_asked || entry.failure.is_some();
-    let unwatched = if may_be_known {
+    let may_be_known = end.stop_requested || entry.failure.is_some();
+    let suffix = if may_be_known {
         ""
     } else {
         ", while the agent was not running"
     };
-    let ended = format!("the process {}{unwatched}", end.words);
-    end.note(&ended);
+    let ended = format!("the process {}{suffix}", end.description);
+    end.append_to_log(&ended);
     let mut failure = failure(FailureCode::Exited, ended);
     failure.output_tail = end.output_tail;
-    let has_crashed = !end.was_asked && !end.was_lost;
+    let has_crashed = !end.stop_requested && !end.was_lost;
     has_crashed.then_some(failure)
 }
 
 /// What to do with a run whose records are unreadable or that could not be ended: nothing may start while it may still
 /// be running.
-fn unclear(run_directory: &Path, id: InstanceId) -> EarlierRun {
+fn handle_unknown_run(run_directory: &Path, id: InstanceId) -> EarlierRun {
     let record = ProcessRecord::read(run_directory).ok().flatten();
-    match record.filter(|record| is_of_this_boot(&record.shim)) {
+    match record.filter(|record| is_from_this_boot(&record.shim)) {
         Some(process) => EarlierRun::Unclear(process),
         None => {
             if let Err(error) = kill(run_directory, id) {
@@ -228,7 +228,7 @@ fn unclear(run_directory: &Path, id: InstanceId) -> EarlierRun {
 /// Removes the instance's files, which may be incomplete.
 fn reset(directory: &WorkDirectory, entry: &mut Entry, boot_id: &str) {
     for path in directory.files() {
-        remove_or_leave(&path);
+        try_remove(&path);
     }
     entry.is_laid_out = false;
     entry.is_synced = false;
@@ -237,7 +237,7 @@ fn reset(directory: &WorkDirectory, entry: &mut Entry, boot_id: &str) {
 }
 
 /// Removes debris, or logs why it cannot.
-fn remove_or_leave(path: &Path) {
+fn try_remove(path: &Path) {
     if let Err(error) = remove_if_present(path) {
         tracing::error!(path = %path.display(), %error, "could not remove a file or directory of an earlier run");
     }
@@ -267,7 +267,7 @@ fn remove_strays(
             continue;
         }
         tracing::info!(directory = %path.display(), "removing an instance that is not in the journal");
-        remove_or_leave(&path);
+        try_remove(&path);
     }
     Ok(())
 }
@@ -316,7 +316,7 @@ fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
         path: run_directory.to_owned(),
         source,
     };
-    let begin = Instant::now();
+    let started = Instant::now();
     loop {
         let process = ProcessRecord::read(run_directory).map_err(read)?;
         let exit = ExitRecord::read(run_directory).map_err(read)?;
@@ -333,15 +333,15 @@ fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
         if !specification.exists() {
             return Ok(EarlierRun::Nothing);
         }
-        if begin.elapsed() > SHIM_BEGINS_WITHIN {
+        if started.elapsed() > SHIM_START_TIMEOUT {
             // If the shim starts later after all, it ends its process.
-            shim::call_off(run_directory, id).map_err(|source| Error::Kill {
+            shim::cancel(run_directory, id).map_err(|source| Error::Kill {
                 path: run_directory.to_owned(),
                 source,
             })?;
             return Ok(EarlierRun::Nothing);
         }
-        pause();
+        sleep();
     }
 }
 
@@ -356,14 +356,14 @@ fn lost_shim(
         path: run_directory.to_owned(),
         source,
     })?;
-    if exit.is_none() && is_of_this_boot(&process.shim) {
+    if exit.is_none() && is_from_this_boot(&process.shim) {
         kill(run_directory, id)?;
     }
     Ok(EarlierRun::Ended)
 }
 
-fn is_of_this_boot(shim: &ProcessIdentity) -> bool {
-    ProcessIdentity::current().is_ok_and(|own| own.boot_id == shim.boot_id)
+fn is_from_this_boot(shim: &ProcessIdentity) -> bool {
+    ProcessIdentity::current().is_ok_and(|identity| identity.boot_id == shim.boot_id)
 }
 
 fn kill(run_directory: &Path, id: InstanceId) -> Result<(), Error> {
@@ -377,8 +377,8 @@ fn kill(run_directory: &Path, id: InstanceId) -> Result<(), Error> {
     clippy::disallowed_methods,
     reason = "a shim that is not a child of this process can only be polled; nothing else runs yet"
 )]
-fn pause() {
-    std::thread::sleep(LOOK_EVERY);
+fn sleep() {
+    std::thread::sleep(POLL_INTERVAL);
 }
 
 #[cfg(test)]
@@ -417,30 +417,30 @@ mod tests {
 
     #[test]
     fn after_a_power_cut_only_what_is_known_to_be_on_disk_is_used() {
-        let (held, directory, _root) = adopted("another boot", false);
-        assert!(!held.entry.is_laid_out);
+        let (instance, directory, _root) = adopted("another boot", false);
+        assert!(!instance.entry.is_laid_out);
         assert!(!directory.code().exists());
 
-        let (held, directory, _root) = adopted("another boot", true);
-        assert!(held.entry.is_laid_out);
+        let (instance, directory, _root) = adopted("another boot", true);
+        assert!(instance.entry.is_laid_out);
         assert!(directory.code().exists());
-        assert_eq!(held.entry.boot_id, "this boot");
-        assert_eq!(held.entry.port, Some(20_000));
+        assert_eq!(instance.entry.boot_id, "this boot");
+        assert_eq!(instance.entry.port, Some(20_000));
         assert_eq!(
-            (held.condition, held.entry.failure),
+            (instance.condition, instance.entry.failure),
             (Condition::Idle, None)
         );
     }
 
     #[test]
     fn process_whose_records_were_lost_has_not_crashed() {
-        let (held, _, _root) = adopted("this boot", false);
+        let (instance, _, _root) = adopted("this boot", false);
 
         assert_eq!(
-            (held.condition, held.entry.failure),
+            (instance.condition, instance.entry.failure),
             (Condition::Idle, None)
         );
-        assert!(held.entry.is_laid_out);
+        assert!(instance.entry.is_laid_out);
     }
 
     #[test]
@@ -449,7 +449,11 @@ mod tests {
         let exit = r#"{"kind": "exited", "code": 1, "at": 1766252453000, "output_lost": 0}"#;
         fs::write(run.path().join("exit.json"), exit).unwrap();
         let mut entry = Entry::new(&samples::instance(1), "this boot");
-        let message = |entry: &Entry| unwatched(End::read(run.path()), entry).unwrap().message;
+        let message = |entry: &Entry| {
+            record_missed_exit(End::read(run.path()), entry)
+                .unwrap()
+                .message
+        };
         assert!(message(&entry).ends_with("while the agent was not running"));
 
         entry.failure = Some(failure(FailureCode::Exited, "the process exited"));
@@ -463,19 +467,19 @@ mod tests {
         let directories = Directories::new(root.path().to_owned());
         let directory = directories.instance(ONE);
         fs::create_dir_all(directory.run()).unwrap();
-        let own = ProcessIdentity::current().unwrap();
+        let identity = ProcessIdentity::current().unwrap();
         let process = ProcessRecord {
-            shim: own.clone(),
-            application: own.clone(),
+            shim: identity.clone(),
+            application: identity.clone(),
             output_pipe: 0,
         };
         let text = serde_json::to_vec(&process).unwrap();
         fs::write(directory.run().join("process.json"), text).unwrap();
         fs::write(directory.run().join("exit.json"), "").unwrap();
-        let entry = Entry::new(&samples::instance(1), &own.boot_id);
+        let entry = Entry::new(&samples::instance(1), &identity.boot_id);
 
         let entries = BTreeMap::from([(ONE, entry)]);
-        let instances = adopt(&directories, entries, &own.boot_id, &has_code).unwrap();
+        let instances = adopt(&directories, entries, &identity.boot_id, &has_code).unwrap();
 
         let condition = &instances[&ONE].condition;
         assert!(

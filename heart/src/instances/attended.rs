@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 use crate::failure::failure;
 
 /// How long a job waits for its caller, who requested it a moment ago.
-const COMES_WITHIN: Duration = Duration::from_secs(30);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many commands to remember. The oldest are forgotten first, if no job asks how they ended.
-const KNOWN_MAX: usize = 200;
+const COMMANDS_MAX: usize = 200;
 
 /// The commands that have callers, by job.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl AttendedCommands {
                     end: None,
                 },
             );
-            while known.len() > KNOWN_MAX {
+            while known.len() > COMMANDS_MAX {
                 known.pop_first();
             }
         });
@@ -61,16 +61,16 @@ impl AttendedCommands {
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
         let mut known = self.0.subscribe();
-        let comes = known.wait_for(|known| known.contains_key(&job));
-        let has_come = tokio::time::timeout(COMES_WITHIN, comes).await.is_ok();
-        if !has_come {
+        let arrival = known.wait_for(|known| known.contains_key(&job));
+        let has_arrived = tokio::time::timeout(ARRIVAL_TIMEOUT, arrival).await.is_ok();
+        if !has_arrived {
             let text = "its caller disconnected, or the agent restarted while it ran";
             return Err(failure(FailureCode::Exited, text));
         }
         let has_ended = |known: &BTreeMap<JobId, AttendedCommand>| {
             known.get(&job).is_none_or(|known| known.end.is_some())
         };
-        let is_over = tokio::select! {
+        let is_finished = tokio::select! {
             ended = known.wait_for(has_ended) => ended.is_ok(),
             () = cancelled.cancelled() => false,
         };
@@ -79,7 +79,7 @@ impl AttendedCommands {
         let Some(AttendedCommand { cancelled, end }) = last else {
             return Err(failure(FailureCode::Exited, "how it ended is unknown"));
         };
-        if !is_over {
+        if !is_finished {
             cancelled.cancel();
             return Err(failure(FailureCode::Aborted, "the command was canceled"));
         }

@@ -46,11 +46,11 @@ pub(crate) use launch::{Launch, OneOff};
 pub(crate) use supervise::{Stage, Supervision};
 
 /// Trees copied at once: the disk is the bottleneck, so more copies would only wait for each other.
-const COPIES_AT_ONCE: usize = 4;
+const COPIES_MAX: usize = 4;
 /// Processes started at once: each start takes a millisecond of one core.
-const SPAWNS_AT_ONCE: usize = 16;
+const SPAWNS_MAX: usize = 16;
 /// Trees deleted at once.
-const REMOVALS_AT_ONCE: usize = 4;
+const REMOVALS_MAX: usize = 4;
 
 /// Events that may wait for the main loop. If the queue is full, tasks wait.
 pub(crate) const EVENTS_MAX: usize = 1024;
@@ -88,7 +88,7 @@ pub(crate) struct Shared {
     /// The instances whose processes are being killed.
     kills: Mutex<BTreeSet<InstanceId>>,
     /// The instances whose processes were told to end, but are still running.
-    told_to_end: Mutex<BTreeSet<InstanceId>>,
+    stopping: Mutex<BTreeSet<InstanceId>>,
     copies: Semaphore,
     spawns: Semaphore,
     removals: Semaphore,
@@ -136,11 +136,11 @@ impl Executor {
             events,
             tasks: TaskTracker::new(),
             kills: Mutex::default(),
-            told_to_end: Mutex::default(),
-            copies: Semaphore::new(COPIES_AT_ONCE),
-            spawns: Semaphore::new(SPAWNS_AT_ONCE),
-            removals: Semaphore::new(REMOVALS_AT_ONCE),
-            builds: BuildQueue::new(config.builds_at_once),
+            stopping: Mutex::default(),
+            copies: Semaphore::new(COPIES_MAX),
+            spawns: Semaphore::new(SPAWNS_MAX),
+            removals: Semaphore::new(REMOVALS_MAX),
+            builds: BuildQueue::new(config.max_builds),
         };
         (Self(Arc::new(shared)), receiver)
     }
@@ -183,10 +183,8 @@ impl Shared {
     }
 
     /// The instances that need not listen any more, because they were told to end. Only the main loop adds to them.
-    pub(crate) fn told_to_end(&self) -> MutexGuard<'_, BTreeSet<InstanceId>> {
-        self.told_to_end
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn stopping(&self) -> MutexGuard<'_, BTreeSet<InstanceId>> {
+        self.stopping.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The user who owns an application's files; none without a sandbox.
@@ -203,7 +201,7 @@ impl Shared {
 
     /// Sends an event to the main loop. If the loop has ended, the heart is shutting down and the event can be
     /// dropped.
-    pub(crate) async fn tell(&self, event: Event) {
+    pub(crate) async fn send_event(&self, event: Event) {
         drop(self.events.send(event).await);
     }
 }

@@ -33,7 +33,7 @@ struct Freezer {
     /// The parent of the application's directories.
     data: PathBuf,
     /// The directory that stores its kept paths.
-    kept: Option<PathBuf>,
+    keep_store: Option<PathBuf>,
 }
 
 /// Lets a client that is about to start freeze its application, until the result is dropped. Without sandboxes, the
@@ -57,13 +57,13 @@ pub(crate) fn offer(
         directories: executor.directories.clone(),
         pm: executor.shim_program.clone(),
         client: client.id,
-        kept: client.keep.as_ref().map(|keep| data.join(&keep.directory)),
+        keep_store: client.keep.as_ref().map(|keep| data.join(&keep.directory)),
         data,
     };
     Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (_no_starts, freezer) = (starts.write().await, freezer.clone());
-            let outcome = tokio::task::spawn_blocking(move || freezer.answer(stream.into_std()?));
+            let (_start_guard, freezer) = (starts.write().await, freezer.clone());
+            let outcome = tokio::task::spawn_blocking(move || freezer.handle(stream.into_std()?));
             if let Err(error) = outcome.await.map_err(io::Error::from).flatten() {
                 tracing::warn!(%error, "could not keep an application frozen while its files were copied");
             }
@@ -82,12 +82,12 @@ fn listen(directory: &Path) -> io::Result<UnixListener> {
 }
 
 impl Freezer {
-    fn answer(&self, mut client: UnixStream) -> io::Result<()> {
+    fn handle(&self, mut client: UnixStream) -> io::Result<()> {
         client.set_nonblocking(false)?;
         let writers = self.writers()?;
         let deadline = Instant::now() + FREEZE_LIMIT;
         let _frozen = FrozenProcesses::stop(&writers, &self.pm, deadline)?;
-        if let Some(store) = &self.kept {
+        if let Some(store) = &self.keep_store {
             super::keep::save_replaced_of_all(&self.directories.instances(), store)?;
         }
         client.write_all(&DONE)?;
@@ -105,7 +105,7 @@ impl Freezer {
     /// All other runs that see the directories: instances, one-off commands, release commands and health checks.
     fn writers(&self) -> io::Result<Vec<ProcessRecord>> {
         let runs = run_directories(self.directories.root()).into_iter();
-        let runs = runs.flat_map(|run| [WorkDirectory::of_run(&run).health_run(), run]);
+        let runs = runs.flat_map(|run| [WorkDirectory::from_run(&run).health_run(), run]);
         let mut writers = Vec::new();
         for run in runs {
             let is_writer = StoredSpecification::read(&run).is_ok_and(

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::listening::{
-    FIRST_LOOKS_EVERY, FIRST_LOOKS_FOR, LATER_LOOKS_EVERY, Listener, is_listened_on, listener,
+    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, Listener, SLOW_POLL_INTERVAL, has_listener, listener,
     ports_of,
 };
 use crate::machine::processes::ProcessIdentity;
@@ -36,19 +36,19 @@ use check::HealthCheck;
 pub(crate) use state::{HealthState, Verdict};
 
 /// The pause after the first health probe; it doubles each time, up to the manifest's interval …
-const FIRST_PROBE_PAUSE: Duration = Duration::from_millis(5);
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(5);
 
 /// … or up to this, because a deployment waits for it.
-const LAST_PROBE_PAUSE: Duration = Duration::from_secs(2);
+const LAST_PROBE_DELAY: Duration = Duration::from_secs(2);
 
 /// How long an application may listen only on other addresses: one that binds several of them binds them one right
 /// after the other.
-const ELSEWHERE_FOR: Duration = Duration::from_secs(2);
+const WRONG_ADDRESS_GRACE: Duration = Duration::from_secs(2);
 
 /// How often to check whether a running instance listens …
-pub(crate) const LISTENS_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const LISTEN_INTERVAL: Duration = Duration::from_secs(5);
 /// … and how many checks in a row may find no listener: servers that reload their code are away for seconds.
-const SILENT_LOOKS: u32 = 6;
+const MISSED_CHECKS_MAX: u32 = 6;
 
 /// What a process must do before it counts as running.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ pub(crate) enum StartCheck {
         /// The address that routers and crons use.
         at: SocketAddr,
         /// The time limit.
-        within: Span,
+        timeout: Span,
         /// The health check, if there is one.
         health: Option<Box<HealthCheck>>,
         /// The usual option to set this program's address, if known.
@@ -76,7 +76,7 @@ impl StartCheck {
         match port {
             Some(port) if !assigned.standalone => Self::Listens {
                 at: SocketAddr::new(address, port),
-                within: assigned.start_timeout,
+                timeout: assigned.start_timeout,
                 health: HealthCheck::of(assigned).map(Box::new),
                 bind_option: bind_option::of(&assigned.runtime.program),
                 own_port: None,
@@ -99,28 +99,28 @@ impl StartCheck {
             *own_port = crate::packages::image::own_port(assigned.network.as_ref(), directory);
             *health = health
                 .take()
-                .or_else(|| HealthCheck::of_image(assigned, directory, runs).map(Box::new));
+                .or_else(|| HealthCheck::for_image(assigned, directory, runs).map(Box::new));
         }
     }
 
     /// Waits until the check has passed.
     ///
     /// The caller watches the process, and drops this future when the process ends.
-    pub(crate) async fn pass(&self, shim: &ProcessIdentity) -> Result<(), Failure> {
+    pub(crate) async fn wait(&self, shim: &ProcessIdentity) -> Result<(), Failure> {
         match self {
             Self::Lives(span) => {
-                pause(span.duration()).await;
+                sleep(span.duration()).await;
                 Ok(())
             }
             Self::Listens {
                 at,
-                within,
+                timeout,
                 health,
                 bind_option,
                 own_port,
             } => {
-                let limit = Limit::of(*within);
-                let from_here = listens(
+                let limit = Limit::of(*timeout);
+                let local_ip = wait_for_listener(
                     InstanceAddress {
                         at: *at,
                         own_port: *own_port,
@@ -130,53 +130,53 @@ impl StartCheck {
                     *bind_option,
                 )
                 .await?;
-                let Some(question) = health else {
+                let Some(check) = health else {
                     return Ok(());
                 };
-                let from_here = SocketAddr::new(from_here, at.port());
-                answers(question, from_here, limit).await
+                let local_ip = SocketAddr::new(local_ip, at.port());
+                wait_for_health(check, local_ip, limit).await
             }
         }
     }
 
     /// Waits until the next health check is due, and carries it out. Never returns if there is no health path.
     ///
-    /// `from_here` caches the address at which this machine reaches the instance, because finding it means looking at
+    /// `local_ip` caches the address at which this machine reaches the instance, because finding it means looking at
     /// all its processes.
     pub(crate) async fn next_answer(
         &self,
         shim: &ProcessIdentity,
-        from_here: &mut Option<IpAddr>,
+        local_ip: &mut Option<IpAddr>,
     ) -> (&HealthSpec, Result<(), String>) {
         let Self::Listens {
             at,
-            health: Some(question),
+            health: Some(check),
             ..
         } = self
         else {
             return std::future::pending().await;
         };
-        let spec = &question.spec;
-        pause(spec.interval.duration()).await;
+        let spec = &check.spec;
+        sleep(spec.interval.duration()).await;
         let port = at.port();
-        if from_here.is_none()
-            && let Ok(Listener::Instance { from_here: found }) = listener(port, at.ip(), shim)
+        if local_ip.is_none()
+            && let Ok(Listener::Instance { local_ip: found }) = listener(port, at.ip(), shim)
         {
-            *from_here = Some(found);
+            *local_ip = Some(found);
         }
-        let Some(address) = *from_here else {
+        let Some(address) = *local_ip else {
             return (spec, Err(format!("nothing listens on port {port}")));
         };
-        let patience = spec.timeout.duration();
-        let answer = question.ask(SocketAddr::new(address, port), patience).await;
+        let timeout = spec.timeout.duration();
+        let answer = check.run(SocketAddr::new(address, port), timeout).await;
         if answer.is_err() {
-            *from_here = None;
+            *local_ip = None;
         }
         (spec, answer)
     }
 
     /// Why a process ended before it passed: another process on its port may be the cause.
-    pub(crate) fn blames_port(&self, shim: &ProcessIdentity) -> Option<Failure> {
+    pub(crate) fn port_failure(&self, shim: &ProcessIdentity) -> Option<Failure> {
         match self {
             Self::Lives(_) => None,
             Self::Listens { at, .. } => match listener(at.port(), at.ip(), shim) {
@@ -188,23 +188,23 @@ impl StartCheck {
     }
 }
 
-/// Returns when a running process has not listened on its port in several checks in a row, made `every` so often.
+/// Returns when a running process has not listened on its port in several checks in a row, made `interval` so often.
 ///
 /// Ignores a process that has never been seen listening: an earlier release may have started it.
-pub(crate) async fn falls_silent(port: u16, every: Duration) -> Failure {
-    let mut silent_looks = None;
+pub(crate) async fn stops_listening(port: u16, interval: Duration) -> Failure {
+    let mut missed_checks = None;
     loop {
-        pause(every).await;
+        sleep(interval).await;
         // If the check itself fails, assume that the process still listens.
-        silent_looks = if is_listened_on(port).unwrap_or(true) {
+        missed_checks = if has_listener(port).unwrap_or(true) {
             Some(0)
         } else {
-            silent_looks.map(|looks| looks + 1)
+            missed_checks.map(|looks| looks + 1)
         };
-        if silent_looks == Some(SILENT_LOOKS) {
+        if missed_checks == Some(MISSED_CHECKS_MAX) {
             let text = format!(
                 "the process is running, but has not listened on port {port} for {}s",
-                (every * SILENT_LOOKS).as_secs()
+                (interval * MISSED_CHECKS_MAX).as_secs()
             );
             return failure(FailureCode::NotListening, text);
         }
@@ -212,7 +212,7 @@ pub(crate) async fn falls_silent(port: u16, every: Duration) -> Failure {
 }
 
 /// Returns when the machine's address has changed, and a running process still listens only on the old one.
-pub(crate) async fn is_left_behind(
+pub(crate) async fn detect_stale_bind(
     port: u16,
     mut address: watch::Receiver<IpAddr>,
     shim: &ProcessIdentity,
@@ -220,9 +220,9 @@ pub(crate) async fn is_left_behind(
     while address.changed().await.is_ok() {
         let at = SocketAddr::new(*address.borrow_and_update(), port);
         // The process may notice the change itself.
-        pause(ELSEWHERE_FOR).await;
+        sleep(WRONG_ADDRESS_GRACE).await;
         if let Ok(Listener::Elsewhere { addresses }) = listener(port, at.ip(), shim) {
-            return elsewhere(at, &addresses, None);
+            return wrong_address(at, &addresses, None);
         }
     }
     // The heart is shutting down.
@@ -233,14 +233,14 @@ pub(crate) async fn is_left_behind(
 #[derive(Clone, Copy)]
 struct Limit {
     deadline: Instant,
-    within: Span,
+    timeout: Span,
 }
 
 impl Limit {
-    fn of(within: Span) -> Self {
+    fn of(timeout: Span) -> Self {
         Self {
-            deadline: Instant::now() + within.duration(),
-            within,
+            deadline: Instant::now() + timeout.duration(),
+            timeout,
         }
     }
 }
@@ -253,31 +253,31 @@ struct InstanceAddress {
 }
 
 /// Waits until the instance listens at the right address. Returns the address at which this machine reaches it.
-async fn listens(
+async fn wait_for_listener(
     InstanceAddress { at, own_port }: InstanceAddress,
     shim: &ProcessIdentity,
     limit: Limit,
     bind_option: Option<&str>,
 ) -> Result<IpAddr, Failure> {
-    let begin = Instant::now();
+    let started = Instant::now();
     let port = at.port();
-    let mut elsewhere_since = None;
+    let mut misbound_since = None;
     loop {
         let now = Instant::now();
-        let is_over = now >= limit.deadline;
+        let timed_out = now >= limit.deadline;
         match listener(port, at.ip(), shim) {
-            Ok(Listener::Instance { from_here }) => return Ok(from_here),
+            Ok(Listener::Instance { local_ip }) => return Ok(local_ip),
             Ok(Listener::Stranger) => return Err(port_taken(port)),
             Ok(Listener::Elsewhere { addresses }) => {
-                let since = *elsewhere_since.get_or_insert(now);
-                if is_over || now - since >= ELSEWHERE_FOR {
-                    return Err(elsewhere(at, &addresses, bind_option));
+                let since = *misbound_since.get_or_insert(now);
+                if timed_out || now - since >= WRONG_ADDRESS_GRACE {
+                    return Err(wrong_address(at, &addresses, bind_option));
                 }
             }
-            Ok(Listener::Nobody) if is_over => {
+            Ok(Listener::Nobody) if timed_out => {
                 let others = ports_of(shim);
                 let others: Vec<String> = others.iter().map(ToString::to_string).collect();
-                let instead = match others.is_empty() {
+                let other_ports = match others.is_empty() {
                     true => String::new(),
                     false => format!(", but on {}", others.join(" and ")),
                 };
@@ -286,52 +286,52 @@ async fn listens(
                     |_| "set `port` in the manifest, or with `pm deploy IMAGE --port`",
                 );
                 let text = format!(
-                    "the process is running, but did not listen on port {} within {}{instead}: {advice}, or increase `start_timeout` in the manifest",
+                    "the process is running, but did not listen on port {} within {}{other_ports}: {advice}, or increase `start_timeout` in the manifest",
                     own_port.unwrap_or(port),
-                    limit.within
+                    limit.timeout
                 );
                 return Err(failure(FailureCode::NotListening, text));
             }
-            Ok(Listener::Nobody) => elsewhere_since = None,
+            Ok(Listener::Nobody) => misbound_since = None,
             Err(error) => {
                 let text = format!("could not read the kernel's table of sockets: {error}");
                 return Err(failure(FailureCode::Unsupported, text));
             }
         }
-        let is_new = begin.elapsed() < FIRST_LOOKS_FOR;
-        pause(if is_new {
-            FIRST_LOOKS_EVERY
+        let is_new = started.elapsed() < FAST_POLL_PERIOD;
+        sleep(if is_new {
+            FAST_POLL_INTERVAL
         } else {
-            LATER_LOOKS_EVERY
+            SLOW_POLL_INTERVAL
         })
         .await;
     }
 }
 
-async fn answers(question: &HealthCheck, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
-    let longest = question
+async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
+    let max_delay = check
         .spec
         .interval
         .duration()
-        .clamp(FIRST_PROBE_PAUSE, LAST_PROBE_PAUSE);
-    let mut backoff = Backoff::new(FIRST_PROBE_PAUSE, longest);
+        .clamp(FIRST_PROBE_DELAY, LAST_PROBE_DELAY);
+    let mut backoff = Backoff::new(FIRST_PROBE_DELAY, max_delay);
     loop {
-        let left = limit.deadline.saturating_duration_since(Instant::now());
-        let patience = left.min(question.spec.timeout.duration());
-        let Err(seen) = question.ask(at, patience).await else {
+        let remaining = limit.deadline.saturating_duration_since(Instant::now());
+        let timeout = remaining.min(check.spec.timeout.duration());
+        let Err(problem) = check.run(at, timeout).await else {
             return Ok(());
         };
         let wait = backoff.next_wait();
         if Instant::now() + wait >= limit.deadline {
-            let text = format!("{seen}, after {}", limit.within);
+            let text = format!("{problem}, after {}", limit.timeout);
             return Err(failure(FailureCode::Unhealthy, text));
         }
-        pause(wait).await;
+        sleep(wait).await;
     }
 }
 
 /// The failure of an application that listens only on addresses where no requests arrive.
-fn elsewhere(at: SocketAddr, addresses: &[IpAddr], bind_option: Option<&str>) -> Failure {
+fn wrong_address(at: SocketAddr, addresses: &[IpAddr], bind_option: Option<&str>) -> Failure {
     let port = at.port();
     let bound: Vec<String> = addresses
         .iter()
@@ -359,7 +359,7 @@ fn port_taken(port: u16) -> Failure {
     clippy::disallowed_methods,
     reason = "the kernel does not report when a socket starts listening, so this polls"
 )]
-async fn pause(duration: Duration) {
+async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
@@ -371,15 +371,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_stops_listening_is_told_of() {
-        let every = Duration::from_millis(5);
+        let interval = Duration::from_millis(5);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap();
-        let mut silence = std::pin::pin!(falls_silent(address.port(), every));
-        let is_quiet = tokio::time::timeout(every * 4 * SILENT_LOOKS, &mut silence).await;
+        let mut watcher = std::pin::pin!(stops_listening(address.port(), interval));
+        let is_quiet = tokio::time::timeout(interval * 4 * MISSED_CHECKS_MAX, &mut watcher).await;
         assert!(is_quiet.is_err());
 
         drop(listener);
-        let failure = tokio::time::timeout(Duration::from_secs(20), silence).await;
+        let failure = tokio::time::timeout(Duration::from_secs(20), watcher).await;
 
         let failure = failure.unwrap();
         assert_eq!(failure.code, FailureCode::NotListening);
@@ -388,22 +388,22 @@ mod tests {
 
     #[tokio::test]
     async fn who_was_never_seen_to_listen_is_left_alone() {
-        let every = Duration::from_millis(5);
+        let interval = Duration::from_millis(5);
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = free.local_addr().unwrap().port();
         drop(free);
 
-        let silence = falls_silent(port, every);
+        let watcher = stops_listening(port, interval);
 
-        let looked = tokio::time::timeout(every * 4 * SILENT_LOOKS, silence).await;
-        assert!(looked.is_err());
+        let result = tokio::time::timeout(interval * 4 * MISSED_CHECKS_MAX, watcher).await;
+        assert!(result.is_err());
     }
 
     #[test]
     fn the_message_says_where_it_listens_and_what_to_bind() {
         let at = "10.0.0.5:20001".parse().unwrap();
 
-        let failure = elsewhere(at, &["::1".parse().unwrap()], Some("--host ADDRESS"));
+        let failure = wrong_address(at, &["::1".parse().unwrap()], Some("--host ADDRESS"));
 
         assert_eq!(
             failure.message,

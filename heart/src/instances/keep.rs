@@ -18,7 +18,7 @@ use common::instance::{Failure, FailureCode};
 
 use crate::failure::failure;
 
-pub(crate) use record::{has_stale_mounts, note_volumes, save_replaced, save_replaced_of_all};
+pub(crate) use record::{has_stale_mounts, record_volumes, save_replaced, save_replaced_of_all};
 pub(crate) use written::{check_no_lost_database, unkept_files};
 
 /// One lock per application, so that its processes prepare their kept paths one after another.

@@ -27,10 +27,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::clock::Moment;
 use crate::machine::ports::Ports;
-use crate::process::shim::{ProcessRecord, VANISH_LIMIT};
+use crate::process::shim::{EXIT_TIMEOUT, ProcessRecord};
 
-pub use backoff::{BACKOFF_FIRST, BACKOFF_LIMIT, WELL_AFTER, delay_before_restart};
-pub use sleep::Wakefulness;
+pub use backoff::{BACKOFF_FIRST, BACKOFF_LIMIT, STABLE_AFTER, delay_before_restart};
+pub use sleep::WakeState;
 pub use transition::Event;
 
 /// How many ports to try if other processes listen on them.
@@ -42,7 +42,7 @@ pub struct Local {
     /// By instance ID.
     pub instances: BTreeMap<InstanceId, LocalInstance>,
     /// By job.
-    pub builds: BTreeMap<JobId, HeldBuild>,
+    pub builds: BTreeMap<JobId, LocalBuild>,
     /// The node's free ports.
     pub ports: Ports,
     /// Whether exclusive instances may run here.
@@ -74,13 +74,13 @@ pub struct LocalInstance {
     /// After a failure, when it may be laid out or started again.
     pub retry_at: Option<Moment>,
     /// After a failed removal, when to try again.
-    pub remove_again_at: Option<Moment>,
+    pub retry_removal_at: Option<Moment>,
     /// How many ports in a row were taken by other processes.
     pub ports_lost: u8,
     /// True once it has exceeded its disk limit.
-    pub is_outgrown: bool,
+    pub is_over_quota: bool,
     /// The requests for it, if it may sleep.
-    pub awake: Wakefulness,
+    pub awake: WakeState,
 }
 
 /// The part of an instance's state that the journal keeps.
@@ -195,7 +195,7 @@ pub enum Work {
 
 /// A build on this node.
 #[derive(Clone, Debug, PartialEq)]
-pub struct HeldBuild {
+pub struct LocalBuild {
     /// True for release commands.
     pub is_release: bool,
     /// Its state.
@@ -237,11 +237,11 @@ impl LocalInstance {
             condition: Condition::Idle,
             work: None,
             retry_at: None,
-            remove_again_at: None,
+            retry_removal_at: None,
             ports_lost: 0,
-            is_outgrown: false,
-            awake: Wakefulness {
-                asked: None,
+            is_over_quota: false,
+            awake: WakeState {
+                last_request: None,
                 until: None,
             },
         }
@@ -284,7 +284,7 @@ impl LocalInstance {
     /// True if its directory may be deleted now.
     #[must_use]
     pub fn is_removable(&self, now: Moment) -> bool {
-        self.remove_again_at.is_none_or(|at| at <= now)
+        self.retry_removal_at.is_none_or(|at| at <= now)
     }
 }
 
@@ -295,10 +295,10 @@ impl Local {
         self.instances
             .values()
             .filter_map(|held| match &held.condition {
-                Condition::Idle => earliest(held.retry_at, held.remove_again_at, now),
+                Condition::Idle => earliest(held.retry_at, held.retry_removal_at, now),
                 Condition::Starting(_) | Condition::Failing { .. } => None,
                 Condition::Running { since, .. } => earliest(
-                    (held.entry.restarts > 0).then(|| since.after(WELL_AFTER)),
+                    (held.entry.restarts > 0).then(|| since.after(STABLE_AFTER)),
                     held.awake.until,
                     now,
                 ),
@@ -321,6 +321,6 @@ fn earliest(one: Option<Moment>, other: Option<Moment>, now: Moment) -> Option<M
 /// end of the grace period, so this is for shims that cannot. It is longer than the shim waits for the processes that
 /// it killed.
 pub const KILL_MARGIN: Span = Span::seconds(15);
-const _: () = assert!(KILL_MARGIN.duration().as_secs() > VANISH_LIMIT.as_secs());
+const _: () = assert!(KILL_MARGIN.duration().as_secs() > EXIT_TIMEOUT.as_secs());
 
 pub use common::assignment::FENCE_GRACE;

@@ -25,18 +25,22 @@ pub(crate) const NAME_SERVERS: &str = "/etc/resolv.conf";
 pub(crate) const HOSTS: &str = "/etc/hosts";
 
 /// The time between checks whether a reload of the firewall has removed our table.
-const TABLE_LOOK: Duration = Duration::from_secs(2);
+const TABLE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Writes a text to a file that all users can read, and returns its mount at `inside`.
-pub(crate) fn mount_text(directory: &WorkDirectory, inside: &str, text: &str) -> io::Result<Mount> {
+/// Writes a text to a file that all users can read, and returns its mount at `sandbox_path`.
+pub(crate) fn mount_text(
+    directory: &WorkDirectory,
+    sandbox_path: &str,
+    text: &str,
+) -> io::Result<Mount> {
     let path = directory
         .root()
-        .join(Path::new(inside).file_name().unwrap_or_default());
+        .join(Path::new(sandbox_path).file_name().unwrap_or_default());
     // Without root, the last run may have changed its mode.
     host::remove_if_present(&path)?;
     fs::write(&path, text)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o644))?;
-    Ok(Mount::read(path, inside))
+    Ok(Mount::read(path, sandbox_path))
 }
 
 /// Makes the machine forward the connections of own networks under its address, and none into them. Blocks.
@@ -66,14 +70,14 @@ pub(crate) async fn follow(
     mut assignments: Assignments,
     shutdown: CancellationToken,
 ) {
-    let mut looks = tokio::time::interval(TABLE_LOOK);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(TABLE_INTERVAL);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut written, mut last_error) = (None, None);
     loop {
-        let is_look_due = tokio::select! {
+        let is_check_due = tokio::select! {
             () = shutdown.cancelled() => return,
             Ok(()) = assignments.changed() => false,
-            _ = looks.tick() => true,
+            _ = ticker.tick() => true,
         };
         let Some(wanted) = assignments.borrow_and_update().as_deref().map(peers_of) else {
             continue;
@@ -84,7 +88,7 @@ pub(crate) async fn follow(
         let (directories, before) = (directories.clone(), written.take());
         let update = tokio::task::spawn_blocking(move || {
             write_peers(&directories, &wanted, before.as_ref())?;
-            if is_look_due && !wanted.is_empty() {
+            if is_check_due && !wanted.is_empty() {
                 masquerade()?;
             }
             Ok(wanted)

@@ -35,14 +35,14 @@ use crate::process::{environment, runs};
 /// The limit of one-off commands per node; each costs as much as an instance.
 pub(crate) const RUNS_MAX: usize = 32;
 /// How long a command may run.
-const LIFE: Duration = Duration::from_secs(24 * 3600);
+const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);
 /// How much to read at once: the capacity of a pipe.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// How many pieces may wait for a slow reader, in each direction. Then the program has to wait.
-const PIECES_WAITING: usize = 16;
+const QUEUED_CHUNKS: usize = 16;
 /// How long to hold back terminal output that might be the beginning of a secret. It is short, because users must see
 /// what they type.
-const HELD_BACK: Duration = Duration::from_millis(50);
+const FLUSH_DELAY: Duration = Duration::from_millis(50);
 
 /// The response to the caller. When it is dropped, the command ends.
 pub(crate) struct OutputFrames {
@@ -67,7 +67,7 @@ pub(crate) fn begin(
     input: impl Stream<Item = Bytes> + Send + Unpin + 'static,
     permit: OwnedSemaphorePermit,
 ) -> OutputFrames {
-    let (sender, frames) = mpsc::channel(PIECES_WAITING);
+    let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let cancelled = executor.shutdown.child_token();
     let answer = OutputFrames {
         frames,
@@ -86,7 +86,7 @@ pub(crate) fn begin(
         if let Ok(Err(error)) = released.await {
             tracing::warn!(%error, "could not make room for a one-off command");
         }
-        let end = carry_out(&task, run, input, &sender, &cancelled).await;
+        let end = run_command(&task, run, input, &sender, &cancelled).await;
         let end = end.unwrap_or_else(|failure| RunEnd {
             code: None,
             message: Some(failure.message),
@@ -110,7 +110,7 @@ pub(crate) fn begin(
     answer
 }
 
-async fn carry_out(
+async fn run_command(
     executor: &Executor,
     run: HeartRun,
     input: impl Stream<Item = Bytes> + Send + Unpin + 'static,
@@ -135,9 +135,9 @@ async fn carry_out(
     let _freezer = freezer
         .transpose()
         .map_err(not_started("create its socket"))?;
-    let streams = terminal.as_ref().map_or_else(of_pipes, of_terminal);
+    let streams = terminal.as_ref().map_or_else(open_pipes, open_terminal);
     let (theirs, ours) = streams.map_err(not_started("create pipes or a terminal"))?;
-    let held_back = terminal.as_ref().map_or(LIFE, |_| HELD_BACK);
+    let flush_delay = terminal.as_ref().map_or(MAX_DURATION, |_| FLUSH_DELAY);
     if let Some(terminal) = terminal {
         assigned.env.insert("TERM".to_owned(), terminal.kind);
     }
@@ -153,35 +153,46 @@ async fn carry_out(
         is_delegated,
     };
     let process = match beside {
-        Some(inputs) => executor.start_beside(inputs, &assigned, one_off).await?,
-        None => executor.start(alone(assigned, one_off, cancelled)).await?,
+        Some(inputs) => {
+            executor
+                .start_in_instance(inputs, &assigned, one_off)
+                .await?
+        }
+        None => {
+            executor
+                .start(standalone_launch(assigned, one_off, cancelled))
+                .await?
+        }
     };
     let ParentStreams {
         input: writer,
         outputs,
         size,
     } = ours;
-    let left = cancelled.clone();
-    let fed = tokio::spawn(async move {
-        let writer = feed(input, writer, size).await;
+    let disconnected = cancelled.clone();
+    let input_task = tokio::spawn(async move {
+        let writer = forward_input(input, writer, size).await;
         // The request stays open as long as the caller waits for the response.
-        left.cancel();
+        disconnected.cancel();
         writer
     });
-    let printing = outputs.into_iter().map(|(kind, file)| {
-        let is_kept = keeps_output && kind == FrameKind::Output;
-        let masks = masks.clone().filter(|_| !is_kept);
+    let output_tasks = outputs.into_iter().map(|(kind, file)| {
+        let keep_output = keeps_output && kind == FrameKind::Output;
+        let masks = masks.clone().filter(|_| !keep_output);
         let masker = masks.map(Masker::new);
         tokio::spawn(print(
             kind,
             file,
-            Masking { masker, held_back },
+            Masking {
+                masker,
+                flush_delay,
+            },
             sender.clone(),
         ))
     });
-    follow(&process, printing.collect(), cancelled).await;
+    follow(&process, output_tasks.collect(), cancelled).await;
     // Keep the command's input open until here: otherwise, a program could mistake half of a dump for a complete one.
-    drop(fed);
+    drop(input_task);
     Ok(end_of(&directory.run()))
 }
 
@@ -197,19 +208,19 @@ fn not_started<E: std::fmt::Display>(action: &str) -> impl FnOnce(E) -> Failure 
 /// Waits until a process has ended and all of its output has been sent.
 async fn follow(
     process: &ProcessRecord,
-    printing: Vec<JoinHandle<()>>,
+    output_tasks: Vec<JoinHandle<()>>,
     cancelled: &CancellationToken,
 ) {
     let ended = runs::wait(&process.shim);
     tokio::pin!(ended);
     tokio::select! {
         () = &mut ended => {}
-        _ = tokio::time::timeout(LIFE, cancelled.cancelled()) => {
+        _ = tokio::time::timeout(MAX_DURATION, cancelled.cancelled()) => {
             runs::request_stop(process);
             ended.await;
         }
     }
-    for task in printing {
+    for task in output_tasks {
         // Do not wait for a caller that has stopped reading.
         tokio::select! {
             _ = task => {}
@@ -219,7 +230,11 @@ async fn follow(
 }
 
 /// The launch of a command in its own instance.
-fn alone(assigned: AssignedInstance, one_off: OneOff, cancelled: &CancellationToken) -> Launch {
+fn standalone_launch(
+    assigned: AssignedInstance,
+    one_off: OneOff,
+    cancelled: &CancellationToken,
+) -> Launch {
     Launch {
         needs_startup: !assigned.startup.is_empty(),
         assigned,
@@ -262,7 +277,7 @@ struct ParentStreams {
     size: Option<OwnedFd>,
 }
 
-fn of_pipes() -> io::Result<(Streams, ParentStreams)> {
+fn open_pipes() -> io::Result<(Streams, ParentStreams)> {
     let pipe = || pipe_with(PipeFlags::CLOEXEC);
     let ((read_input, input), (output, write_output), (errors, write_errors)) =
         (pipe()?, pipe()?, pipe()?);
@@ -278,7 +293,7 @@ fn of_pipes() -> io::Result<(Streams, ParentStreams)> {
     Ok((theirs, ours))
 }
 
-fn of_terminal(terminal: &Terminal) -> io::Result<(Streams, ParentStreams)> {
+fn open_terminal(terminal: &Terminal) -> io::Result<(Streams, ParentStreams)> {
     let size = Winsize {
         ws_row: terminal.size.rows,
         ws_col: terminal.size.columns,
@@ -300,7 +315,7 @@ fn of_terminal(terminal: &Terminal) -> io::Result<(Streams, ParentStreams)> {
 }
 
 /// Passes the caller's input to a process until the caller disconnects. Returns the input's file if it is still open.
-async fn feed(
+async fn forward_input(
     mut stream: impl Stream<Item = Bytes> + Unpin,
     mut writer: Option<File>,
     size: Option<OwnedFd>,
@@ -347,7 +362,7 @@ async fn feed(
 /// The masker of secrets, and how long it may hold back the beginning of one.
 struct Masking {
     masker: Option<Masker>,
-    held_back: Duration,
+    flush_delay: Duration,
 }
 
 /// Forwards the output of a process, with secrets masked.
@@ -356,38 +371,37 @@ async fn print(
     mut file: File,
     Masking {
         mut masker,
-        held_back,
+        flush_delay,
     }: Masking,
     sender: mpsc::Sender<Bytes>,
 ) {
-    let (pieces, mut arrived) = mpsc::channel::<Vec<u8>>(PIECES_WAITING);
+    let (chunks, mut receiver) = mpsc::channel::<Vec<u8>>(QUEUED_CHUNKS);
     tokio::task::spawn_blocking(move || {
-        let mut buffer = vec![0; PIECE_BYTES];
+        let mut buffer = vec![0; CHUNK_BYTES];
         // When the program has ended, reading from its terminal fails.
         while let Ok(count @ 1..) = file.read(&mut buffer) {
-            if pieces.blocking_send(buffer[..count].to_vec()).is_err() {
+            if chunks.blocking_send(buffer[..count].to_vec()).is_err() {
                 break;
             }
         }
     });
     loop {
-        let piece = tokio::time::timeout(held_back, arrived.recv()).await;
+        let chunk = tokio::time::timeout(flush_delay, receiver.recv()).await;
         let mut output = Vec::new();
-        let is_over = matches!(piece, Ok(None));
-        match (&mut masker, piece) {
-            (None, Ok(Some(piece))) => output = piece,
-            (Some(masker), Ok(Some(piece))) => masker.pass(&piece, &mut output),
+        let is_eof = matches!(chunk, Ok(None));
+        match (&mut masker, chunk) {
+            (None, Ok(Some(chunk))) => output = chunk,
+            (Some(masker), Ok(Some(chunk))) => masker.push(&chunk, &mut output),
             (Some(masker), Ok(None) | Err(_)) => masker.finish(&mut output),
             (None, Ok(None) | Err(_)) => {}
         }
-        if !output.is_empty() && sender.send(frame(kind, &output).into()).await.is_err() || is_over
-        {
+        if !output.is_empty() && sender.send(frame(kind, &output).into()).await.is_err() || is_eof {
             return;
         }
     }
 }
 
 /// The permits for one-off commands.
-pub(crate) fn places() -> Arc<tokio::sync::Semaphore> {
+pub(crate) fn permits() -> Arc<tokio::sync::Semaphore> {
     Arc::new(tokio::sync::Semaphore::new(RUNS_MAX))
 }

@@ -57,9 +57,9 @@ pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAct
         .iter()
         .map(|instance| (instance.id, instance))
         .collect();
-    let instances = local.instances.iter().filter_map(|(id, held)| {
-        let wish = wish(assigned.get(id).copied(), held, local.fence);
-        plan_instance(*id, held, wish, now)
+    let instances = local.instances.iter().filter_map(|(id, actual)| {
+        let desired = desired_state(assigned.get(id).copied(), actual, local.fence);
+        plan_instance(*id, actual, desired, now)
     });
     instances.chain(plan_builds(assignment, local)).collect()
 }
@@ -77,25 +77,29 @@ pub fn kill_at(assignment: &Assignment, local: &Local, id: InstanceId, now: Mome
     let grace = local
         .instances
         .get(&id)
-        .map_or(Span(0), |held| held.entry.grace);
+        .map_or(Span(0), |actual| actual.entry.grace);
     now.after(grace).after(KILL_MARGIN)
 }
 
-fn wish(assigned: Option<&AssignedInstance>, held: &LocalInstance, fence: Fence) -> DesiredState {
+fn desired_state(
+    assigned: Option<&AssignedInstance>,
+    actual: &LocalInstance,
+    fence: Fence,
+) -> DesiredState {
     let Some(assigned) = assigned else {
         return DesiredState::Gone;
     };
-    if assigned.package.digest != held.entry.package.digest {
+    if assigned.package.digest != actual.entry.package.digest {
         return DesiredState::Gone;
     }
     let is_allowed = match fence {
         Fence::Open => true,
-        Fence::Unconfirmed => held.condition != Condition::Idle,
+        Fence::Unconfirmed => actual.condition != Condition::Idle,
         Fence::Closed => false,
     };
     match assigned.goal {
         InstanceGoal::Registered => DesiredState::LaidOut,
-        InstanceGoal::Running if held.stays_asleep() => DesiredState::LaidOut,
+        InstanceGoal::Running if actual.stays_asleep() => DesiredState::LaidOut,
         InstanceGoal::Running if assigned.exclusive && !is_allowed => DesiredState::LaidOut,
         InstanceGoal::Running => DesiredState::Running,
     }
@@ -103,19 +107,19 @@ fn wish(assigned: Option<&AssignedInstance>, held: &LocalInstance, fence: Fence)
 
 fn plan_instance(
     id: InstanceId,
-    held: &LocalInstance,
-    wish: DesiredState,
+    actual: &LocalInstance,
+    desired: DesiredState,
     now: Moment,
 ) -> Option<HeartAction> {
-    if let Some(work) = held.work {
+    if let Some(work) = actual.work {
         let is_wanted = match work {
-            Work::LayingOut => wish != DesiredState::Gone,
-            Work::Launching => wish == DesiredState::Running,
+            Work::LayingOut => desired != DesiredState::Gone,
+            Work::Launching => desired == DesiredState::Running,
             Work::GivingUp | Work::Removing => true,
         };
         return (!is_wanted).then_some(HeartAction::GiveUp(id));
     }
-    match (&held.condition, wish) {
+    match (&actual.condition, desired) {
         (Condition::Stopping { kill_at, .. }, _) => {
             (*kill_at <= now).then_some(HeartAction::Kill(id))
         }
@@ -125,12 +129,12 @@ fn plan_instance(
             DesiredState::Gone | DesiredState::LaidOut,
         ) => Some(HeartAction::Stop(id)),
         (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Running) => None,
-        (Condition::Idle, _) if !held.is_due(now) && wish != DesiredState::Gone => None,
+        (Condition::Idle, _) if !actual.is_due(now) && desired != DesiredState::Gone => None,
         (Condition::Idle, DesiredState::Gone) => {
-            held.is_removable(now).then_some(HeartAction::Remove(id))
+            actual.is_removable(now).then_some(HeartAction::Remove(id))
         }
         (Condition::Idle, DesiredState::LaidOut | DesiredState::Running)
-            if !held.entry.is_laid_out =>
+            if !actual.entry.is_laid_out =>
         {
             Some(HeartAction::LayOut(id))
         }
@@ -143,27 +147,29 @@ fn plan_builds<'a>(
     assignment: &'a Assignment,
     local: &'a Local,
 ) -> impl Iterator<Item = HeartAction> + 'a {
-    let begin = assignment
+    let to_start = assignment
         .builds
         .iter()
         .filter(|build| {
             // A deployment's job first has a build and later release commands, perhaps on the same node.
-            let held = local.builds.get(&build.job);
-            held.is_none_or(|held| held.is_release != build.is_release && is_final(&held.state))
+            let actual = local.builds.get(&build.job);
+            actual.is_none_or(|actual| {
+                actual.is_release != build.is_release && is_final(&actual.state)
+            })
         })
         .map(|build| HeartAction::Build(build.job));
-    let end = local.builds.iter().filter_map(|(job, held)| {
+    let end = local.builds.iter().filter_map(|(job, actual)| {
         let is_assigned = assignment.builds.iter().any(|build| build.job == *job);
-        match held.state {
+        match actual.state {
             _ if is_assigned => None,
-            BuildState::Running if held.is_aborted => None,
+            BuildState::Running if actual.is_aborted => None,
             BuildState::Running => Some(HeartAction::AbortBuild(*job)),
             BuildState::Succeeded { .. } | BuildState::Failed { .. } => {
                 Some(HeartAction::ForgetBuild(*job))
             }
         }
     });
-    begin.chain(end)
+    to_start.chain(end)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use common::assignment::{self, Isolation};
 use common::id::{ApplicationId, InstanceId};
 use common::instance::{Failure, FailureCode};
 use common::time::Span;
-use host::{own, remove_if_present};
+use host::{remove_if_present, set_owner};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ use crate::machine::processes::ProcessIdentity;
 use crate::process::shim::{LogLimits, Secrets, Spawner, Specification, Started};
 use crate::sandbox::build::SITE;
 use crate::sandbox::group::Groups;
-use crate::sandbox::{Files, LAYER_WORK, Mount, PLATFORM, Priority, Sandbox, own_all, quota};
+use crate::sandbox::{Files, LAYER_WORK, Mount, PLATFORM, Priority, Sandbox, chown_all, quota};
 
 /// Directories for temporary files; the last one is where Debian's PHP stores sessions.
 const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
@@ -34,7 +34,7 @@ const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
 const NO_SPACE: i32 = 28;
 
 /// A program that does nothing.
-const NOTHING: &str = "true";
+const NO_OP_PROGRAM: &str = "true";
 
 /// Plans sandboxes.
 #[derive(Debug)]
@@ -47,12 +47,12 @@ pub(crate) struct SandboxPlanner {
     groups: Option<Groups>,
     /// Whether the file system enforces disk quotas.
     has_quotas: bool,
-    lacks: Vec<String>,
+    limitations: Vec<String>,
 }
 
 /// What the tests of the node need.
 #[derive(Debug)]
-pub(crate) struct Survey<'a> {
+pub(crate) struct NodeProbe<'a> {
     /// The heart's configuration.
     pub(crate) config: &'a Config,
     /// Starts the test process.
@@ -83,10 +83,10 @@ pub(crate) struct SandboxInputs<'a> {
 /// # Errors
 /// Says which feature this machine lacks.
 pub fn sample(config: &Config, spawner: &Spawner) -> Result<Sandbox, String> {
-    let survey = Survey { config, spawner };
-    let planner = survey.planner()?;
+    let probe = NodeProbe { config, spawner };
+    let planner = probe.planner()?;
     if planner.files == assignment::Files::Shared {
-        return Err(planner.lacks.join("; "));
+        return Err(planner.limitations.join("; "));
     }
     planner.sample().map_err(|error| error.to_string())?
 }
@@ -102,19 +102,19 @@ fn blocked_by_apparmor() -> Option<String> {
 
 /// A record that such sandboxes could be built since the machine was booted.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Proof {
+struct ProbeRecord {
     boot_id: String,
     files: assignment::Files,
 }
 
-impl Proof {
+impl ProbeRecord {
     fn of(files: assignment::Files) -> io::Result<Self> {
         let boot_id = ProcessIdentity::current()?.boot_id;
         Ok(Self { boot_id, files })
     }
 }
 
-impl Survey<'_> {
+impl NodeProbe<'_> {
     /// Tests what this node can do; blocks. An error says why applications cannot be isolated, if the configuration
     /// requires it.
     pub(crate) fn planner(&self) -> Result<SandboxPlanner, String> {
@@ -125,7 +125,7 @@ impl Survey<'_> {
             files: assignment::Files::Shared,
             groups: None,
             has_quotas: false,
-            lacks: Vec::new(),
+            limitations: Vec::new(),
             settings,
         };
         if planner.settings.isolation == config::Isolation::None {
@@ -133,27 +133,27 @@ impl Survey<'_> {
         }
         match Groups::prepare(&self.config.data_dir) {
             Ok(groups) => {
-                let lack = |controller| {
+                let limitation = |controller| {
                     format!(
                         "`limits.{controller}` is not enforced: the kernel does not offer this cgroup controller"
                     )
                 };
                 planner
-                    .lacks
-                    .extend(groups.missing_controllers().into_iter().map(lack));
+                    .limitations
+                    .extend(groups.missing_controllers().into_iter().map(limitation));
                 planner.groups = Some(groups);
             }
             Err(reason) => planner
-                .lacks
+                .limitations
                 .push(format!("limits are not enforced: {reason}")),
         }
         if !geteuid().is_root() {
             let text = "applications run as the agent's user, because the agent is not root";
-            planner.lacks.push(text.to_owned());
+            planner.limitations.push(text.to_owned());
         } else {
             match self.has_quotas() {
                 Ok(has_quotas) => planner.has_quotas = has_quotas,
-                Err(error) => planner.lacks.push(format!(
+                Err(error) => planner.limitations.push(format!(
                     "disk space is measured, but not limited by quotas: {error}"
                 )),
             }
@@ -161,11 +161,13 @@ impl Survey<'_> {
         let mut reasons = Vec::new();
         for files in [assignment::Files::Layered, assignment::Files::Copied] {
             planner.files = files;
-            match self.try_out(&planner) {
+            match self.probe(&planner) {
                 Ok(()) => {
-                    let lack =
+                    let limitation =
                         |reason| format!("each instance has a copy of its package: {reason}");
-                    planner.lacks.extend(reasons.into_iter().map(lack));
+                    planner
+                        .limitations
+                        .extend(reasons.into_iter().map(limitation));
                     return Ok(planner);
                 }
                 Err(reason) => reasons.push(reason),
@@ -179,14 +181,14 @@ impl Survey<'_> {
             return Err(reason);
         }
         let text = "applications can see the files and processes of each other and of this machine";
-        planner.lacks.push(format!("{text}: {reason}"));
+        planner.limitations.push(format!("{text}: {reason}"));
         Ok(planner)
     }
 
     fn has_quotas(&self) -> io::Result<bool> {
         let empty = self.config.data_dir.join(SITE);
         fs::create_dir_all(&empty)?;
-        quota::works(&self.config.data_dir, &empty)
+        quota::is_supported(&self.config.data_dir, &empty)
     }
 
     /// Runs a program that does nothing in an ordinary sandbox.
@@ -194,25 +196,25 @@ impl Survey<'_> {
     /// If it worked before in this boot, it still does: the failure is temporary, and must not cost instances their
     /// sandboxes. A full disk says nothing about what the machine can do, so then a success from an earlier boot is
     /// enough too.
-    fn try_out(&self, planner: &SandboxPlanner) -> Result<(), String> {
-        let directory = planner.directories.trial();
-        let proof = planner.directories.proof();
-        let proven = Proof::of(planner.files).map_err(|error| error.to_string())?;
-        let tried = self
+    fn probe(&self, planner: &SandboxPlanner) -> Result<(), String> {
+        let directory = planner.directories.sandbox_probe();
+        let record_path = planner.directories.probe_record();
+        let record = ProbeRecord::of(planner.files).map_err(|error| error.to_string())?;
+        let result = self
             .run_in(planner)
             .unwrap_or_else(|error| Err(error.to_string()));
         if let Err(error) = remove_if_present(directory.root()) {
             tracing::warn!(%error, "could not remove the files of the sandbox test");
         }
-        let known = fs::read(&proof).ok();
-        let known = known.and_then(|text| serde_json::from_slice::<Proof>(&text).ok());
+        let stored = fs::read(&record_path).ok();
+        let stored = stored.and_then(|text| serde_json::from_slice::<ProbeRecord>(&text).ok());
         let is_known = |reason: &str| {
             let full = io::Error::from_raw_os_error(NO_SPACE).to_string();
-            known.as_ref().is_some_and(|known| {
-                known == &proven || (known.files == proven.files && reason.contains(&full))
+            stored.as_ref().is_some_and(|stored| {
+                stored == &record || (stored.files == record.files && reason.contains(&full))
             })
         };
-        match tried {
+        match result {
             Err(reason) if is_known(&reason) => {
                 tracing::warn!(
                     reason,
@@ -220,26 +222,26 @@ impl Survey<'_> {
                 );
                 Ok(())
             }
-            Ok(()) if known.as_ref() != Some(&proven) => {
-                let written = serde_json::to_vec(&proven).map_err(io::Error::from);
-                if let Err(error) = written.and_then(|text| fs::write(&proof, text)) {
+            Ok(()) if stored.as_ref() != Some(&record) => {
+                let written = serde_json::to_vec(&record).map_err(io::Error::from);
+                if let Err(error) = written.and_then(|text| fs::write(&record_path, text)) {
                     tracing::warn!(%error, "could not record that the sandbox test succeeded");
                 }
                 Ok(())
             }
-            tried => tried,
+            result => result,
         }
     }
 
     fn run_in(&self, planner: &SandboxPlanner) -> io::Result<Result<(), String>> {
-        let directory = planner.directories.trial();
+        let directory = planner.directories.sandbox_probe();
         let sandbox = match planner.sample()? {
             Ok(sandbox) => sandbox,
             Err(reason) => return Ok(Err(reason)),
         };
         let specification = Specification {
             instance: InstanceId(0),
-            arguments: vec![NOTHING.to_owned()],
+            arguments: vec![NO_OP_PROGRAM.to_owned()],
             environment: BTreeMap::new(),
             directory: common::application::HOME.into(),
             secrets: Secrets::default(),
@@ -251,8 +253,8 @@ impl Survey<'_> {
             lease: None,
             sandbox: Some(sandbox),
         };
-        let order = specification.write(&directory.run())?;
-        match self.spawner.spawn(&order) {
+        let request = specification.write(&directory.run())?;
+        match self.spawner.spawn(&request) {
             Ok(Started::Running(record)) => {
                 if let Some(shim) = record.shim.open_pidfd()? {
                     poll(&mut [PollFd::new(&shim, PollFlags::IN)], None)?;
@@ -276,13 +278,13 @@ impl SandboxPlanner {
             files: assignment::Files::Shared,
             groups: None,
             has_quotas: false,
-            lacks: Vec::new(),
+            limitations: Vec::new(),
         }
     }
 
     /// A sandbox of no application, with every feature of an ordinary one. The inner error is a sentence for people.
     fn sample(&self) -> io::Result<Result<Sandbox, String>> {
-        let directory = self.directories.trial();
+        let directory = self.directories.sandbox_probe();
         remove_if_present(directory.root())?;
         fs::create_dir_all(self.directories.root().join(SITE))?;
         fs::create_dir_all(directory.tree())?;
@@ -311,7 +313,7 @@ impl SandboxPlanner {
             has_users: has_sandboxes && geteuid().is_root(),
             control_groups: groups.map(Groups::version),
             has_quotas: self.has_quotas && self.has_layers(),
-            lacks: self.lacks.clone(),
+            lacks: self.limitations.clone(),
         }
     }
 
@@ -355,8 +357,8 @@ impl SandboxPlanner {
     }
 
     /// The limits of an instance: those of its manifest, then the defaults of the node.
-    pub(crate) fn limits(&self, told: Limits) -> Limits {
-        told.or(self.settings.limits)
+    pub(crate) fn limits(&self, requested: Limits) -> Limits {
+        requested.or(self.settings.limits)
     }
 
     /// Plans the sandbox of a run, on a node that has sandboxes.
@@ -387,14 +389,14 @@ impl SandboxPlanner {
             mounts.push(Mount::read(directory.commands(), platform.join("bin")));
         }
         mounts.extend(inputs.mounts);
-        let places = TEMPORARY.iter().filter(|place| Path::new(place).is_dir());
-        mounts.extend(places.map(|place| Mount::write(directory.temporary(), place)));
+        let temp_dirs = TEMPORARY.iter().filter(|dir| Path::new(dir).is_dir());
+        mounts.extend(temp_dirs.map(|dir| Mount::write(directory.temporary(), dir)));
         for host in &self.settings.host_directories {
             let HostDirectory { path, is_writable } = host;
             if path.exists() {
                 mounts.push(Mount {
                     is_writable: *is_writable,
-                    ..system::seen(path.clone())
+                    ..system::read_only_mount(path.clone())
                 });
             }
         }
@@ -435,7 +437,7 @@ impl SandboxPlanner {
         // It replaces the tree's root directory, so it needs the same mode.
         let files = partial.join(LAYER_FILES);
         fs::set_permissions(&files, fs::metadata(directory.tree())?.permissions())?;
-        own(&files, user)?;
+        set_owner(&files, user)?;
         fs::rename(partial, directory.layer())
     }
 
@@ -449,11 +451,11 @@ impl SandboxPlanner {
         fs::create_dir_all(&temporary)?;
         // The usual mode of `/tmp`.
         fs::set_permissions(&temporary, Permissions::from_mode(0o1777))?;
-        own(&temporary, user)?;
+        set_owner(&temporary, user)?;
         // If it was unpacked when the node had no sandboxes, the copy belongs to the heart.
         let code = directory.code();
         if code.is_dir() {
-            own_all(&code, user)
+            chown_all(&code, user)
         } else {
             Ok(())
         }

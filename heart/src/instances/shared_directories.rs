@@ -15,7 +15,7 @@ use rustix::process::geteuid;
 use tokio::sync::Semaphore;
 
 use crate::failure::failure;
-use crate::sandbox::{Mount, own_all};
+use crate::sandbox::{Mount, chown_all};
 
 /// The time limit for the storage to respond: enough for an automount.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
@@ -38,7 +38,7 @@ pub(crate) async fn check(
             });
             thread.await.map_err(io::Error::other)?
         };
-        let why = match tokio::time::timeout(RESPONSE_LIMIT, checking).await {
+        let reason = match tokio::time::timeout(RESPONSE_LIMIT, checking).await {
             Ok(Ok(())) => continue,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!(
@@ -47,7 +47,7 @@ pub(crate) async fn check(
             ),
         };
         let text = format!(
-            "could not use the shared directory `{}` on this node: {why}",
+            "could not use the shared directory `{}` on this node: {reason}",
             directory.service
         );
         return Err(failure(FailureCode::LaunchFailed, text));
@@ -76,7 +76,7 @@ fn claim(directory: &SharedDirectory, user: Option<u32>) -> io::Result<()> {
                 "{shown} belongs to user {owner}, but the application runs as user {wanted} here: set the same `application_users` in the paasmaker.yml of all nodes"
             )));
         }
-        own_all(&path, user)?;
+        chown_all(&path, user)?;
     }
     Ok(())
 }
@@ -85,7 +85,7 @@ fn claim(directory: &SharedDirectory, user: Option<u32>) -> io::Result<()> {
 pub(crate) fn mounts(directories: &[SharedDirectory]) -> impl Iterator<Item = Mount> {
     directories
         .iter()
-        .map(|one| Mount::write(one.files(), inside(one)))
+        .map(|one| Mount::write(one.files(), sandbox_path(one)))
 }
 
 /// The additional mounts for the client of a service, which renames files between the live and the replaced ones.
@@ -97,18 +97,18 @@ pub(crate) fn client_mounts(directories: &[SharedDirectory]) -> impl Iterator<It
 }
 
 /// Replaces the paths in `PM_SERVICES` with those on the node, for processes without a sandbox.
-pub(crate) fn show_as_they_are(
+pub(crate) fn use_host_paths(
     directories: &[SharedDirectory],
     environment: &mut BTreeMap<String, String>,
 ) {
     let quoted = |path: PathBuf| serde_json::json!(path.to_string_lossy()).to_string();
     if let Some(services) = environment.get_mut("PM_SERVICES") {
         for one in directories {
-            *services = services.replace(&quoted(inside(one)), &quoted(one.files()));
+            *services = services.replace(&quoted(sandbox_path(one)), &quoted(one.files()));
         }
     }
 }
 
-fn inside(directory: &SharedDirectory) -> PathBuf {
+fn sandbox_path(directory: &SharedDirectory) -> PathBuf {
     Path::new(DIRECTORIES).join(directory.service.as_str())
 }

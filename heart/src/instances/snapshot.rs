@@ -30,13 +30,13 @@ impl Snapshot {
             .map(|assigned| (assigned.id, assigned.goal))
             .collect();
         Self {
-            cluster: assignment.map_or_else(String::new, |held| held.cluster.clone()),
-            node_ttl: assignment.map_or(Span(0), |held| held.node_ttl),
-            assignment: assignment.map_or(Generation(0), |held| held.generation),
+            cluster: assignment.map_or_else(String::new, |instance| instance.cluster.clone()),
+            node_ttl: assignment.map_or(Span(0), |instance| instance.node_ttl),
+            assignment: assignment.map_or(Generation(0), |instance| instance.generation),
             instances: local
                 .instances
                 .iter()
-                .map(|(id, held)| instance_report(*id, held, goals.get(id).copied()))
+                .map(|(id, instance)| instance_report(*id, instance, goals.get(id).copied()))
                 .collect(),
             builds: local
                 .builds
@@ -53,28 +53,30 @@ impl Snapshot {
 
 fn instance_report(
     id: InstanceId,
-    held: &LocalInstance,
+    instance: &LocalInstance,
     goal: Option<InstanceGoal>,
 ) -> InstanceReport {
-    let state = state(held, goal);
+    let state = state(instance, goal);
     let failure = match state {
         // Users still want to know why an instance failed while it is being removed.
-        InstanceState::Failed | InstanceState::Stopping | InstanceState::Stopped => held.failure(),
-        InstanceState::Running => held.entry.last_failure.as_ref(),
+        InstanceState::Failed | InstanceState::Stopping | InstanceState::Stopped => {
+            instance.failure()
+        }
+        InstanceState::Running => instance.entry.last_failure.as_ref(),
         _ => None,
     };
     InstanceReport {
         id,
         state,
-        port: held.entry.port,
-        pid: held
+        port: instance.entry.port,
+        pid: instance
             .condition
             .process()
             .map(|process| process.application.pid),
-        restarts: held.entry.restarts,
+        restarts: instance.entry.restarts,
         failure: failure.cloned(),
         unready: (state == InstanceState::Running)
-            .then(|| held.entry.unready.clone())
+            .then(|| instance.entry.unready.clone())
             .flatten(),
         // The reporter adds the usage (`sandbox::Watched`), because it changes constantly.
         usage: None,
@@ -82,23 +84,23 @@ fn instance_report(
 }
 
 /// The state that pacemakers and users see.
-fn state(held: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
-    if held.entry.is_asleep && goal == Some(InstanceGoal::Running) {
+fn state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
+    if instance.entry.is_asleep && goal == Some(InstanceGoal::Running) {
         return InstanceState::Running;
     }
-    match held.work {
+    match instance.work {
         Some(Work::LayingOut) => return InstanceState::Allocated,
         // Startup commands are part of the registration.
-        Some(Work::Launching) if held.entry.needs_startup => return InstanceState::Registered,
+        Some(Work::Launching) if instance.entry.needs_startup => return InstanceState::Registered,
         Some(Work::Launching) => return InstanceState::Starting,
         Some(Work::GivingUp) => return InstanceState::Stopping,
         Some(Work::Removing) => return InstanceState::Stopped,
         None => {}
     }
-    match &held.condition {
+    match &instance.condition {
         // Hide that other processes listen on the first ports, because another port is tried.
         Condition::Starting(_) => InstanceState::Starting,
-        _ if held.tries_another_port() => InstanceState::Starting,
+        _ if instance.tries_another_port() => InstanceState::Starting,
         Condition::Running { .. } => InstanceState::Running,
         Condition::Failing { .. } => InstanceState::Failed,
         Condition::Stopping {
@@ -106,21 +108,21 @@ fn state(held: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
             ..
         } => InstanceState::Failed,
         Condition::Stopping { .. } => InstanceState::Stopping,
-        Condition::Idle => idle_state(held, goal),
+        Condition::Idle => idle_state(instance, goal),
     }
 }
 
-fn idle_state(held: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
+fn idle_state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
     let is_wanted = match goal {
         Some(InstanceGoal::Running) => true,
-        Some(InstanceGoal::Registered) => !held.entry.is_laid_out,
+        Some(InstanceGoal::Registered) => !instance.entry.is_laid_out,
         None => false,
     };
-    if held.entry.failure.is_some() && is_wanted {
+    if instance.entry.failure.is_some() && is_wanted {
         InstanceState::Failed
-    } else if goal.is_none() || held.entry.runs > 0 {
+    } else if goal.is_none() || instance.entry.runs > 0 {
         InstanceState::Stopped
-    } else if held.entry.is_laid_out {
+    } else if instance.entry.is_laid_out {
         InstanceState::Registered
     } else {
         InstanceState::Allocated

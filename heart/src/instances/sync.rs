@@ -5,7 +5,7 @@
 //! events ─────┼─► Local ─► plan ┼─► tasks (execute, build) ──► events
 //! deadlines ──┘                 └─► snapshot ──► reports
 //! ```
-//! [`Sync`] owns the [`Local`], and only it may change that. It never waits for a process, a pacemaker or a disk:
+//! [`MainLoop`] owns the [`Local`], and only it may change that. It never waits for a process, a pacemaker or a disk:
 //! tasks do, and report by events.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,17 +35,17 @@ const EVENTS_PER_TICK: usize = 256;
 
 /// How long after creating a directory to flush it to disk. The delay keeps this out of the way of starting instances,
 /// and combines several directories, because it flushes the whole file system.
-const HOUSEKEEPING_AFTER: Span = Span::seconds(5);
+const HOUSEKEEPING_DELAY: Span = Span::seconds(5);
 
 /// How often to run if nothing changes, because kept logs expire.
-const HOUSEKEEPING_EVERY: Span = Span::seconds(60 * 60);
+const HOUSEKEEPING_INTERVAL: Span = Span::seconds(60 * 60);
 
 /// A request to keep an instance awake, and the sender for whether it runs.
 pub(crate) type WakeRequest = (InstanceId, oneshot::Sender<bool>);
 
 /// The state of the main loop.
 #[derive(Debug)]
-pub(crate) struct Sync {
+pub(crate) struct MainLoop {
     pub(crate) local: Local,
     pub(crate) journal: Journal,
     pub(crate) executor: Executor,
@@ -74,7 +74,7 @@ pub(crate) struct Housekeeping {
 impl Housekeeping {
     /// Schedules it after a short delay, unless it is already due earlier.
     fn plan(&mut self, now: Moment) {
-        self.plan_after(HOUSEKEEPING_AFTER, now);
+        self.plan_after(HOUSEKEEPING_DELAY, now);
     }
 
     fn plan_after(&mut self, span: Span, now: Moment) {
@@ -83,19 +83,19 @@ impl Housekeeping {
     }
 }
 
-impl Sync {
+impl MainLoop {
     /// Runs until the heart is shut down. Processes keep running.
     pub(crate) async fn run(mut self) {
         let shutdown = self.executor.shutdown.clone();
         let contact = Arc::clone(&self.contact);
-        self.take_assignment();
+        self.apply_assignment();
         self.housekeeping.plan(self.clock.now());
         let pause = self.pause.clone();
         let mut waking = Vec::new();
         while !pause.is_cancelled() {
             self.tick();
-            waking = self.answer(waking);
-            let wake = self.wake_after();
+            waking = self.answer_wakes(waking);
+            let wake = self.next_wakeup();
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 () = pause.cancelled() => break,
@@ -103,12 +103,12 @@ impl Sync {
                     if changed.is_err() {
                         break;
                     }
-                    self.take_assignment();
+                    self.apply_assignment();
                 }
-                () = contact.heard_again.notified() => {}
-                Some(event) = self.events.recv() => self.take_events(event),
+                () = contact.reconnected.notified() => {}
+                Some(event) = self.events.recv() => self.handle_events(event),
                 Some(request) = self.wake_requests.recv() => {
-                    self.local.ask_for(request.0, self.clock.now());
+                    self.local.record_request(request.0, self.clock.now());
                     waking.push(request);
                 }
                 () = tokio::time::sleep_until(wake) => {}
@@ -126,19 +126,19 @@ impl Sync {
         }
     }
 
-    fn wake_after(&self) -> tokio::time::Instant {
+    fn next_wakeup(&self) -> tokio::time::Instant {
         /// The longest sleep if nothing is due, long enough to cost nothing.
-        const LONGEST_SLEEP: Span = Span::seconds(60);
+        const SLEEP_MAX: Span = Span::seconds(60);
         let now = self.clock.now();
         let may_begin_housekeeping =
             !self.housekeeping.is_running && self.assignments.borrow().is_some();
         let deadlines = [
             self.local.next_deadline(now),
-            self.fence.deadline(self.contact.heard()),
+            self.fence.deadline(self.contact.last_contact()),
             self.housekeeping.due.filter(|_| may_begin_housekeeping),
         ];
         let next = deadlines.into_iter().flatten().min();
-        let span = next.map_or(LONGEST_SLEEP, |next| next.since(now).min(LONGEST_SLEEP));
+        let span = next.map_or(SLEEP_MAX, |next| next.since(now).min(SLEEP_MAX));
         tokio::time::Instant::now() + span.duration()
     }
 
@@ -146,26 +146,26 @@ impl Sync {
         self.assignments.borrow().clone()
     }
 
-    fn take_assignment(&mut self) {
+    fn apply_assignment(&mut self) {
         let newest = self.assignments.borrow_and_update().clone();
         let Some(assignment) = newest else { return };
         tracing::debug!(generation = %assignment.generation, "assignment");
         self.housekeeping.plan(self.clock.now());
     }
 
-    fn take_events(&mut self, first: Event) {
+    fn handle_events(&mut self, first: Event) {
         let mut next = Some(first);
         for _ in 0..EVENTS_PER_TICK {
             let Some(event) = next else { return };
-            self.take_event(event);
+            self.handle_event(event);
             next = self.events.try_recv().ok();
         }
         if let Some(event) = next {
-            self.take_event(event);
+            self.handle_event(event);
         }
     }
 
-    fn take_event(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         let now = self.clock.now();
         match &event {
             Event::LaidOut { instance, .. } | Event::Launched { instance, .. } => {
@@ -174,13 +174,13 @@ impl Sync {
             }
             Event::Synced { .. } => {
                 self.housekeeping.is_running = false;
-                self.housekeeping.plan_after(HOUSEKEEPING_EVERY, now);
+                self.housekeeping.plan_after(HOUSEKEEPING_INTERVAL, now);
             }
             Event::BuildChanged { job, state } if crate::builds::build::is_final(state) => {
                 self.builds.remove(job);
             }
             Event::Ended { instance, .. } => {
-                self.executor.told_to_end().remove(instance);
+                self.executor.stopping().remove(instance);
             }
             // Its tree may be unused now.
             Event::Removed { .. } => self.housekeeping.plan(now),
@@ -196,8 +196,8 @@ impl Sync {
     /// One round: forget old restarts, check the fence, plan, act, update the journal, publish.
     fn tick(&mut self) {
         let now = self.clock.now();
-        self.local.settle(now);
-        let fence = self.contact.judge(&mut self.fence, now);
+        self.local.reset_restarts(now);
+        let fence = self.contact.evaluate(&mut self.fence, now);
         if fence != self.local.fence {
             tracing::info!(?fence, "the lease of exclusive instances changed");
             self.local.fence = fence;
@@ -206,9 +206,9 @@ impl Sync {
             self.contact.confirm.notify_one();
         }
         if let Some(assignment) = self.assignment() {
-            self.local.meet(&assignment, &self.boot_id);
+            self.local.add_assigned(&assignment, &self.boot_id);
             for assigned in &assignment.instances {
-                self.local.doze(assigned, now);
+                self.local.sleep_if_idle(assigned, now);
             }
             for action in plan::plan(&assignment, &self.local, now) {
                 self.execute(action, &assignment, now);
@@ -216,7 +216,7 @@ impl Sync {
             self.begin_housekeeping(&assignment, now);
         }
 
-        self.write_down();
+        self.write_journal();
         let snapshot = Snapshot::of(self.assignment().as_deref(), &self.local);
         self.snapshot.send_if_modified(|published| {
             let is_changed = *published != snapshot;
@@ -226,7 +226,7 @@ impl Sync {
     }
 
     /// Answers wake requests, and returns those whose instances are still starting.
-    fn answer(&self, requests: Vec<WakeRequest>) -> Vec<WakeRequest> {
+    fn answer_wakes(&self, requests: Vec<WakeRequest>) -> Vec<WakeRequest> {
         let mut waiting = Vec::new();
         for (id, sender) in requests {
             match self
@@ -244,7 +244,7 @@ impl Sync {
 
     fn execute(&mut self, action: HeartAction, assignment: &Assignment, now: Moment) {
         tracing::debug!(?action, "acting");
-        self.executor.metrics.note_action();
+        self.executor.metrics.record_action();
         match action {
             HeartAction::LayOut(id) => {
                 let Some(assigned) = find(assignment, id) else {
@@ -261,7 +261,7 @@ impl Sync {
                 self.launch(assigned, now);
             }
             HeartAction::GiveUp(id) => {
-                self.local.begin_giving_up(id);
+                self.local.begin_cancel(id);
                 if let Some(cancelled) = self.work.get(&id) {
                     cancelled.cancel();
                 }
@@ -272,15 +272,15 @@ impl Sync {
                 self.stop(id);
             }
             HeartAction::Kill(id) => {
-                let again_at = now.after(super::local::KILL_MARGIN);
-                self.local.begin_stop(id, again_at);
+                let retry_at = now.after(super::local::KILL_MARGIN);
+                self.local.begin_stop(id, retry_at);
                 if let Some(process) = self.process(id) {
                     self.executor.kill(id, process.clone());
                 }
             }
             HeartAction::Remove(id) => {
-                let held = self.local.instances.get(&id);
-                let application = held.map(|held| held.entry.application);
+                let instance = self.local.instances.get(&id);
+                let application = instance.map(|instance| instance.entry.application);
                 self.local.begin_remove(id);
                 self.executor.remove(application.unwrap_or_default(), id);
             }
@@ -301,22 +301,22 @@ impl Sync {
             .local
             .instances
             .get(&id)
-            .is_some_and(|held| held.entry.failure.is_some());
+            .is_some_and(|actual| actual.entry.failure.is_some());
         if is_restart {
-            self.executor.metrics.note_restart();
+            self.executor.metrics.record_restart();
         }
         let had_port = self.has_port(id) || assigned.standalone;
         if let Err(no_port) = self.local.begin_launch(assigned, ports::BY_BINDING, now) {
             tracing::error!(instance = %id, error = %no_port, "could not start an instance");
             return;
         }
-        let Some(held) = self.local.instances.get(&id) else {
+        let Some(actual) = self.local.instances.get(&id) else {
             return;
         };
-        let entry = held.entry.clone();
-        let noted = self.journal.note(id, Some(&entry));
+        let entry = actual.entry.clone();
+        let recorded = self.journal.record(id, Some(&entry));
         // A new port must be in the journal before a process uses it. The number of runs need not be.
-        let journaled = (!had_port).then_some(noted);
+        let journaled = (!had_port).then_some(recorded);
         let cancelled = self.begin_work(id);
         self.executor.launch(Launch {
             one_off: None,
@@ -334,19 +334,19 @@ impl Sync {
         self.local
             .instances
             .get(&id)
-            .is_some_and(|held| held.entry.port.is_some())
+            .is_some_and(|instance| instance.entry.port.is_some())
     }
 
     fn process(&self, id: InstanceId) -> Option<&ProcessRecord> {
         self.local
             .instances
             .get(&id)
-            .and_then(|held| held.condition.process())
+            .and_then(|instance| instance.condition.process())
     }
 
     fn stop(&self, id: InstanceId) {
         if let Some(process) = self.process(id) {
-            self.executor.told_to_end().insert(id);
+            self.executor.stopping().insert(id);
             runs::request_stop(process);
             self.executor.crash.at(CrashPoint::AfterStop);
         }
@@ -369,17 +369,17 @@ impl Sync {
     }
 
     /// Passes all changed entries to the journal, without waiting.
-    fn write_down(&mut self) {
-        let gone: Vec<InstanceId> = self
+    fn write_journal(&mut self) {
+        let removed: Vec<InstanceId> = self
             .journal
-            .known()
+            .instances()
             .filter(|id| !self.local.instances.contains_key(id))
             .collect();
-        for id in gone {
-            drop(self.journal.note(id, None));
+        for id in removed {
+            drop(self.journal.record(id, None));
         }
-        for (id, held) in &self.local.instances {
-            drop(self.journal.note(*id, Some(&held.entry)));
+        for (id, instance) in &self.local.instances {
+            drop(self.journal.record(*id, Some(&instance.entry)));
         }
     }
 
@@ -397,7 +397,7 @@ impl Sync {
             .local
             .instances
             .iter()
-            .filter(|(_, held)| held.entry.is_laid_out && !held.entry.is_synced)
+            .filter(|(_, instance)| instance.entry.is_laid_out && !instance.entry.is_synced)
             .map(|(id, _)| *id)
             .collect();
         let needed: BTreeSet<Digest> = assignment

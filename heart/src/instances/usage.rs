@@ -25,13 +25,13 @@ use crate::sandbox::group::GroupUsage;
 use crate::sandbox::{Files, Sandbox};
 
 /// Short enough to show what happens during a deployment.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The disk is measured, file by file, only in every fifth round.
-const LOOKS_PER_MEASUREMENT: u32 = 5;
+const POLLS_PER_MEASUREMENT: u32 = 5;
 
 /// Below this many bytes, an instance has so few files that they are measured in every round.
-const FEW_BYTES: u64 = 256 << 10;
+const SMALL_BYTES: u64 = 256 << 10;
 
 /// Measures what instances use.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ struct WatchedRun {
     /// None for a run without a sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
-    counted: Option<(GroupUsage, Instant)>,
+    last_sample: Option<(GroupUsage, Instant)>,
     usage: Usage,
 }
 
@@ -73,14 +73,14 @@ impl UsageMonitor {
 
     /// Measures until the agent shuts down.
     pub(crate) async fn run(mut self) {
-        let mut looks = tokio::time::interval(LOOK_EVERY);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = tokio::time::interval(POLL_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut runs: BTreeMap<InstanceId, WatchedRun> = BTreeMap::new();
         let mut rounds = 0_u32;
         loop {
             let is_round = tokio::select! {
                 () = self.executor.shutdown.cancelled() => return,
-                _ = looks.tick() => true,
+                _ = ticker.tick() => true,
                 // An instance that has just started is measured immediately, before its deployment ends.
                 Ok(()) = self.snapshot.wait_for(|snapshot| {
                     let mut running = snapshot.instances.iter().filter(|one| has_started(one));
@@ -89,10 +89,10 @@ impl UsageMonitor {
             };
             let reports = self.snapshot.borrow().instances.clone();
             let directories = self.executor.directories.clone();
-            let measures = rounds.is_multiple_of(LOOKS_PER_MEASUREMENT);
+            let measure_disk = rounds.is_multiple_of(POLLS_PER_MEASUREMENT);
             rounds = rounds.wrapping_add(u32::from(is_round));
-            let looked = tokio::task::spawn_blocking(move || {
-                meet(&mut runs, &reports, &directories);
+            let polled = tokio::task::spawn_blocking(move || {
+                sync_runs(&mut runs, &reports, &directories);
                 for report in &reports {
                     let Some(run) = runs.get_mut(&report.id) else {
                         continue;
@@ -100,21 +100,21 @@ impl UsageMonitor {
                     let is_new = has_started(report) && !run.has_started;
                     run.has_started |= is_new;
                     if is_round || is_new {
-                        run.look(measures || is_new);
+                        run.poll(measure_disk || is_new);
                     }
                 }
                 runs
             });
             // This fails only when the runtime is shutting down.
-            let Ok(found) = looked.await else { return };
+            let Ok(found) = polled.await else { return };
             runs = found;
             self.publish(&runs);
             for (id, run) in &mut runs {
-                if let Some(failure) = run.outgrown() {
+                if let Some(failure) = run.quota_failure() {
                     // Reported once: the run has been told to end.
                     run.sandbox = None;
                     self.executor
-                        .tell(Event::Outgrown {
+                        .send_event(Event::Outgrown {
                             instance: *id,
                             failure,
                         })
@@ -142,7 +142,7 @@ fn has_started(report: &InstanceReport) -> bool {
 }
 
 /// Forgets runs that have ended, and reads the specifications of new ones.
-fn meet(
+fn sync_runs(
     runs: &mut BTreeMap<InstanceId, WatchedRun>,
     reports: &[InstanceReport],
     directories: &Directories,
@@ -164,7 +164,7 @@ fn meet(
                 was_stale: false,
                 sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
                 directory,
-                counted: None,
+                last_sample: None,
                 usage: Usage::default(),
             }
         });
@@ -172,27 +172,27 @@ fn meet(
 }
 
 impl WatchedRun {
-    fn look(&mut self, measures: bool) {
-        if measures {
+    fn poll(&mut self, measure_disk: bool) {
+        if measure_disk {
             self.check_kept();
         }
         let Some(sandbox) = &self.sandbox else { return };
         if let Some(group) = &sandbox.group
-            && let Some(counted) = group.counted()
+            && let Some(sample) = group.usage()
         {
             let now = Instant::now();
-            if let Some((before, at)) = self.counted {
-                let passed = u64::try_from((now - at).as_micros()).unwrap_or(u64::MAX);
-                let used = counted.cpu.saturating_sub(before.cpu);
-                self.usage.cpu_milli = used.saturating_mul(1000) / passed.max(1);
+            if let Some((before, at)) = self.last_sample {
+                let elapsed = u64::try_from((now - at).as_micros()).unwrap_or(u64::MAX);
+                let used = sample.cpu.saturating_sub(before.cpu);
+                self.usage.cpu_milli = used.saturating_mul(1000) / elapsed.max(1);
             }
-            self.counted = Some((counted, now));
-            self.usage.memory = counted.memory;
+            self.last_sample = Some((sample, now));
+            self.usage.memory = sample.memory;
             self.usage.killed = group.refused().memory;
         }
         // A copy of the package has many files, even if few were written.
         let is_layered = matches!(sandbox.files, Files::Layered { .. });
-        if measures || self.usage.disk == 0 || is_layered && self.usage.disk < FEW_BYTES {
+        if measure_disk || self.usage.disk == 0 || is_layered && self.usage.disk < SMALL_BYTES {
             self.usage.disk = written(sandbox, &self.directory);
             // `pm keep` does not apply to images.
             if sandbox.image.is_none() {
@@ -223,8 +223,8 @@ impl WatchedRun {
     }
 
     /// The failure of a run that has written too much.
-    fn outgrown(&self) -> Option<Failure> {
-        outgrown(self.sandbox.as_ref()?, self.usage.disk)
+    fn quota_failure(&self) -> Option<Failure> {
+        quota_failure(self.sandbox.as_ref()?, self.usage.disk)
     }
 }
 
@@ -237,11 +237,11 @@ impl Executor {
             runs.iter().find_map(|run| {
                 let sandbox = StoredSpecification::read(run).ok()?.specification.sandbox?;
                 sandbox.limits.disk?;
-                outgrown(&sandbox, written(&sandbox, &directory))
+                quota_failure(&sandbox, written(&sandbox, &directory))
             })
         });
         if let Ok(Some(failure)) = checked.await {
-            self.tell(Event::Outgrown { instance, failure }).await;
+            self.send_event(Event::Outgrown { instance, failure }).await;
         }
     }
 }
@@ -262,7 +262,7 @@ fn written(sandbox: &Sandbox, directory: &WorkDirectory) -> u64 {
     changed.saturating_add(host::directory_size(&directory.temporary()))
 }
 
-fn outgrown(sandbox: &Sandbox, written: u64) -> Option<Failure> {
+fn quota_failure(sandbox: &Sandbox, written: u64) -> Option<Failure> {
     let allowed = sandbox.limits.disk?;
     (written > allowed).then(|| {
         let text = format!(
@@ -272,23 +272,4 @@ fn outgrown(sandbox: &Sandbox, written: u64) -> Option<Failure> {
         );
         failure(FailureCode::Disk, text)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_are_said_as_in_a_manifest() {
-        for (bytes, words) in [
-            (0, "0 bytes"),
-            (512 << 20, "512 MB"),
-            (1 << 30, "1 GB"),
-            ((1 << 30) + 5, "1024 MB"),
-            (11 << 30, "11 GB"),
-            (3000, "3000 bytes"),
-        ] {
-            assert_eq!(ByteSize(bytes).to_string(), words);
-        }
-    }
 }

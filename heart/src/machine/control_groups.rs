@@ -13,8 +13,8 @@ pub(crate) const ACCOUNTING: &str = "cpuacct";
 
 /// This process's group in each hierarchy of version 1, by controller, according to `/proc/self/cgroup`. None if the
 /// controllers have version 2.
-pub(crate) fn first_version(memberships: &str, root: &Path) -> Option<BTreeMap<String, PathBuf>> {
-    let mut places = BTreeMap::new();
+pub(crate) fn v1_paths(memberships: &str, root: &Path) -> Option<BTreeMap<String, PathBuf>> {
+    let mut paths = BTreeMap::new();
     for line in memberships.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
@@ -22,27 +22,30 @@ pub(crate) fn first_version(memberships: &str, root: &Path) -> Option<BTreeMap<S
         };
         for controller in controllers.split(',') {
             if CONTROLLERS.contains(&controller) || controller == ACCOUNTING {
-                places.insert(controller.to_owned(), below(root.join(controller), group));
+                paths.insert(
+                    controller.to_owned(),
+                    group_path(root.join(controller), group),
+                );
             }
         }
     }
     // The kernel may lack the memory controller.
     let is_unified = root.join("cgroup.controllers").exists();
-    (places.contains_key("memory") || !places.is_empty() && !is_unified).then_some(places)
+    (paths.contains_key("memory") || !paths.is_empty() && !is_unified).then_some(paths)
 }
 
 /// This process's group in version 2, according to `/proc/self/cgroup`.
 pub(crate) fn second_version(memberships: &str, root: &Path) -> PathBuf {
     let mut lines = memberships.lines();
     let group = lines.find_map(|line| line.strip_prefix("0::"));
-    below(root.to_owned(), group.unwrap_or_default())
+    group_path(root.to_owned(), group.unwrap_or_default())
 }
 
 /// The directory of a group. In a container, the process's group is mounted as the root, but listed under its name
 /// outside.
-fn below(hierarchy: PathBuf, group: &str) -> PathBuf {
-    let own = hierarchy.join(group.trim_start_matches('/'));
-    if own.is_dir() { own } else { hierarchy }
+fn group_path(hierarchy: PathBuf, group: &str) -> PathBuf {
+    let path = hierarchy.join(group.trim_start_matches('/'));
+    if path.is_dir() { path } else { hierarchy }
 }
 
 /// The memory that a group uses, in bytes, without the part of the page cache that the kernel reclaims first.
@@ -79,7 +82,7 @@ mod tests {
         fs::create_dir_all(root.path().join("memory/session")).unwrap();
         let memberships = "9:name=systemd:/\n4:memory:/session\n3:cpu,cpuacct:/gone\n0::/\n";
 
-        let places = first_version(memberships, root.path()).unwrap();
+        let paths = v1_paths(memberships, root.path()).unwrap();
 
         let expected = [
             ("cpu", "cpu"),
@@ -87,8 +90,8 @@ mod tests {
             ("memory", "memory/session"),
         ];
         let expected = expected.map(|(one, at)| (one.to_owned(), root.path().join(at)));
-        assert_eq!(places, BTreeMap::from(expected));
-        assert_eq!(first_version("0::/user.slice\n", root.path()), None);
-        assert!(first_version("8:pids:/\n0::/\n", root.path()).is_some());
+        assert_eq!(paths, BTreeMap::from(expected));
+        assert_eq!(v1_paths("0::/user.slice\n", root.path()), None);
+        assert!(v1_paths("8:pids:/\n0::/\n", root.path()).is_some());
     }
 }

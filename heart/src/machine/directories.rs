@@ -128,12 +128,12 @@ impl Directories {
     }
 
     /// The file that says which kind of sandbox worked here.
-    pub(crate) fn proof(&self) -> PathBuf {
+    pub(crate) fn probe_record(&self) -> PathBuf {
         self.root.join("house.json")
     }
 
     /// The directory of the sandbox test.
-    pub(crate) fn trial(&self) -> WorkDirectory {
+    pub(crate) fn sandbox_probe(&self) -> WorkDirectory {
         WorkDirectory {
             root: self.root.join("trial"),
         }
@@ -196,7 +196,7 @@ impl WorkDirectory {
     }
 
     /// The directory that contains a run directory.
-    pub(crate) fn of_run(run_directory: &Path) -> Self {
+    pub(crate) fn from_run(run_directory: &Path) -> Self {
         Self::at(run_directory.parent().unwrap_or(run_directory).to_owned())
     }
 

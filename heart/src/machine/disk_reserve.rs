@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 use host::{free_bytes, remove_if_present};
 use rustix::fs::{FallocateFlags, fallocate};
 
@@ -18,8 +18,9 @@ fn file(data_dir: &Path) -> PathBuf {
 
 /// Sets the space aside, if it is not already, and the disk has room. Blocks.
 pub(crate) fn fill(data_dir: &Path) -> io::Result<()> {
-    let has_room = free_bytes(data_dir).is_some_and(|free| free > DISK_KEPT_BYTES + RESERVE_BYTES);
-    if has_room && !file(data_dir).exists() {
+    let has_space =
+        free_bytes(data_dir).is_some_and(|free| free > DISK_RESERVE_BYTES + RESERVE_BYTES);
+    if has_space && !file(data_dir).exists() {
         fallocate(
             File::create(file(data_dir))?,
             FallocateFlags::empty(),

@@ -1,6 +1,6 @@
 //! Checks the disk space for packages and instances.
 //!
-//! Large writes start only if they fit, and leave [`DISK_KEPT_BYTES`] free: a pacemaker may have its log on the same
+//! Large writes start only if they fit, and leave [`DISK_RESERVE_BYTES`] free: a pacemaker may have its log on the same
 //! disk, and if that is full, the cluster accepts no changes.
 
 use std::fs::{self, File};
@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 use common::instance::{Failure, FailureCode};
 use common::size::ByteSize;
 use host::{free_bytes, is_full};
@@ -20,7 +20,7 @@ use crate::failure::failure;
 pub(crate) struct DiskSpace {
     directory: PathBuf,
     /// Free bytes that must not be used.
-    kept: u64,
+    reserved: u64,
 }
 
 impl DiskSpace {
@@ -29,18 +29,18 @@ impl DiskSpace {
         let is_shared = fs::metadata(directory)?.dev() == fs::metadata(root)?.dev();
         Ok(Self {
             directory: directory.to_owned(),
-            kept: if is_shared { DISK_KEPT_BYTES } else { 0 },
+            reserved: if is_shared { DISK_RESERVE_BYTES } else { 0 },
         })
     }
 
     /// How many bytes may be written; zero if the disk does not say.
-    pub(crate) fn left(&self) -> u64 {
-        self.free().saturating_sub(self.kept)
+    pub(crate) fn available(&self) -> u64 {
+        self.free().saturating_sub(self.reserved)
     }
 
     /// Fails if `needed` bytes do not fit.
     pub(crate) fn check(&self, needed: u64) -> Result<(), Failure> {
-        if needed <= self.left() {
+        if needed <= self.available() {
             return Ok(());
         }
         Err(self.shortage(&format!("needs {}", ByteSize(needed))))
@@ -48,15 +48,15 @@ impl DiskSpace {
 
     /// The failure if there is too little space; `need` continues "the package …".
     pub(crate) fn shortage(&self, need: &str) -> Failure {
-        let kept = match self.kept {
+        let reserved = match self.reserved {
             0 => String::new(),
-            kept => format!(
+            reserved => format!(
                 ", of which {} are reserved for the platform itself",
-                ByteSize(kept)
+                ByteSize(reserved)
             ),
         };
         let text = format!(
-            "the disk of {} is too full: the package {need}, but only {} are free{kept}; make room there, or add a node with a larger disk",
+            "the disk of {} is too full: the package {need}, but only {} are free{reserved}; make room there, or add a node with a larger disk",
             self.directory.display(),
             ByteSize(self.free()),
         );
@@ -64,10 +64,10 @@ impl DiskSpace {
     }
 
     /// The failure if the disk became full during a write.
-    pub(crate) fn is_used_up(&self) -> Failure {
-        let has_no_files = rustix::fs::statvfs(&self.directory)
+    pub(crate) fn disk_full(&self) -> Failure {
+        let has_no_inodes = rustix::fs::statvfs(&self.directory)
             .is_ok_and(|disk| disk.f_files > 0 && disk.f_favail == 0);
-        self.shortage(if has_no_files {
+        self.shortage(if has_no_inodes {
             "has more files than it can take (its inodes are used up)"
         } else {
             "needs more"
@@ -77,7 +77,7 @@ impl DiskSpace {
     /// The failure if a file could not be written.
     pub(crate) fn failure(&self, error: &io::Error) -> Failure {
         if is_full(error) {
-            return self.is_used_up();
+            return self.disk_full();
         }
         let text = format!("could not write to {}: {error}", self.directory.display());
         failure(FailureCode::Disk, text)

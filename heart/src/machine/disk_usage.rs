@@ -11,8 +11,8 @@ use super::directories::{Directories, WorkDirectory};
 /// The usage of a directory's disk; empty if the system does not say.
 #[must_use]
 pub fn disk_fill(directory: &Path) -> DiskFill {
-    let both = host::used_bytes(directory).zip(host::free_bytes(directory));
-    both.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free })
+    let used_and_free = host::used_bytes(directory).zip(host::free_bytes(directory));
+    used_and_free.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free })
 }
 
 /// The parts of a heart's data directory that belong to applications, with their bytes. Blocks.

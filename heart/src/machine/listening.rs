@@ -8,7 +8,6 @@ mod socket;
 mod socket_diag;
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
@@ -23,11 +22,11 @@ pub use socket::is_local;
 pub(crate) use socket_diag::ports_with_full_queues;
 
 /// The pause between the first checks, which is short because most applications listen immediately…
-pub(crate) const FIRST_LOOKS_EVERY: Duration = Duration::from_millis(1);
+pub(crate) const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// … for this long …
-pub(crate) const FIRST_LOOKS_FOR: Duration = Duration::from_millis(200);
+pub(crate) const FAST_POLL_PERIOD: Duration = Duration::from_millis(200);
 /// … and the pause after that, because other applications take seconds.
-pub(crate) const LATER_LOOKS_EVERY: Duration = Duration::from_millis(20);
+pub(crate) const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What listens on a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub(crate) enum Listener {
     /// A process of the instance, at an address where requests arrive.
     Instance {
         /// An address at which this machine reaches it.
-        from_here: IpAddr,
+        local_ip: IpAddr,
     },
     /// A process of the instance, but only at other addresses.
     Elsewhere {
@@ -54,13 +53,13 @@ pub(crate) fn listener(port: u16, address: IpAddr, shim: &ProcessIdentity) -> io
     if sockets.is_empty() {
         return Ok(Listener::Nobody);
     }
-    let own = if shim.is_alive() {
+    let owned = if shim.is_alive() {
         own_sockets(&sockets, shim)
     } else {
         Vec::new()
     };
-    if !own.is_empty() {
-        return Ok(place(&own, address));
+    if !owned.is_empty() {
+        return Ok(classify(&owned, address));
     }
     // A process of the instance may have ended after the first check; another process would still listen.
     let later = listening_sockets(port)?;
@@ -72,7 +71,7 @@ pub(crate) fn listener(port: u16, address: IpAddr, shim: &ProcessIdentity) -> io
 }
 
 /// True if any process listens on `port`, at any address. This check is cheap.
-pub(crate) fn is_listened_on(port: u16) -> io::Result<bool> {
+pub(crate) fn has_listener(port: u16) -> io::Result<bool> {
     Ok(!listening_sockets(port)?.is_empty())
 }
 
@@ -81,7 +80,7 @@ pub(crate) fn is_listened_on(port: u16) -> io::Result<bool> {
 pub(crate) fn listening_addresses(port: u16) -> io::Result<Vec<IpAddr>> {
     let any = IpAddr::from(Ipv4Addr::UNSPECIFIED);
     let address = |socket: &Socket| {
-        if socket.takes(any, true) {
+        if socket.accepts(any, true) {
             any
         } else {
             socket.address.to_canonical()
@@ -94,15 +93,17 @@ pub(crate) fn listening_addresses(port: u16) -> io::Result<Vec<IpAddr>> {
 }
 
 /// Checks whether requests to `address` reach one of the instance's sockets.
-fn place(own: &[Socket], address: IpAddr) -> Listener {
+fn classify(owned: &[Socket], address: IpAddr) -> Listener {
     let is_local = is_local(address);
-    let reached = own.iter().find(|socket| socket.takes(address, is_local));
+    let reached = owned
+        .iter()
+        .find(|socket| socket.accepts(address, is_local));
     match reached {
         Some(socket) => Listener::Instance {
-            from_here: socket.address_from_here(address, is_local),
+            local_ip: socket.local_address(address, is_local),
         },
         None => Listener::Elsewhere {
-            addresses: own
+            addresses: owned
                 .iter()
                 .map(|socket| socket.address.to_canonical())
                 .collect(),
@@ -128,8 +129,10 @@ pub(crate) fn ports_of(shim: &ProcessIdentity) -> BTreeSet<u16> {
     let mut found = read_tables(shim.pid).unwrap_or_default();
     found.retain(|(_, socket)| !is_peer(socket.address));
     let sockets: Vec<Socket> = found.iter().map(|(_, socket)| *socket).collect();
-    let own = own_sockets(&sockets, shim);
-    let found = found.into_iter().filter(|(_, socket)| own.contains(socket));
+    let owned = own_sockets(&sockets, shim);
+    let found = found
+        .into_iter()
+        .filter(|(_, socket)| owned.contains(socket));
     found.map(|(port, _)| port).collect()
 }
 
@@ -146,7 +149,7 @@ fn read_tables(pid: u32) -> io::Result<Vec<(u16, Socket)>> {
                 inode: socket.inode,
                 address: socket.local.ip(),
                 // The table does not contain this, but almost no socket is.
-                is_only_v6: false,
+                is_v6_only: false,
             };
             (port, socket)
         }));
@@ -156,19 +159,19 @@ fn read_tables(pid: u32) -> io::Result<Vec<(u16, Socket)>> {
 
 /// The sockets that belong to processes below `shim`.
 fn own_sockets(sockets: &[Socket], shim: &ProcessIdentity) -> Vec<Socket> {
-    let mut left: BTreeSet<u64> = sockets.iter().map(|socket| socket.inode).collect();
-    for pid in processes_below(shim.pid) {
-        take_sockets(pid, &mut left);
-        if left.is_empty() {
+    let mut unmatched: BTreeSet<u64> = sockets.iter().map(|socket| socket.inode).collect();
+    for pid in descendants(shim.pid) {
+        take_sockets(pid, &mut unmatched);
+        if unmatched.is_empty() {
             break;
         }
     }
-    let is_own = |socket: &&Socket| !left.contains(&socket.inode);
+    let is_own = |socket: &&Socket| !unmatched.contains(&socket.inode);
     sockets.iter().filter(is_own).copied().collect()
 }
 
 /// All descendants of `root`. The shim is a subreaper, so all processes of an instance stay below it.
-fn processes_below(root: u32) -> Vec<u32> {
+fn descendants(root: u32) -> Vec<u32> {
     let mut found = Vec::new();
     let mut open = vec![root];
     while let Some(parent) = open.pop() {
@@ -216,7 +219,7 @@ mod tests {
 
     use super::*;
 
-    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     #[test]
     fn a_listener_of_another_process_is_a_stranger() {
@@ -226,12 +229,12 @@ mod tests {
 
         // The test process itself listens, but only its children would belong to the instance.
         assert_eq!(
-            super::listener(port, HERE, &shim).unwrap(),
+            super::listener(port, LOCALHOST, &shim).unwrap(),
             Listener::Stranger
         );
         drop(listener);
         assert_eq!(
-            super::listener(port, HERE, &shim).unwrap(),
+            super::listener(port, LOCALHOST, &shim).unwrap(),
             Listener::Nobody
         );
     }
@@ -246,9 +249,9 @@ mod tests {
 
             assert_eq!(sockets.len(), 1);
             assert_eq!(sockets, listening_sockets_in_proc(port).unwrap());
-            let mut left = BTreeSet::from([0, sockets[0].inode]);
-            take_sockets(std::process::id(), &mut left);
-            assert_eq!(left, BTreeSet::from([0]));
+            let mut unmatched = BTreeSet::from([0, sockets[0].inode]);
+            take_sockets(std::process::id(), &mut unmatched);
+            assert_eq!(unmatched, BTreeSet::from([0]));
         }
     }
 
@@ -257,16 +260,18 @@ mod tests {
         let at = |address: &str| Socket {
             inode: 1,
             address: address.parse().unwrap(),
-            is_only_v6: false,
+            is_v6_only: false,
         };
         let elsewhere = Listener::Elsewhere {
             addresses: vec!["::1".parse().unwrap()],
         };
 
-        assert_eq!(place(&[at("::1")], HERE), elsewhere);
+        assert_eq!(classify(&[at("::1")], LOCALHOST), elsewhere);
         assert_eq!(
-            place(&[at("::1"), at("0.0.0.0")], HERE),
-            Listener::Instance { from_here: HERE }
+            classify(&[at("::1"), at("0.0.0.0")], LOCALHOST),
+            Listener::Instance {
+                local_ip: LOCALHOST
+            }
         );
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-use host::port::{is_free, is_silent};
+use host::port::{has_no_listener, is_free};
 
 /// The free ports of a range, the least recently used first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Ports {
 /// Every port of the range belongs to an instance, or another process listens on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no port is free from {first} to {last}")]
-pub struct NoPort {
+pub struct NoFreePort {
     /// The first port of the range.
     pub first: u16,
     /// The last port of the range.
@@ -52,9 +52,9 @@ impl Ports {
     ///
     /// # Errors
     /// If other processes listen on all unallocated ports.
-    pub fn take_proven(&mut self, proof: Proof) -> Result<u16, NoPort> {
-        self.take(proof.is_free)
-            .or_else(|_| self.take(proof.is_silent))
+    pub fn take_checked(&mut self, check: PortCheck) -> Result<u16, NoFreePort> {
+        self.take(check.is_free)
+            .or_else(|_| self.take(check.has_no_listener))
     }
 
     /// Takes the least recently used port that `is_free` accepts.
@@ -63,7 +63,7 @@ impl Ports {
     ///
     /// # Errors
     /// If all free ports are refused.
-    pub fn take(&mut self, is_free: impl Fn(u16) -> bool) -> Result<u16, NoPort> {
+    pub fn take(&mut self, is_free: impl Fn(u16) -> bool) -> Result<u16, NoFreePort> {
         for _ in 0..self.free.len() {
             let Some(port) = self.free.pop_front() else {
                 break;
@@ -73,7 +73,7 @@ impl Ports {
             }
             self.free.push_back(port);
         }
-        Err(NoPort {
+        Err(NoFreePort {
             first: self.first,
             last: self.last,
         })
@@ -95,15 +95,18 @@ impl Ports {
 
 /// How to check whether a port is free.
 #[derive(Clone, Copy, Debug)]
-pub struct Proof {
+pub struct PortCheck {
     /// No process uses it in any way.
     pub is_free: fn(u16) -> bool,
     /// No process listens on it: good enough if no port is completely free.
-    pub is_silent: fn(u16) -> bool,
+    pub has_no_listener: fn(u16) -> bool,
 }
 
 /// Checks ports by binding them.
-pub const BY_BINDING: Proof = Proof { is_free, is_silent };
+pub const BY_BINDING: PortCheck = PortCheck {
+    is_free,
+    has_no_listener,
+};
 
 #[cfg(test)]
 mod tests {
@@ -125,7 +128,7 @@ mod tests {
         assert_eq!(ports.take(|_| true), Ok(100));
         assert_eq!(
             ports.take(|_| true),
-            Err(NoPort {
+            Err(NoFreePort {
                 first: 100,
                 last: 102
             })
@@ -144,23 +147,23 @@ mod tests {
     #[test]
     fn a_silent_port_will_do_when_none_is_free() {
         let mut ports = Ports::new(&(100..=102), &[]);
-        let proof = Proof {
+        let check = PortCheck {
             is_free: |port| port == 102,
-            is_silent: |port| port == 101,
+            has_no_listener: |port| port == 101,
         };
 
-        assert_eq!(ports.take_proven(proof), Ok(102));
-        assert_eq!(ports.take_proven(proof), Ok(101));
-        assert!(ports.take_proven(proof).is_err());
+        assert_eq!(ports.take_checked(check), Ok(102));
+        assert_eq!(ports.take_checked(check), Ok(101));
+        assert!(ports.take_checked(check).is_err());
     }
 
     #[test]
     fn ports_that_survived_a_restart_are_not_given_out_again() {
         let mut ports = Ports::new(&(100..=103), &[101, 7]);
 
-        let given: Vec<_> = std::iter::from_fn(|| ports.take(|_| true).ok()).collect();
+        let allocated: Vec<_> = std::iter::from_fn(|| ports.take(|_| true).ok()).collect();
 
-        assert_eq!(given, [102, 103, 100]);
+        assert_eq!(allocated, [102, 103, 100]);
     }
 
     #[test]
@@ -174,7 +177,7 @@ mod tests {
             };
 
             assert!(!is_free(port), "{address}");
-            assert!(!is_silent(port), "{address}");
+            assert!(!has_no_listener(port), "{address}");
             drop(listener);
             assert!(is_free(port), "{address}");
         }
@@ -184,21 +187,21 @@ mod tests {
         #[test]
         fn no_port_is_ever_given_to_two(steps in prop::collection::vec(any::<Option<u8>>(), 0..200)) {
             let mut ports = Ports::new(&(100..=110), &[]);
-            let mut held = Vec::new();
+            let mut in_use = Vec::new();
             for step in steps {
                 match step {
                     None => if let Ok(port) = ports.take(|_| true) {
-                        prop_assert!(!held.contains(&port));
-                        held.push(port);
+                        prop_assert!(!in_use.contains(&port));
+                        in_use.push(port);
                     },
-                    Some(choice) if !held.is_empty() => {
-                        let port = held.remove(usize::from(choice) % held.len());
+                    Some(choice) if !in_use.is_empty() => {
+                        let port = in_use.remove(usize::from(choice) % in_use.len());
                         ports.release(port);
                         ports.release(port);
                     }
                     Some(_) => {}
                 }
-                prop_assert_eq!(held.len() + ports.free.len(), 11);
+                prop_assert_eq!(in_use.len() + ports.free.len(), 11);
             }
         }
     }

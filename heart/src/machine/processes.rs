@@ -150,7 +150,7 @@ impl ProcessStat {
 ///
 /// # Errors
 /// If `/proc` itself cannot be listed. Processes that end meanwhile are skipped.
-pub(crate) fn every_process() -> io::Result<Vec<(u32, ProcessStat)>> {
+pub(crate) fn all_processes() -> io::Result<Vec<(u32, ProcessStat)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let Some(pid) = entry?
@@ -187,7 +187,7 @@ pub(crate) fn children(pid: u32) -> Vec<u32> {
 }
 
 fn children_by_search(pid: u32) -> Vec<u32> {
-    every_process()
+    all_processes()
         .unwrap_or_default()
         .into_iter()
         .filter(|(_, stat)| stat.parent == pid)
@@ -196,15 +196,15 @@ fn children_by_search(pid: u32) -> Vec<u32> {
 }
 
 /// The pause between checks whether killed processes have ended.
-const VANISH_STEP: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits a moment for killed processes to end.
 #[expect(
     clippy::disallowed_methods,
     reason = "the end of a process that is not a child of this one can only be polled"
 )]
-pub(crate) fn pause() {
-    std::thread::sleep(VANISH_STEP);
+pub(crate) fn sleep() {
+    std::thread::sleep(POLL_INTERVAL);
 }
 
 #[cfg(test)]

@@ -12,14 +12,14 @@ use host::remove_if_present;
 /// If it cannot be renamed. It is then unchanged.
 pub(crate) fn discard(path: &Path) -> io::Result<()> {
     let number = getrandom::u64().map_err(io::Error::other)?;
-    let doomed = path.with_file_name(format!("gone-{number}"));
-    match fs::rename(path, &doomed) {
+    let trash = path.with_file_name(format!("gone-{number}"));
+    match fs::rename(path, &trash) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         renamed => renamed?,
     }
     std::thread::spawn(move || {
-        if let Err(error) = remove_if_present(&doomed) {
-            tracing::warn!(path = %doomed.display(), %error, "could not remove a discarded directory: the next start of the agent removes it");
+        if let Err(error) = remove_if_present(&trash) {
+            tracing::warn!(path = %trash.display(), %error, "could not remove a discarded directory: the next start of the agent removes it");
         }
     });
     Ok(())

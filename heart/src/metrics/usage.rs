@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use common::assignment::{Assignment, Usage};
 use common::metrics::Names;
-use common::statistics::{Amount, Moment, Subject};
+use common::statistics::{Moment, PeriodMetrics, Subject};
 use common::time::Span;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -74,11 +74,11 @@ impl UsageCollector<'_> {
     }
 }
 
-/// Adds what each instance used during `passed`.
+/// Adds what each instance used during `elapsed`.
 pub(crate) fn count(
     assignment: Option<&Assignment>,
     usages: &Usages,
-    passed: Span,
+    elapsed: Span,
     moment: &mut Moment,
 ) {
     for instance in assignment.iter().flat_map(|one| &one.instances) {
@@ -91,10 +91,10 @@ pub(crate) fn count(
             version: Some(instance.subject.version),
             instance: Some(instance.id),
         };
-        let amount = Amount {
+        let amount = PeriodMetrics {
             memory: usage.memory,
-            cpu_ms: usage.cpu_milli.saturating_mul(passed.0) / 1000,
-            ..Amount::default()
+            cpu_ms: usage.cpu_milli.saturating_mul(elapsed.0) / 1000,
+            ..PeriodMetrics::default()
         };
         moment.add(subject, amount);
     }

@@ -45,31 +45,34 @@ pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
 
 /// The logs of instances that exist. Callers list them first, so that they miss no log that moves meanwhile.
 fn live(directories: &Directories) -> io::Result<Vec<StoredLog>> {
-    let (instances, kept) = (logs::list(&directories.instances())?, directories.logs());
-    let places = instances.into_iter().map(WorkDirectory::at);
-    let found = places.filter_map(|instance| StoredLog::live(instance.log(), &kept));
+    let (instances, kept_logs) = (logs::list(&directories.instances())?, directories.logs());
+    let paths = instances.into_iter().map(WorkDirectory::at);
+    let found = paths.filter_map(|instance| StoredLog::live(instance.log(), &kept_logs));
     Ok(found.collect())
 }
 
 /// The logs of one application.
-pub(crate) fn of_application(
+pub(crate) fn for_application(
     directories: &Directories,
     application: ApplicationId,
 ) -> io::Result<Vec<StoredLog>> {
     let mut all = live(directories)?;
     all.retain(|log| log.owner.application == application);
-    all.extend(StoredLog::of_application(&directories.logs(), application)?);
+    all.extend(StoredLog::for_application(
+        &directories.logs(),
+        application,
+    )?);
     Ok(all)
 }
 
 /// The logs of all instances, except those that were removed before `since`.
 fn changed(directories: &Directories, since: Timestamp) -> io::Result<Vec<StoredLog>> {
     let mut all = live(directories)?;
-    let mut places = StoredLog::places(&directories.logs())?;
+    let mut paths = StoredLog::all_paths(&directories.logs())?;
     // Moving a directory sets this time.
     let since = (since.0 / 1000).cast_signed();
-    places.retain(|place| fs::metadata(place).is_ok_and(|moved| moved.ctime() >= since));
-    all.extend(places.into_iter().filter_map(StoredLog::at));
+    paths.retain(|location| fs::metadata(location).is_ok_and(|moved| moved.ctime() >= since));
+    all.extend(paths.into_iter().filter_map(StoredLog::at));
     Ok(all)
 }
 
@@ -77,7 +80,7 @@ fn changed(directories: &Directories, since: Timestamp) -> io::Result<Vec<Stored
 pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<LogList> {
     let next = wall_clock().before(LIST_OVERLAP);
     let measure = |log: StoredLog| {
-        let length = logs::length(log.present_directory())?;
+        let length = logs::length(log.current_directory())?;
         Ok((log.owner, length))
     };
     let all = changed(directories, since)?.into_iter().map(measure);
@@ -89,11 +92,15 @@ pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<Lo
 pub(crate) async fn enforce_limits(
     directories: Directories,
     assignments: Assignments,
-    ending: CancellationToken,
+    shutdown: CancellationToken,
 ) {
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while ending.run_until_cancelled(interval.tick()).await.is_some() {
+    while shutdown
+        .run_until_cancelled(interval.tick())
+        .await
+        .is_some()
+    {
         let (directories, assignment) = (directories.clone(), assignments.borrow().clone());
         let checked =
             tokio::task::spawn_blocking(move || check(&directories, assignment.as_deref()));
@@ -117,6 +124,6 @@ fn check(directories: &Directories, assignment: Option<&Assignment>) -> io::Resu
             tracing::debug!(instance = %log.owner.instance, %error, "could not mark a log as settled");
         }
     }
-    let room = logs::disk_share(directories.root());
-    logs::enforce_retention(&all, wall_clock(), room)
+    let budget = logs::disk_share(directories.root());
+    logs::enforce_retention(&all, wall_clock(), budget)
 }

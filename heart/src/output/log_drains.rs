@@ -84,26 +84,26 @@ impl LogDrains {
 
     /// Runs until the heart shuts down.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
-        let mut is_ending = false;
+        let mut is_stopping = false;
         loop {
             let assignment = self.assignments.borrow_and_update().clone();
             if let Some(assignment) = assignment {
-                self.start_and_stop(&assignment);
+                self.reconcile(&assignment);
                 self.update(&assignment).await;
             }
-            if is_ending {
+            if is_stopping {
                 return;
             }
             let due = tokio::time::Instant::now() + SAVE_INTERVAL;
             tokio::select! {
-                () = shutdown.cancelled() => is_ending = true,
+                () = shutdown.cancelled() => is_stopping = true,
                 Ok(()) = self.assignments.changed() => {}
                 () = tokio::time::sleep_until(due), if !self.running.is_empty() => {}
             }
         }
     }
 
-    fn start_and_stop(&mut self, assignment: &Assignment) {
+    fn reconcile(&mut self, assignment: &Assignment) {
         let mut before = std::mem::take(&mut self.running);
         for assigned in &assignment.log_drains {
             let running = before.remove(&assigned.id);

@@ -36,17 +36,17 @@ impl KeptLogs {
         if logs::length(log_directory)? == 0 {
             return Ok(());
         }
-        let place = self.of(application);
-        let kept = place.join(instance.to_string());
-        let take = || {
-            fs::create_dir_all(&place)?;
+        let dir = self.directory_of(application);
+        let target = dir.join(instance.to_string());
+        let move_log = || {
+            fs::create_dir_all(&dir)?;
             // The same instance may have left an earlier log here, if it was laid out twice.
-            remove_if_present(&kept)?;
-            fs::rename(log_directory, &kept)
+            remove_if_present(&target)?;
+            fs::rename(log_directory, &target)
         };
-        match take() {
+        match move_log() {
             // The directory was empty, and `tidy` has just removed it.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => take(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => move_log(),
             taken => taken,
         }
     }
@@ -54,29 +54,29 @@ impl KeptLogs {
     /// The log of a removed instance.
     pub(crate) fn find(&self, instance: InstanceId) -> Option<PathBuf> {
         let name = instance.to_string();
-        let places = list(&self.root).ok()?.into_iter();
-        places
-            .map(|place| place.join(&name))
+        let directories = list(&self.root).ok()?.into_iter();
+        directories
+            .map(|dir| dir.join(&name))
             .find(|log| log.is_dir())
     }
 
     /// Removes the logs of deleted applications, and the directories of applications without logs.
-    pub(crate) fn tidy(&self, deleted: &[ApplicationId]) -> io::Result<()> {
+    pub(crate) fn prune(&self, deleted: &[ApplicationId]) -> io::Result<()> {
         for application in deleted {
-            remove_if_present(&self.of(*application))?;
+            remove_if_present(&self.directory_of(*application))?;
         }
-        let places = list(&self.root)?;
-        places.iter().try_for_each(|place| remove_if_empty(place))
+        let directories = list(&self.root)?;
+        directories.iter().try_for_each(|dir| remove_if_empty(dir))
     }
 
-    fn of(&self, application: ApplicationId) -> PathBuf {
+    fn directory_of(&self, application: ApplicationId) -> PathBuf {
         self.root.join(application.to_string())
     }
 }
 
 /// Removes a directory, unless a log has just been moved into it.
-fn remove_if_empty(place: &Path) -> io::Result<()> {
-    match fs::remove_dir(place) {
+fn remove_if_empty(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir(dir) {
         Err(error)
             if matches!(
                 error.kind(),
@@ -95,41 +95,43 @@ mod tests {
 
     const SHOP: ApplicationId = ApplicationId(5);
 
-    fn kept(place: &tempfile::TempDir) -> KeptLogs {
-        KeptLogs::new(place.path().join("logs"))
+    fn kept_logs(dir: &tempfile::TempDir) -> KeptLogs {
+        KeptLogs::new(dir.path().join("logs"))
     }
 
     /// The log of an instance that is being removed.
-    fn keep(place: &tempfile::TempDir, application: ApplicationId, instance: u64, text: &str) {
-        let log = place.path().join("instances/log");
+    fn keep(dir: &tempfile::TempDir, application: ApplicationId, instance: u64, text: &str) {
+        let log = dir.path().join("instances/log");
         fs::create_dir_all(&log).unwrap();
         fs::write(logs::segment_path(&log, 0), text).unwrap();
-        let kept = kept(place);
-        kept.keep(application, InstanceId(instance), &log).unwrap();
+        let target = kept_logs(dir);
+        target
+            .keep(application, InstanceId(instance), &log)
+            .unwrap();
     }
 
-    fn read(place: &tempfile::TempDir, instance: u64) -> Option<String> {
-        let found = kept(place).find(InstanceId(instance))?;
+    fn read(dir: &tempfile::TempDir, instance: u64) -> Option<String> {
+        let found = kept_logs(dir).find(InstanceId(instance))?;
         let chunk = logs::read(&found, 0, 1 << 20).unwrap();
         Some(String::from_utf8(chunk.bytes).unwrap())
     }
 
     #[test]
     fn log_is_found_by_its_instance_until_the_application_is_deleted() {
-        let place = tempfile::tempdir().unwrap();
-        assert_eq!(read(&place, 1), None);
-        kept(&place).tidy(&[SHOP]).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(read(&dir, 1), None);
+        kept_logs(&dir).prune(&[SHOP]).unwrap();
 
-        keep(&place, SHOP, 1, "one");
-        keep(&place, SHOP, 2, "");
-        keep(&place, ApplicationId(6), 3, "three");
-        keep(&place, SHOP, 1, "one again");
-        kept(&place).tidy(&[]).unwrap();
+        keep(&dir, SHOP, 1, "one");
+        keep(&dir, SHOP, 2, "");
+        keep(&dir, ApplicationId(6), 3, "three");
+        keep(&dir, SHOP, 1, "one again");
+        kept_logs(&dir).prune(&[]).unwrap();
 
-        assert_eq!(read(&place, 1).unwrap(), "one again");
-        assert_eq!(read(&place, 2), None, "it has said nothing");
-        kept(&place).tidy(&[SHOP]).unwrap();
-        assert_eq!(read(&place, 1), None);
-        assert_eq!(read(&place, 3).unwrap(), "three");
+        assert_eq!(read(&dir, 1).unwrap(), "one again");
+        assert_eq!(read(&dir, 2), None, "it has said nothing");
+        kept_logs(&dir).prune(&[SHOP]).unwrap();
+        assert_eq!(read(&dir, 1), None);
+        assert_eq!(read(&dir, 3).unwrap(), "three");
     }
 }

@@ -40,11 +40,11 @@ use crate::sandbox::owners;
 pub(crate) use cache::PackageMetadata;
 
 /// Packages fetched and unpacked at once: enough to saturate the network and one core.
-const FETCHES_AT_ONCE: usize = 4;
+const FETCHES_MAX: usize = 4;
 
 /// If the disk has room for fewer copies than this, copies are made one after the other, because several may be
 /// requested at once.
-const ROOMY_COPIES: u64 = 4;
+const LOW_SPACE_COPIES: u64 = 4;
 
 type Outcome = Option<Result<(), Failure>>;
 
@@ -67,7 +67,7 @@ pub(crate) struct Packages {
     /// The application of each package that an assignment has named since the start.
     owners: Mutex<HashMap<Digest, ApplicationId>>,
     /// Held while copying with little disk space left: two copies would both rely on the same free space.
-    tight_copy: Mutex<()>,
+    low_space_lock: Mutex<()>,
     /// True once the disk has failed to write something.
     unflushed: AtomicBool,
 }
@@ -98,14 +98,14 @@ impl Lease {
         let Some(image) = image else {
             return self.copy_to(target, deployed, owner);
         };
-        let room = self
+        let space = self
             .packages
-            .room(target.parent().expect("a copy has a name"))?;
+            .disk_space(target.parent().expect("a copy has a name"))?;
         let owners = owner.map(|root| owners(subject.application_id, root));
         let unpack = UnpackTarget {
             root: target,
             owners,
-            room: room.left(),
+            free_bytes: space.available(),
             deployed,
         };
         StoredImage::open(&self.tree(), image)
@@ -116,10 +116,12 @@ impl Lease {
                 }
                 let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
                 match cause {
-                    Some(UnpackError::LimitExceeded { limit, .. }) if *limit == unpack.room => {
-                        room.shortage(&format!("needs more than {}", ByteSize(*limit)))
+                    Some(UnpackError::LimitExceeded { limit, .. })
+                        if *limit == unpack.free_bytes =>
+                    {
+                        space.shortage(&format!("needs more than {}", ByteSize(*limit)))
                     }
-                    Some(UnpackError::StorageFull { .. }) => room.is_used_up(),
+                    Some(UnpackError::StorageFull { .. }) => space.disk_full(),
                     _ => unusable(image, &error),
                 }
             })
@@ -147,20 +149,26 @@ impl Lease {
         owner: Option<u32>,
     ) -> Result<(), Failure> {
         let package = self.packages.directories.package(&self.digest);
-        let place = target.parent().expect("a copy has a name");
-        let room = self.packages.room(place)?;
-        let about = PackageMetadata::read(&package).map_err(|error| room.failure(&error))?;
-        let is_tight = room.left() < about.bytes.saturating_mul(ROOMY_COPIES);
-        let tight_copy = &self.packages.tight_copy;
-        let _alone = is_tight.then(|| tight_copy.lock().unwrap_or_else(PoisonError::into_inner));
-        if room.left() < about.bytes && !shares_blocks(&package.join(cache::ABOUT), place) {
-            self.packages.make_room(&room, about.bytes)?;
+        let directory = target.parent().expect("a copy has a name");
+        let space = self.packages.disk_space(directory)?;
+        let metadata = PackageMetadata::read(&package).map_err(|error| space.failure(&error))?;
+        let is_space_low = space.available() < metadata.bytes.saturating_mul(LOW_SPACE_COPIES);
+        let low_space_lock = &self.packages.low_space_lock;
+        let _guard = is_space_low.then(|| {
+            low_space_lock
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        });
+        if space.available() < metadata.bytes
+            && !shares_blocks(&package.join(cache::METADATA_FILE), directory)
+        {
+            self.packages.free_space(&space, metadata.bytes)?;
         }
         package::copy_tree(&self.tree(), target, deployed, owner).map_err(|error| {
             if let Err(error) = remove_if_present(target) {
                 tracing::warn!(%error, "could not remove an incomplete copy of a package");
             }
-            room.failure(&error)
+            space.failure(&error)
         })
     }
 }
@@ -196,12 +204,12 @@ impl Packages {
             boot_id,
             shutdown,
             tasks: TaskTracker::new(),
-            permits: Semaphore::new(FETCHES_AT_ONCE),
+            permits: Semaphore::new(FETCHES_MAX),
             fetching: Mutex::default(),
             leases: Mutex::default(),
             owners: Mutex::default(),
             needed: Mutex::default(),
-            tight_copy: Mutex::default(),
+            low_space_lock: Mutex::default(),
             unflushed: AtomicBool::new(false),
         })
     }
@@ -251,12 +259,12 @@ impl Packages {
     /// Joins a running fetch of the package, or starts one.
     fn join_fetch(self: &Arc<Self>, package: &PackageReference) -> watch::Receiver<Outcome> {
         let mut fetching = self.fetching.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(under_way) = fetching.get(&package.digest)
+        if let Some(in_flight) = fetching.get(&package.digest)
             // Ignore a fetch that has just ended: it may have failed.
-            && under_way.borrow().is_none()
-            && under_way.has_changed().is_ok()
+            && in_flight.borrow().is_none()
+            && in_flight.has_changed().is_ok()
         {
-            return under_way.clone();
+            return in_flight.clone();
         }
         let (sender, receiver) = watch::channel(None);
         // `abandoned` ignores the receiver in this map, so a fetch without other receivers stops.
@@ -282,7 +290,7 @@ impl Packages {
     ) -> Result<(), Failure> {
         let permit = self.permits.acquire().await;
         let _permit = permit.expect("the semaphore is never closed");
-        self.make_room_for(package).await?;
+        self.free_space_for(package).await?;
         let file = tokio::select! {
             file = self.download(package) => match file {
                 Err(failure) if failure.code == FailureCode::Disk => {
@@ -305,25 +313,25 @@ impl Packages {
 
     /// Checks that there is room for at least the package and a tree of the same size, because both exist while it is
     /// unpacked.
-    async fn make_room_for(self: &Arc<Self>, package: &PackageReference) -> Result<(), Failure> {
+    async fn free_space_for(self: &Arc<Self>, package: &PackageReference) -> Result<(), Failure> {
         let (packages, package) = (Arc::clone(self), package.clone());
         blocking(move || {
-            let room = packages.room(&packages.directories.partial_packages())?;
-            let arrived = std::fs::metadata(packages.download_path(&package));
-            let arrived = arrived.map_or(0, |file| file.len());
-            let needed = package.size.saturating_mul(2).saturating_sub(arrived);
-            packages.make_room(&room, needed)
+            let space = packages.disk_space(&packages.directories.partial_packages())?;
+            let downloaded = std::fs::metadata(packages.download_path(&package));
+            let downloaded = downloaded.map_or(0, |file| file.len());
+            let needed = package.size.saturating_mul(2).saturating_sub(downloaded);
+            packages.free_space(&space, needed)
         })
         .await
     }
 
     /// Checks that this many bytes fit, after removing unused packages if necessary. Blocks.
-    fn make_room(&self, room: &DiskSpace, needed: u64) -> Result<(), Failure> {
-        if room.check(needed).is_ok() {
+    fn free_space(&self, space: &DiskSpace, needed: u64) -> Result<(), Failure> {
+        if space.check(needed).is_ok() {
             return Ok(());
         }
         self.evict_or_warn();
-        room.check(needed)
+        space.check(needed)
     }
 
     fn evict_or_warn(&self) {
@@ -333,8 +341,8 @@ impl Packages {
     }
 
     /// The free space for one of the heart's directories.
-    fn room(&self, place: &Path) -> Result<DiskSpace, Failure> {
-        DiskSpace::of(place, self.directories.root())
+    fn disk_space(&self, directory: &Path) -> Result<DiskSpace, Failure> {
+        DiskSpace::of(directory, self.directories.root())
             .map_err(|error| failure_of(FailureCode::Disk, &error))
     }
 
@@ -346,12 +354,12 @@ impl Packages {
     ) -> Result<(), Failure> {
         let (packages, package) = (Arc::clone(self), package.clone());
         blocking(move || {
-            let place = packages.directories.partial_packages();
-            let partial = place.join(format!("{}.tree", package.digest));
-            let room = packages.room(&place)?;
+            let directory = packages.directories.partial_packages();
+            let partial = directory.join(format!("{}.tree", package.digest));
+            let space = packages.disk_space(&directory)?;
             let unpack = || {
                 let limits = Limits {
-                    total_bytes: Limits::default().total_bytes.min(room.left()),
+                    total_bytes: Limits::default().total_bytes.min(space.available()),
                     ..Limits::default()
                 };
                 let unpacked = packages.unpack_to(&partial, &package, &file, &limits);
@@ -359,9 +367,9 @@ impl Packages {
             };
             let mut unpacked = unpack();
             if let Err((error, limits)) = &unpacked
-                && error.is_for_lack_of_room(limits)
+                && error.is_out_of_space(limits)
             {
-                remove_if_present(&partial).map_err(|error| room.failure(&error))?;
+                remove_if_present(&partial).map_err(|error| space.failure(&error))?;
                 packages.evict_or_warn();
                 unpacked = unpack();
             }
@@ -369,19 +377,19 @@ impl Packages {
                 return Ok(());
             };
             // Remove these first, so that the message is right about the free space.
-            for debris in [&partial, &file] {
-                remove_if_present(debris).map_err(|error| room.failure(&error))?;
+            for leftover in [&partial, &file] {
+                remove_if_present(leftover).map_err(|error| space.failure(&error))?;
             }
             Err(match &error {
                 UnusablePackage::Archive(UnpackError::LimitExceeded { limit, .. })
-                    if error.is_for_lack_of_room(&limits) =>
+                    if error.is_out_of_space(&limits) =>
                 {
                     let needed = limit.saturating_add(package.size);
-                    room.shortage(&format!("needs more than {}", ByteSize(needed)))
+                    space.shortage(&format!("needs more than {}", ByteSize(needed)))
                 }
-                UnusablePackage::Archive(UnpackError::StorageFull { .. }) => room.is_used_up(),
+                UnusablePackage::Archive(UnpackError::StorageFull { .. }) => space.disk_full(),
                 UnusablePackage::Archive(error) => unpack_failure(error),
-                UnusablePackage::Disk(error) => room.failure(error),
+                UnusablePackage::Disk(error) => space.failure(error),
             })
         })
         .await
@@ -418,7 +426,7 @@ enum UnusablePackage {
 
 impl UnusablePackage {
     /// True if more disk space would help. `limits` are those that it was unpacked with.
-    fn is_for_lack_of_room(&self, limits: &Limits) -> bool {
+    fn is_out_of_space(&self, limits: &Limits) -> bool {
         match self {
             Self::Archive(UnpackError::LimitExceeded { limit, .. }) => {
                 *limit == limits.total_bytes && *limits != Limits::default()
@@ -441,9 +449,9 @@ async fn blocking(
 
 /// Resolves when only the map of fetches has a receiver left.
 async fn abandoned(outcome: &watch::Sender<Outcome>) {
-    let mut looks = tokio::time::interval(ABANDONED_EVERY);
+    let mut ticker = tokio::time::interval(ABANDON_CHECK_INTERVAL);
     loop {
-        looks.tick().await;
+        ticker.tick().await;
         if outcome.receiver_count() <= 1 {
             return;
         }
@@ -451,7 +459,7 @@ async fn abandoned(outcome: &watch::Sender<Outcome>) {
 }
 
 /// How often a download checks whether anything still waits for it.
-const ABANDONED_EVERY: std::time::Duration = std::time::Duration::from_millis(500);
+const ABANDON_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
 fn unpack_failure(error: &UnpackError) -> Failure {
     let code = match error {

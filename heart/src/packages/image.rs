@@ -9,17 +9,16 @@
 pub(crate) mod accounts;
 pub(crate) mod volumes;
 
-use std::fmt::Write as _;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::SystemTime;
 
-use common::application::image::{Ability, ImageConfig, ImageSpec};
+use common::application::image::{Capability, ImageConfig, ImageSpec};
 use common::instance::{Failure, FailureCode};
 use common::peers::AssignedNetwork;
-use host::own;
+use host::set_owner;
 use pacemaker_client::registry::{CONFIG_MAX_BYTES, LAYERS_MAX};
 use package::{ImageTree, Limits, Owners};
 use rustix::fs::OFlags;
@@ -39,14 +38,14 @@ pub(crate) const IMAGES: &str = ".pm-images";
 pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// The abilities of this node.
-pub(crate) fn abilities() -> impl Iterator<Item = Ability> {
+pub(crate) fn abilities() -> impl Iterator<Item = Capability> {
     let as_root = |program| geteuid().is_root() && find_tool(program).is_some();
     [
-        (Ability::Network, supports_own_networks()),
-        (Ability::Buildah, as_root("buildah")),
+        (Capability::Network, supports_own_networks()),
+        (Capability::Buildah, as_root("buildah")),
         // The layer covers only `/usr`, so `/bin` and `/lib` must be in it.
         (
-            Ability::Apt,
+            Capability::Apt,
             as_root("apt-get") && Path::new("/lib").is_symlink(),
         ),
     ]
@@ -93,7 +92,7 @@ pub(crate) struct UnpackTarget<'a> {
     pub(crate) root: &'a Path,
     pub(crate) owners: Option<Owners>,
     /// The free space there.
-    pub(crate) room: u64,
+    pub(crate) free_bytes: u64,
     /// The time for files of the source.
     pub(crate) deployed: SystemTime,
 }
@@ -143,9 +142,9 @@ impl<'a> StoredImage<'a> {
     pub(crate) fn unpack(&self, target: &UnpackTarget<'_>) -> io::Result<()> {
         fs::create_dir(target.root)?;
         fs::set_permissions(target.root, Permissions::from_mode(0o755))?;
-        own(target.root, target.owners.map(|owners| owners.root))?;
+        set_owner(target.root, target.owners.map(|owners| owners.root))?;
         let limits = Limits {
-            total_bytes: Limits::default().total_bytes.min(target.room),
+            total_bytes: Limits::default().total_bytes.min(target.free_bytes),
             ..Limits::default()
         };
         let mut tree = ImageTree::open(target.root, target.owners, limits)?;
@@ -155,8 +154,8 @@ impl<'a> StoredImage<'a> {
         let account = accounts::find(&tree, self.spec, &self.config()?)?;
         let owner = target
             .owners
-            .map(|owners| owners.on_node(account.user.into()));
-        for (inside, source) in &self.spec.files {
+            .map(|owners| owners.host_id(account.user.into()));
+        for (sandbox_path, source) in &self.spec.files {
             let opened = open_below(&self.package, Path::new(source), OFlags::NONBLOCK);
             // The first files of a volume are often ignored, and so not part of the source.
             if matches!(opened, Err(Errno::NOENT))
@@ -164,21 +163,21 @@ impl<'a> StoredImage<'a> {
                     .spec
                     .volumes
                     .iter()
-                    .any(|volume| volume.path == *inside)
+                    .any(|volume| volume.path == *sandbox_path)
             {
                 continue;
             }
             let copied = opened.map_err(io::Error::from).and_then(|source| {
-                tree.replace(Path::new(inside), |path| {
+                tree.replace(Path::new(sandbox_path), |path| {
                     if source.metadata()?.is_dir() {
                         return package::copy_tree(&name_of(&source), path, target.deployed, owner);
                     }
-                    fs::copy(name_of(&source), path).and_then(|_| own(path, owner))
+                    fs::copy(name_of(&source), path).and_then(|_| set_owner(path, owner))
                 })
             });
             copied.map_err(|error| {
                 io::Error::other(format!(
-                    "could not copy `{source}` of the source to {inside}: {error}"
+                    "could not copy `{source}` of the source to {sandbox_path}: {error}"
                 ))
             })?;
         }
@@ -240,6 +239,6 @@ pub(crate) fn own_port(
     network: Option<&AssignedNetwork>,
     directory: &WorkDirectory,
 ) -> Option<u16> {
-    let of_image = || saved_config(directory).ok()?.port();
-    Some(network?.port.or_else(of_image).unwrap_or(DEFAULT_PORT))
+    let image_port = || saved_config(directory).ok()?.port();
+    Some(network?.port.or_else(image_port).unwrap_or(DEFAULT_PORT))
 }

@@ -34,7 +34,7 @@ const LOCKS: usize = 16;
 pub(crate) struct Trees {
     directories: Directories,
     /// Held while creating a tree. Other instances of the same version wait for it.
-    making: [Mutex<()>; LOCKS],
+    create_locks: [Mutex<()>; LOCKS],
     /// Held while changing or reading the links to trees.
     links: Mutex<()>,
 }
@@ -43,18 +43,18 @@ impl Trees {
     pub(crate) fn new(directories: Directories) -> Self {
         Self {
             directories,
-            making: Default::default(),
+            create_locks: Default::default(),
             links: Mutex::default(),
         }
     }
 
-    /// Links an instance to the tree of its version. `make` creates the tree if it does not exist. Blocks.
-    pub(crate) fn give(
+    /// Links an instance to the tree of its version. `create` creates the tree if it does not exist. Blocks.
+    pub(crate) fn link(
         &self,
         assigned: &AssignedInstance,
         directory: &WorkDirectory,
         owner: Option<u32>,
-        make: impl FnOnce(&Path) -> Result<(), Failure>,
+        create: impl FnOnce(&Path) -> Result<(), Failure>,
         disk: impl Fn(io::Error) -> Failure,
     ) -> Result<(), Failure> {
         let subject = &assigned.subject;
@@ -73,14 +73,14 @@ impl Trees {
             name = format!("{name}-{files}");
         }
         let link = || {
-            let _deciding = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+            let _links_guard = self.links.lock().unwrap_or_else(PoisonError::into_inner);
             remove_if_present(&directory.tree())?;
             symlink(Path::new("../../trees").join(&name), directory.tree())?;
             fs::create_dir_all(self.directories.trees())
         };
         link().map_err(&disk)?;
-        let turn = usize::try_from(version.0).unwrap_or_default() % LOCKS;
-        let _alone = self.making[turn]
+        let lock_index = usize::try_from(version.0).unwrap_or_default() % LOCKS;
+        let _guard = self.create_locks[lock_index]
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let tree = self.directories.trees().join(&name);
@@ -89,7 +89,7 @@ impl Trees {
         }
         let partial = self.directories.trees().join(format!("{name}.partial"));
         remove_if_present(&partial).map_err(&disk)?;
-        make(&partial)?;
+        create(&partial)?;
         fs::rename(partial, tree).map_err(&disk)
     }
 
@@ -97,23 +97,23 @@ impl Trees {
     pub(crate) fn sweep(&self) -> io::Result<()> {
         let mut unneeded = Vec::new();
         {
-            let _deciding = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+            let _links_guard = self.links.lock().unwrap_or_else(PoisonError::into_inner);
             let needed = self.needed()?;
             for name in names(&self.directories.trees())? {
                 let tree = self.directories.trees().join(&name);
-                let is_whole = tree.extension().is_none();
-                if is_whole && !needed.contains(&name) {
+                let is_complete = tree.extension().is_none();
+                if is_complete && !needed.contains(&name) {
                     // Instances that are laid out from now on do not find it, and create it again.
-                    let doomed = tree.with_extension("removed");
-                    remove_if_present(&doomed)?;
-                    fs::rename(&tree, &doomed)?;
-                    unneeded.push(doomed);
+                    let trash = tree.with_extension("removed");
+                    remove_if_present(&trash)?;
+                    fs::rename(&tree, &trash)?;
+                    unneeded.push(trash);
                 }
             }
         }
         unneeded
             .iter()
-            .try_for_each(|doomed| remove_if_present(doomed))
+            .try_for_each(|trash| remove_if_present(trash))
     }
 
     /// Removes the incomplete trees of a killed heart, then those that no instance uses.
@@ -166,51 +166,55 @@ mod tests {
     }
 
     /// Links an instance to its tree. Returns true if the tree had to be created.
-    fn give(trees: &Trees, id: u64) -> (bool, WorkDirectory) {
+    fn link(trees: &Trees, id: u64) -> (bool, WorkDirectory) {
         let assigned = samples::instance(id);
         let directory = trees.directories.instance(assigned.id);
         fs::create_dir_all(directory.root()).unwrap();
-        let mut is_made = false;
-        let make = |path: &Path| {
-            is_made = true;
+        let mut was_created = false;
+        let create = |path: &Path| {
+            was_created = true;
             fs::create_dir(path).map_err(disk)
         };
-        trees.give(&assigned, &directory, None, make, disk).unwrap();
-        (is_made, directory)
+        trees
+            .link(&assigned, &directory, None, create, disk)
+            .unwrap();
+        (was_created, directory)
     }
 
     #[test]
     fn version_that_repeats_another_reads_the_same_tree() {
-        let place = tempfile::tempdir().unwrap();
-        let trees = Trees::new(Directories::new(place.path().to_owned()));
-        let (is_made, _) = give(&trees, 1);
-        assert!(is_made);
+        let temp_dir = tempfile::tempdir().unwrap();
+        let trees = Trees::new(Directories::new(temp_dir.path().to_owned()));
+        let (was_created, _) = link(&trees, 1);
+        assert!(was_created);
         let mut assigned = samples::instance(2);
         assigned.subject.files_of = Some(assigned.subject.version_id);
         assigned.subject.version_id = VersionId(99);
         let directory = trees.directories.instance(assigned.id);
         fs::create_dir_all(directory.root()).unwrap();
 
-        let make = |_: &Path| unreachable!("it is there");
-        trees.give(&assigned, &directory, None, make, disk).unwrap();
+        let create = |_: &Path| unreachable!("it is there");
+        trees
+            .link(&assigned, &directory, None, create, disk)
+            .unwrap();
 
         assert!(directory.tree().is_dir());
     }
 
-    fn left(trees: &Trees) -> Vec<PathBuf> {
+    fn remaining(trees: &Trees) -> Vec<PathBuf> {
         let names = names(&trees.directories.trees()).unwrap();
         names.into_iter().map(PathBuf::from).collect()
     }
 
     #[test]
     fn tree_is_made_once_and_stays_as_long_as_an_instance_has_it() {
-        let place = tempfile::tempdir().unwrap();
-        let trees = Trees::new(Directories::new(place.path().to_owned()));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let trees = Trees::new(Directories::new(temp_dir.path().to_owned()));
 
-        let (is_made, first) = give(&trees, 1);
-        assert!(is_made && first.tree().is_dir());
-        let (is_made, second) = give(&trees, 2);
-        assert!(!is_made);
+        let (was_created, first) = link(&trees, 1);
+        assert!(was_created && first.tree().is_dir());
+        let (was_created, second) = link(&trees, 2);
+        assert!(!was_created);
         remove_if_present(first.root()).unwrap();
         trees.sweep().unwrap();
         assert!(second.tree().is_dir());
@@ -218,6 +222,6 @@ mod tests {
         remove_if_present(second.root()).unwrap();
         fs::create_dir(trees.directories.trees().join("7-half.partial")).unwrap();
         trees.clean_up().unwrap();
-        assert!(left(&trees).is_empty(), "{:?}", left(&trees));
+        assert!(remaining(&trees).is_empty(), "{:?}", remaining(&trees));
     }
 }

@@ -10,7 +10,7 @@ use common::size::ByteSize;
 use common::time::{Span, Timestamp};
 
 use super::last_output;
-use super::runs::NOTED;
+use super::runs::LOGGED_MARKER;
 use super::shim::{
     Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
 };
@@ -28,19 +28,19 @@ const SHELL_SIGNALS: i32 = 128;
 #[derive(Debug)]
 pub(crate) struct End {
     /// Completes "the process …": "exited with code 1 after 0.2 s, and printed nothing".
-    pub(crate) words: String,
+    pub(crate) description: String,
     /// The end of its output.
     pub(crate) output_tail: String,
     /// When it ended; if its shim recorded nothing, the time of reading.
     at: Timestamp,
     /// True if it was asked to end.
-    pub(crate) was_asked: bool,
+    pub(crate) stop_requested: bool,
     /// True if its shim ended it because no pacemaker had responded for too long.
     pub(crate) was_cut_off: bool,
     /// True if its shim was killed too, as in a power cut: the process did not crash.
     pub(crate) was_lost: bool,
     /// True if the end is already in the instance's log.
-    pub(crate) is_noted: bool,
+    pub(crate) is_logged: bool,
     run_directory: PathBuf,
 }
 
@@ -56,29 +56,29 @@ impl End {
         let stored = StoredSpecification::read(run_directory).ok();
         let output_tail = stored
             .as_ref()
-            .map_or_else(String::new, |stored| last_words_of(run_directory, stored));
-        let was_asked = record.is_some_and(|record| record.stop_requested);
-        let mut words = describe(record.map(|record| &record.ending));
-        if let Some(lived) = record.and_then(|record| lived(run_directory, record.at)) {
-            words.push_str(&format!(" after {}", lived.rounded()));
+            .map_or_else(String::new, |stored| final_output_of(run_directory, stored));
+        let stop_requested = record.is_some_and(|record| record.stop_requested);
+        let mut description = describe(record.map(|record| &record.ending));
+        if let Some(lived) = record.and_then(|record| uptime(run_directory, record.at)) {
+            description.push_str(&format!(" after {}", lived.rounded()));
         }
-        if was_asked {
-            words.push_str(", as requested");
+        if stop_requested {
+            description.push_str(", as requested");
         } else {
             if output_tail.is_empty() && stored.is_some() {
-                words.push_str(", and printed nothing");
+                description.push_str(", and printed nothing");
             }
             let cause = record.and_then(|record| cause(record, stored.as_ref()?));
-            words.extend(cause.map(|cause| format!(": {cause}")));
+            description.extend(cause.map(|cause| format!(": {cause}")));
         }
         Self {
-            words,
+            description,
             output_tail,
             at: record.map_or_else(wall_clock, |record| record.at),
-            was_asked,
+            stop_requested,
             was_cut_off: record.is_some_and(|record| record.cut_off),
             was_lost: record.is_none(),
-            is_noted: run_directory.join(NOTED).exists(),
+            is_logged: run_directory.join(LOGGED_MARKER).exists(),
             run_directory: run_directory.to_owned(),
         }
     }
@@ -86,22 +86,22 @@ impl End {
     /// Adds a sentence about the end to the instance's log, unless a heart has already done so. Blocks.
     ///
     /// If the disk refuses it, only a warning is logged, because the report contains the same sentence.
-    pub(crate) fn note(&self, sentence: &str) {
-        if self.run_directory.join(NOTED).exists() {
+    pub(crate) fn append_to_log(&self, message: &str) {
+        if self.run_directory.join(LOGGED_MARKER).exists() {
             return;
         }
         let stored = StoredSpecification::read(&self.run_directory);
-        let noted = stored.and_then(|stored| {
+        let logged = stored.and_then(|stored| {
             let specification = &stored.specification;
-            let line = line(self.at, sentence);
+            let line = line(self.at, message);
             log::append_line(
                 &log_of(&self.run_directory),
                 specification.log_limits,
                 &line,
             )?;
-            std::fs::write(self.run_directory.join(NOTED), "")
+            std::fs::write(self.run_directory.join(LOGGED_MARKER), "")
         });
-        if let Err(error) = noted {
+        if let Err(error) = logged {
             let directory = self.run_directory.display();
             tracing::warn!(%directory, %error, "could not add the end of a process to the instance's log");
         }
@@ -109,46 +109,46 @@ impl End {
 }
 
 /// Adds to an instance's log why its process could not be started.
-pub(crate) fn note_failed_start(directory: &WorkDirectory, sentence: &str) {
-    let line = line(wall_clock(), sentence);
-    let noted = log::append_line(&directory.log(), LogLimits::default(), &line).and_then(|()| {
+pub(crate) fn log_failed_start(directory: &WorkDirectory, message: &str) {
+    let line = line(wall_clock(), message);
+    let logged = log::append_line(&directory.log(), LogLimits::default(), &line).and_then(|()| {
         std::fs::create_dir_all(directory.run())?;
-        std::fs::write(directory.run().join(NOTED), "")
+        std::fs::write(directory.run().join(LOGGED_MARKER), "")
     });
-    if let Err(error) = noted {
+    if let Err(error) = logged {
         let directory = directory.root().display();
         tracing::warn!(%directory, %error, "could not add to an instance's log why it did not start");
     }
 }
 
 /// A line of the platform in the log of an application, recognizable by its prefix.
-fn line(at: Timestamp, sentence: &str) -> String {
-    format!("paasmaker: {at}: {}", sentence.replace('\n', " "))
+fn line(at: Timestamp, message: &str) -> String {
+    format!("paasmaker: {at}: {}", message.replace('\n', " "))
 }
 
 /// The end of what the run in this directory has printed so far. Blocks.
-pub(crate) fn last_words(run_directory: &Path) -> String {
+pub(crate) fn final_output(run_directory: &Path) -> String {
     let stored = StoredSpecification::read(run_directory);
     stored.map_or_else(
         |_| String::new(),
-        |stored| last_words_of(run_directory, &stored),
+        |stored| final_output_of(run_directory, &stored),
     )
 }
 
-fn last_words_of(run_directory: &Path, stored: &StoredSpecification) -> String {
+fn final_output_of(run_directory: &Path, stored: &StoredSpecification) -> String {
     last_output::since(&log_of(run_directory), stored.log_start)
 }
 
 /// The log of a run. The path in its specification is wrong once the data directory has been moved.
 fn log_of(run_directory: &Path) -> PathBuf {
-    WorkDirectory::of_run(run_directory).log()
+    WorkDirectory::from_run(run_directory).log()
 }
 
 /// How long a run lasted, from the time of the shim's first record to the end.
-fn lived(run_directory: &Path, ended: Timestamp) -> Option<Span> {
-    let began = ProcessRecord::written(run_directory).ok()?;
-    let began = began.duration_since(SystemTime::UNIX_EPOCH).ok()?;
-    Some(ended.since(Timestamp(u64::try_from(began.as_millis()).ok()?)))
+fn uptime(run_directory: &Path, ended: Timestamp) -> Option<Span> {
+    let started = ProcessRecord::written(run_directory).ok()?;
+    let started = started.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    Some(ended.since(Timestamp(u64::try_from(started.as_millis()).ok()?)))
 }
 
 /// How a run ended, in words: "exited with code 1".
@@ -235,8 +235,8 @@ mod tests {
 
     #[test]
     fn run_of_a_shim_of_the_first_release_is_read() {
-        let place = tempfile::tempdir().unwrap();
-        let (log, run) = (place.path().join("log"), place.path().join("run"));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (log, run) = (temp_dir.path().join("log"), temp_dir.path().join("run"));
         fs::create_dir(&log).unwrap();
         fs::create_dir(&run).unwrap();
         fs::write(log::segment_path(&log, 0), "no database").unwrap();
@@ -245,11 +245,11 @@ mod tests {
         fs::write(run.join("exit.json"), EXIT).unwrap();
 
         let end = End::read(&run);
-        end.note("the process ended");
-        end.note("twice is once, for the heart that comes after");
-        End::read(&run).note("twice is once");
+        end.append_to_log("the process ended");
+        end.append_to_log("twice is once, for the heart that comes after");
+        End::read(&run).append_to_log("twice is once");
 
-        assert_eq!(end.words, "exited with code 1");
+        assert_eq!(end.description, "exited with code 1");
         assert_eq!(end.output_tail, "no database\n");
         let text = log::read(&log, 0, 1000).unwrap().bytes;
         assert_eq!(
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn lengths_of_time_have_one_unit() {
-        for (milliseconds, words) in [
+        for (milliseconds, description) in [
             (0, "0 ms"),
             (234, "0.2 s"),
             (9_999, "9.9 s"),
@@ -269,7 +269,7 @@ mod tests {
             (7_200_000, "2 h"),
             (864_000_000, "10 days"),
         ] {
-            assert_eq!(Span(milliseconds).rounded(), words);
+            assert_eq!(Span(milliseconds).rounded(), description);
         }
     }
 }

@@ -19,7 +19,7 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 const LANG: &str = "C.UTF-8";
 
 /// Where Debian, Red Hat and SUSE keep the certificate authorities.
-const AUTHORITIES: [&str; 3] = [
+const CA_BUNDLES: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
@@ -45,23 +45,23 @@ pub(crate) struct ProcessPaths {
     /// The directory for temporary files.
     pub(crate) temporary: PathBuf,
     /// The file with the certificate authorities that the machine trusts.
-    pub(crate) authorities: Option<&'static str>,
+    pub(crate) ca_bundle: Option<&'static str>,
 }
 
 impl ProcessPaths {
     /// The directories in a sandbox with this home; without one, those of the heart.
     pub(crate) fn of(home: Option<&str>, directory: &WorkDirectory) -> Self {
-        let authorities = AUTHORITIES
+        let ca_bundle = CA_BUNDLES
             .into_iter()
             .find(|file| std::path::Path::new(file).exists());
         match home {
             Some(home) => Self {
-                authorities,
+                ca_bundle,
                 home: home.into(),
                 temporary: "/tmp".into(),
             },
             None => Self {
-                authorities,
+                ca_bundle,
                 home: directory.code(),
                 temporary: directory.temporary(),
             },
@@ -70,14 +70,14 @@ impl ProcessPaths {
 }
 
 /// The environment of an instance's process and of its startup commands.
-pub(crate) fn of_instance(
+pub(crate) fn for_instance(
     assigned: &AssignedInstance,
     port: Option<u16>,
     node_tags: &BTreeMap<String, Value>,
-    places: &ProcessPaths,
+    paths: &ProcessPaths,
 ) -> BTreeMap<String, String> {
-    let mut environment = base(&assigned.env, places);
-    platform(
+    let mut environment = base(&assigned.env, paths);
+    add_platform_vars(
         &mut environment,
         &assigned.subject,
         &assigned.services,
@@ -102,13 +102,13 @@ pub(crate) fn of_instance(
 }
 
 /// The environment of a build's commands.
-pub(crate) fn of_build(
+pub(crate) fn for_build(
     assigned: &AssignedBuild,
     node_tags: &BTreeMap<String, Value>,
-    places: &ProcessPaths,
+    paths: &ProcessPaths,
 ) -> BTreeMap<String, String> {
-    let mut environment = base(&assigned.env, places);
-    platform(
+    let mut environment = base(&assigned.env, paths);
+    add_platform_vars(
         &mut environment,
         &assigned.subject,
         &assigned.services,
@@ -125,42 +125,39 @@ pub(crate) fn of_build(
 pub(crate) fn secrets_of(assigned: &AssignedInstance) -> Secrets {
     let mut environment = assigned.env.clone();
     let (subject, services) = (&assigned.subject, &assigned.services);
-    platform(&mut environment, subject, services, &BTreeMap::new());
+    add_platform_vars(&mut environment, subject, services, &BTreeMap::new());
     if let Some(key) = &assigned.cron_key {
         environment.insert("PM_CRON_KEY".to_owned(), key.reveal().to_owned());
     }
     Secrets::part(&mut environment, &assigned.secrets)
 }
 
-fn base(application: &BTreeMap<String, String>, places: &ProcessPaths) -> BTreeMap<String, String> {
+fn base(application: &BTreeMap<String, String>, paths: &ProcessPaths) -> BTreeMap<String, String> {
     let mut environment = BTreeMap::from([
         ("PATH".to_owned(), PATH.to_owned()),
         ("LANG".to_owned(), LANG.to_owned()),
-        (
-            "HOME".to_owned(),
-            places.home.to_string_lossy().into_owned(),
-        ),
+        ("HOME".to_owned(), paths.home.to_string_lossy().into_owned()),
         (
             "TMPDIR".to_owned(),
-            places.temporary.to_string_lossy().into_owned(),
+            paths.temporary.to_string_lossy().into_owned(),
         ),
     ]);
     // Without these, Node.js and uv trust only their own lists.
     for name in ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"] {
         environment.extend(
-            places
-                .authorities
+            paths
+                .ca_bundle
                 .map(|file| (name.to_owned(), file.to_owned())),
         );
     }
-    let own = application
+    let allowed = application
         .iter()
         .filter(|(name, _)| !RESERVED.contains(&name.as_str()));
-    environment.extend(own.map(|(name, value)| (name.clone(), value.clone())));
+    environment.extend(allowed.map(|(name, value)| (name.clone(), value.clone())));
     environment
 }
 
-fn platform(
+fn add_platform_vars(
     environment: &mut BTreeMap<String, String>,
     subject: &Subject,
     services: &ServiceCredentials,
@@ -196,7 +193,7 @@ mod tests {
     fn directory() -> ProcessPaths {
         let directory = WorkDirectory::at(PathBuf::from("/data/instances/1"));
         ProcessPaths {
-            authorities: None,
+            ca_bundle: None,
             ..ProcessPaths::of(None, &directory)
         }
     }
@@ -206,7 +203,7 @@ mod tests {
         let mut assigned = samples::instance(1);
         assigned.env = BTreeMap::from([("WORKERS".to_owned(), "4".to_owned())]);
 
-        let environment = of_instance(&assigned, Some(20_000), &BTreeMap::new(), &directory());
+        let environment = for_instance(&assigned, Some(20_000), &BTreeMap::new(), &directory());
 
         let names: Vec<&str> = environment.keys().map(String::as_str).collect();
         assert_eq!(
@@ -245,7 +242,7 @@ mod tests {
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .into();
 
-        let environment = of_instance(&assigned, Some(20_000), &BTreeMap::new(), &directory());
+        let environment = for_instance(&assigned, Some(20_000), &BTreeMap::new(), &directory());
 
         assert_eq!(environment["PATH"], "/opt/bin");
         assert_eq!(environment["PORT"], "20000");
@@ -260,14 +257,14 @@ mod tests {
         let mut assigned = samples::instance(1);
         assigned.cron_key = Some(Secret::new("00ff".to_owned()));
 
-        let environment = of_instance(&assigned, Some(20_000), &BTreeMap::new(), &directory());
+        let environment = for_instance(&assigned, Some(20_000), &BTreeMap::new(), &directory());
 
         assert_eq!(environment["PM_CRON_KEY"], "00ff");
     }
 
     #[test]
     fn a_standalone_process_has_no_port() {
-        let environment = of_instance(&samples::instance(1), None, &BTreeMap::new(), &directory());
+        let environment = for_instance(&samples::instance(1), None, &BTreeMap::new(), &directory());
 
         assert!(!environment.contains_key("PM_PORT"));
         assert!(!environment.contains_key("PORT"));
@@ -277,7 +274,7 @@ mod tests {
     fn metadata_carries_the_tags_of_node_and_workspace() {
         let tags = BTreeMap::from([("disk".to_owned(), Value::from("ssd"))]);
 
-        let environment = of_instance(&samples::instance(1), Some(1), &tags, &directory());
+        let environment = for_instance(&samples::instance(1), Some(1), &tags, &directory());
 
         let metadata: Value = serde_json::from_str(&environment["PM_METADATA"]).unwrap();
         assert_eq!(metadata["node"]["disk"], "ssd");
@@ -287,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_build_sees_neither_port_nor_instance() {
-        let environment = of_build(&samples::build(3), &BTreeMap::new(), &directory());
+        let environment = for_build(&samples::build(3), &BTreeMap::new(), &directory());
 
         assert!(environment.contains_key("PM_METADATA"));
         assert!(environment.contains_key("PM_SERVICES"));

@@ -21,7 +21,7 @@ const END_BYTES: u64 = 64 << 10;
 const LINE_MAX_BYTES: usize = OUTPUT_TAIL_MAX_BYTES / 2;
 
 /// Replaces the middle of a long line.
-const LEFT_OUT: &str = " […] ";
+const OMITTED: &str = " […] ";
 
 /// Replaces lines that are not text.
 const BINARY: &str = "(output that is not text)";
@@ -43,30 +43,30 @@ pub(crate) fn since(log_directory: &Path, start: u64) -> String {
 fn read(log_directory: &Path, start: u64) -> io::Result<String> {
     let end = log::length(log_directory)?;
     let from = end.saturating_sub(END_BYTES).max(start);
-    let piece = |offset, limit: u64| {
+    let read_chunk = |offset, limit: u64| {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         log::read(log_directory, offset, limit).map(|chunk| chunk.bytes)
     };
-    let rest = piece(from, END_BYTES)?;
+    let rest = read_chunk(from, END_BYTES)?;
     if from == start {
-        return Ok(shown(&rest));
+        return Ok(last_screen(&rest));
     }
     // The first line is cut off, and its beginning may say more than everything after it.
-    let begin = log::line_start(log_directory, from)?.max(start);
-    let head = (from - begin).min(LINE_MAX_BYTES as u64);
-    let mut output = piece(begin, head)?;
-    if begin + head == from {
+    let line_begin = log::line_start(log_directory, from)?.max(start);
+    let head = (from - line_begin).min(LINE_MAX_BYTES as u64);
+    let mut output = read_chunk(line_begin, head)?;
+    if line_begin + head == from {
         output.extend_from_slice(&rest);
     } else {
-        output.truncate(whole_characters(&output));
-        output.extend_from_slice(LEFT_OUT.as_bytes());
+        output.truncate(char_boundary(&output));
+        output.extend_from_slice(OMITTED.as_bytes());
         output.extend(rest.into_iter().skip_while(|byte| is_continuation(*byte)));
     }
-    Ok(shown(&output))
+    Ok(last_screen(&output))
 }
 
 /// The length of a text without an incomplete character at its end.
-fn whole_characters(text: &[u8]) -> usize {
+fn char_boundary(text: &[u8]) -> usize {
     match std::str::from_utf8(text) {
         Err(error) if error.error_len().is_none() => error.valid_up_to(),
         Ok(_) | Err(_) => text.len(),
@@ -79,11 +79,11 @@ const fn is_continuation(byte: u8) -> bool {
 }
 
 /// The last lines of `output` that fit on the screen.
-fn shown(output: &[u8]) -> String {
+fn last_screen(output: &[u8]) -> String {
     let mut lines: Vec<String> = Vec::new();
-    let mut room = OUTPUT_TAIL_MAX_BYTES;
+    let mut budget = OUTPUT_TAIL_MAX_BYTES;
     for line in output.rsplit(|byte| *byte == b'\n') {
-        let line = shorten(on_terminal(line));
+        let line = shorten(render(line));
         let before = lines.last().map_or("", String::as_str);
         if line == before && (line.is_empty() || line == BINARY) {
             continue;
@@ -93,14 +93,14 @@ fn shown(output: &[u8]) -> String {
             && after == BINARY
             && fragment.chars().count() <= FRAGMENT_MAX_CHARACTERS
         {
-            room += fragment.len() + 1;
+            budget += fragment.len() + 1;
             lines.pop();
             continue;
         }
-        let Some(left) = room.checked_sub(line.len() + 1) else {
+        let Some(remaining) = budget.checked_sub(line.len() + 1) else {
             break;
         };
-        room = left;
+        budget = remaining;
         lines.push(line);
     }
     let mut text = String::with_capacity(OUTPUT_TAIL_MAX_BYTES);
@@ -113,7 +113,7 @@ fn shown(output: &[u8]) -> String {
 
 /// The final state of a line on a terminal, without colors: a carriage return starts the line again.
 #[must_use]
-pub fn on_terminal(line: &[u8]) -> String {
+pub fn render(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
     let is_unreadable = |part: &str| {
         let unreadable = part.matches(char::REPLACEMENT_CHARACTER).count();
@@ -134,8 +134,8 @@ pub fn on_terminal(line: &[u8]) -> String {
 fn shorten(mut line: String) -> String {
     if line.len() > LINE_MAX_BYTES {
         let head = line.floor_char_boundary(LINE_MAX_BYTES * 2 / 3);
-        let tail = line.ceil_char_boundary(line.len() - LINE_MAX_BYTES / 3 + LEFT_OUT.len());
-        line.replace_range(head..tail, LEFT_OUT);
+        let tail = line.ceil_char_boundary(line.len() - LINE_MAX_BYTES / 3 + OMITTED.len());
+        line.replace_range(head..tail, OMITTED);
     }
     line
 }
@@ -148,20 +148,20 @@ mod tests {
 
     /// The end of the output of a program that printed this after an earlier program had printed `before`.
     fn after(output: &[u8]) -> String {
-        let place = tempfile::tempdir().unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
         let before = b"before\n";
         let all = [before, output].concat();
         // Rotation may cut the log anywhere.
         let (first, second) = all.split_at(all.len() / 2);
-        fs::write(log::segment_path(place.path(), 0), first).unwrap();
+        fs::write(log::segment_path(temp_dir.path(), 0), first).unwrap();
         let start = first.len() as u64;
-        fs::write(log::segment_path(place.path(), start), second).unwrap();
+        fs::write(log::segment_path(temp_dir.path(), start), second).unwrap();
 
-        let words = since(place.path(), before.len() as u64);
+        let tail = since(temp_dir.path(), before.len() as u64);
 
-        assert!(words.len() <= OUTPUT_TAIL_MAX_BYTES);
-        assert!(!words.contains("before"), "{words}");
-        words
+        assert!(tail.len() <= OUTPUT_TAIL_MAX_BYTES);
+        assert!(!tail.contains("before"), "{tail}");
+        tail
     }
 
     #[test]
@@ -176,11 +176,11 @@ mod tests {
     fn many_lines_are_shown_by_whole_ones_from_the_end() {
         let many: String = (0..100_000).map(|number| format!("{number}\n")).collect();
 
-        let words = after(many.as_bytes());
+        let tail = after(many.as_bytes());
 
-        let first: usize = words.lines().next().unwrap().parse().unwrap();
+        let first: usize = tail.lines().next().unwrap().parse().unwrap();
         let expected: Vec<String> = (first..100_000).map(|number| number.to_string()).collect();
-        assert_eq!(words.lines().collect::<Vec<_>>(), expected);
+        assert_eq!(tail.lines().collect::<Vec<_>>(), expected);
         assert!(expected.len() > 600, "{first}");
     }
 
@@ -192,12 +192,12 @@ mod tests {
             let line =
                 format!("connecting\n{{\"fatal\": \"no database\", \"stack\": \"{stack}\"}}");
             for end in ["", "\n", "\nbye\n"] {
-                let words = after(format!("{line}{end}").as_bytes());
+                let tail = after(format!("{line}{end}").as_bytes());
 
-                assert!(words.contains("{\"fatal\": \"no database\""), "{words}");
-                assert!(words.contains("at f \"}\n"), "{words}");
-                assert!(words.contains(LEFT_OUT), "{words}");
-                assert_eq!(words.ends_with("\nbye\n"), end.ends_with("bye\n"));
+                assert!(tail.contains("{\"fatal\": \"no database\""), "{tail}");
+                assert!(tail.contains("at f \"}\n"), "{tail}");
+                assert!(tail.contains(OMITTED), "{tail}");
+                assert_eq!(tail.ends_with("\nbye\n"), end.ends_with("bye\n"));
             }
         }
     }
@@ -206,12 +206,12 @@ mod tests {
     fn characters_are_never_cut() {
         let long = "ñ€𝄞".repeat(30_000);
         for skipped in ["", "a", "ab", "abc"] {
-            let words = after(format!("{skipped}{long}").as_bytes());
+            let tail = after(format!("{skipped}{long}").as_bytes());
 
-            assert!(words.starts_with(skipped));
+            assert!(tail.starts_with(skipped));
             // One may be at the point where the middle of the line was removed.
-            let cut = words.matches(char::REPLACEMENT_CHARACTER).count();
-            assert_eq!(cut, 0, "{words}");
+            let cut = tail.matches(char::REPLACEMENT_CHARACTER).count();
+            assert_eq!(cut, 0, "{tail}");
         }
     }
 
@@ -253,8 +253,8 @@ mod tests {
             ["ahead of it", BINARY, "after it"]
         );
         assert_eq!(after(b"nicht verf\xfcgbar\n"), "nicht verf\u{fffd}gbar\n");
-        let pieces = [[0xff; 60].as_slice(), b"\nu16Q\n"].concat().repeat(500);
-        let pieces = after(&[&pieces, b"fatal: bad key".as_slice()].concat());
-        assert_eq!(pieces, format!("{BINARY}\nu16Q\nfatal: bad key\n"));
+        let chunks = [[0xff; 60].as_slice(), b"\nu16Q\n"].concat().repeat(500);
+        let chunks = after(&[&chunks, b"fatal: bad key".as_slice()].concat());
+        assert_eq!(chunks, format!("{BINARY}\nu16Q\nfatal: bad key\n"));
     }
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::io::Write as _;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,13 +23,13 @@ use crate::failure::{failure, failure_of};
 use crate::machine::processes::ProcessIdentity;
 
 /// The interval for checking a process without a pidfd.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The pause between two attempts to kill what is left of a run.
-const KILL_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const KILL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How often to try to cancel a start without a response; each failed attempt takes some seconds.
-const CALL_OFF_TRIES: usize = 3;
+const CANCEL_TRIES: usize = 3;
 
 /// Starts shims; cheap to clone.
 #[derive(Clone, Debug)]
@@ -64,7 +63,7 @@ impl Runs {
         specification: Specification,
         run_directory: PathBuf,
     ) -> Result<ProcessRecord, Failure> {
-        let _unfrozen = match specification.data_directory() {
+        let _freeze_guard = match specification.data_directory() {
             Some(data) => Some(self.starts.of(data).read_owned().await),
             None => None,
         };
@@ -91,11 +90,11 @@ fn launch(
         let text = format!("could not write the specification of the process: {error}");
         failure(FailureCode::Disk, text)
     };
-    for note in [PASSED, NOTED] {
-        remove_if_present(&run_directory.join(note)).map_err(disk)?;
+    for marker in [PASSED_MARKER, LOGGED_MARKER] {
+        remove_if_present(&run_directory.join(marker)).map_err(disk)?;
     }
-    let order = specification.write(run_directory).map_err(disk)?;
-    match spawner.spawn(&order) {
+    let request = specification.write(run_directory).map_err(disk)?;
+    match spawner.spawn(&request) {
         Ok(Started::Running(record)) => Ok(record),
         Ok(Started::Failed { message }) => {
             let program = specification.arguments.first();
@@ -118,7 +117,7 @@ fn launch(
         Err(error) => {
             match error {
                 SpawnError::NoAnswer | SpawnError::Ask(_) => {
-                    call_off(run_directory, specification.instance);
+                    cancel(run_directory, specification.instance);
                 }
                 SpawnError::Execute { .. } | SpawnError::ShimDied => {}
             }
@@ -128,9 +127,9 @@ fn launch(
 }
 
 /// Cancels a start that may still happen, because the next attempt would start a second process.
-fn call_off(run_directory: &Path, instance: InstanceId) {
-    for _ in 0..CALL_OFF_TRIES {
-        match shim::call_off(run_directory, instance) {
+fn cancel(run_directory: &Path, instance: InstanceId) {
+    for _ in 0..CANCEL_TRIES {
+        match shim::cancel(run_directory, instance) {
             Ok(()) => return,
             Err(error) => {
                 tracing::error!(%instance, %error, "could not cancel the start of a process");
@@ -147,9 +146,9 @@ pub(crate) async fn wait(shim: &ProcessIdentity) {
         Ok(()) => {}
         Err(error) => {
             tracing::warn!(shim = shim.pid, %error, "could not wait for a process by its pidfd: polling instead");
-            let mut looks = tokio::time::interval(LOOK_EVERY);
+            let mut ticker = tokio::time::interval(POLL_INTERVAL);
             while shim.is_alive() {
-                looks.tick().await;
+                ticker.tick().await;
             }
         }
     }
@@ -159,7 +158,7 @@ async fn wait_by_pidfd(shim: &ProcessIdentity) -> io::Result<()> {
     let Some(pidfd) = shim.open_pidfd()? else {
         return Ok(());
     };
-    let pidfd = watched(pidfd)?;
+    let pidfd = async_fd(pidfd)?;
     drop(pidfd.readable().await?);
     Ok(())
 }
@@ -168,7 +167,7 @@ async fn wait_by_pidfd(shim: &ProcessIdentity) -> io::Result<()> {
     unsafe_code,
     reason = "only the caller of register_with_interest can guarantee that the descriptor stays the same"
 )]
-fn watched(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+fn async_fd(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: an OwnedFd always returns the one descriptor that it owns, which stays open as long as it lives.
     Ok(unsafe { AsyncFd::register_with_interest(pidfd, Interest::READABLE) }?)
 }
@@ -177,17 +176,17 @@ fn watched(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 ///
 /// A heart that adopts the process must not report it as starting again, or routers would stop sending requests to it.
 /// Not flushed, because after a power cut there is no process to adopt.
-pub(crate) fn note_passed(run_directory: &Path) -> io::Result<()> {
-    std::fs::write(run_directory.join(PASSED), "")
+pub(crate) fn record_passed(run_directory: &Path) -> io::Result<()> {
+    std::fs::write(run_directory.join(PASSED_MARKER), "")
 }
 
 /// True if the run in this directory has passed its start check.
 pub(crate) fn has_passed(run_directory: &Path) -> bool {
-    run_directory.join(PASSED).exists()
+    run_directory.join(PASSED_MARKER).exists()
 }
 
 /// This file exists if the run has passed its start check. The next run removes it.
-const PASSED: &str = "passed";
+const PASSED_MARKER: &str = "passed";
 
 /// Asks a process to end. Failures are only logged, because the heart later kills processes that do not end.
 pub(crate) fn request_stop(process: &ProcessRecord) {
@@ -205,14 +204,14 @@ pub(crate) async fn kill(run_directory: PathBuf, instance: InstanceId) -> io::Re
 
 /// Kills what is left of a run, with several attempts, because the next run starts once this one is reported as ended.
 /// Returns false if all attempts fail.
-pub(crate) async fn kill_for_certain(
+pub(crate) async fn ensure_killed(
     run_directory: &Path,
     instance: InstanceId,
     tries: usize,
 ) -> bool {
-    let mut pauses = tokio::time::interval(KILL_AGAIN_AFTER);
+    let mut retries = tokio::time::interval(KILL_RETRY_DELAY);
     for _ in 0..tries {
-        pauses.tick().await;
+        retries.tick().await;
         match kill(run_directory.to_owned(), instance).await {
             Ok(()) => return true,
             Err(error) => {
@@ -235,7 +234,7 @@ pub(crate) async fn kill_run(
 }
 
 /// This file exists if the end of the run is in the instance's log. The next run removes it.
-pub(crate) const NOTED: &str = "noted";
+pub(crate) const LOGGED_MARKER: &str = "noted";
 
 /// A lock for the data of each application, which starts of processes share, and a freeze holds alone.
 #[derive(Clone, Debug, Default)]

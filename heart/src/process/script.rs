@@ -13,7 +13,7 @@ use common::application::{ShellScript, StopSignal};
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 use common::time::Span;
-use host::own;
+use host::set_owner;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +27,7 @@ use crate::failure::{failure, failure_of};
 use crate::sandbox::{Mount, SCRIPT, Sandbox};
 
 /// How long all startup commands of one start may take together.
-pub(crate) const STARTUP_LIMIT: Span = Span::seconds(600);
+pub(crate) const STARTUP_TIMEOUT: Span = Span::seconds(600);
 
 /// How long a canceled script may take to end.
 const GRACE: Span = Span::seconds(2);
@@ -124,7 +124,7 @@ impl Scripts<'_> {
             }
         };
         match outcome {
-            None => self.judge(),
+            None => self.check_exit(),
             Some(failure) => {
                 self.stop(&process).await;
                 Err(failure)
@@ -147,7 +147,7 @@ impl Scripts<'_> {
                     &text(if has_image { IMAGE_PRELUDE } else { PRELUDE }, script),
                 )
             })
-            .and_then(|()| own(&path, user));
+            .and_then(|()| set_owner(&path, user));
         written.map_err(|error| {
             let text = format!("could not write the script: {error}");
             failure(FailureCode::Disk, text)
@@ -193,8 +193,8 @@ impl Scripts<'_> {
 
     async fn stop(&self, process: &ProcessRecord) {
         runs::request_stop(process);
-        let patience = GRACE.duration() + crate::instances::local::KILL_MARGIN.duration();
-        if tokio::time::timeout(patience, self.ended(process))
+        let timeout = GRACE.duration() + crate::instances::local::KILL_MARGIN.duration();
+        if tokio::time::timeout(timeout, self.ended(process))
             .await
             .is_err()
         {
@@ -203,10 +203,10 @@ impl Scripts<'_> {
     }
 
     async fn kill(&self) {
-        runs::kill_for_certain(&self.run_directory, self.instance, KILL_TRIES).await;
+        runs::ensure_killed(&self.run_directory, self.instance, KILL_TRIES).await;
     }
 
-    fn judge(&self) -> Result<(), Failure> {
+    fn check_exit(&self) -> Result<(), Failure> {
         let record = ExitRecord::read(&self.run_directory)
             .map_err(|error| failure_of(FailureCode::Disk, &error))?;
         if record.as_ref().is_some_and(|record| record.cut_off) {
@@ -219,11 +219,11 @@ impl Scripts<'_> {
         if ending == Some(Ending::Exited { code: 0 }) {
             return Ok(());
         }
-        let what = match self.code {
+        let subject = match self.code {
             FailureCode::Exited => "it",
             _ => "the script",
         };
-        let text = format!("{what} {}", describe(ending.as_ref()));
+        let text = format!("{subject} {}", describe(ending.as_ref()));
         Err(failure(self.code, text))
     }
 }
@@ -262,9 +262,9 @@ mod tests {
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let output = Command::new("bash").arg(&path).output().unwrap();
-        let mut seen = String::from_utf8(output.stdout).unwrap();
-        seen.push_str(&String::from_utf8(output.stderr).unwrap());
-        (output.status.success(), seen)
+        let mut printed = String::from_utf8(output.stdout).unwrap();
+        printed.push_str(&String::from_utf8(output.stderr).unwrap());
+        (output.status.success(), printed)
     }
 
     #[test]
@@ -278,15 +278,15 @@ mod tests {
     #[test]
     fn variables_are_written_as_programs_read_them() {
         let directory = tempfile::tempdir().unwrap();
-        let place = directory.path().display();
+        let dir = directory.path().display();
         let value = "a \"b\" 'c' \\d\n$(e)\tf\u{1b} ä";
         let quoted = value.replace('\'', r"'\''");
 
         let (is_success, output) = run(&[
             &format!("export VALUE='{quoted}' name=shop"),
-            &format!("environment_file {place}/conf/a.json {place}/a.conf"),
-            &format!("stat -c %a {place}/conf/a.json"),
-            &format!("env -i bash -c '. {place}/a.conf; printf \"<%s>\" \"$VALUE\"'"),
+            &format!("environment_file {dir}/conf/a.json {dir}/a.conf"),
+            &format!("stat -c %a {dir}/conf/a.json"),
+            &format!("env -i bash -c '. {dir}/a.conf; printf \"<%s>\" \"$VALUE\"'"),
         ]);
 
         assert!(is_success, "{output}");

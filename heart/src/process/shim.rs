@@ -62,7 +62,7 @@ pub(crate) use frozen::FrozenProcesses;
 pub(crate) use interfaces::{INTERFACE_PREFIX, SUBNET, find_tool, run_tool};
 pub use lease::{Lease, LeaseFile};
 pub use log::LogLimits;
-pub use orphans::{call_off, kill_tree, kill_tree_of};
+pub use orphans::{cancel, kill_tree, kill_tree_of};
 pub use record::{Ending, ExitRecord, ProcessRecord, Started};
 pub use secrets::Secrets;
 pub use spawner::{SpawnError, Spawner};
@@ -70,7 +70,7 @@ pub use specification::Specification;
 pub(crate) use specification::StoredSpecification;
 pub use start_request::LaunchRequest;
 pub use streams::Streams;
-pub(crate) use tree::VANISH_LIMIT;
+pub(crate) use tree::EXIT_TIMEOUT;
 
 /// The body of `pm shim`: the server that starts shims for a [`Spawner`], over standard input, and each shim that is
 /// forked from it.

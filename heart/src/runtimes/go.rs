@@ -16,14 +16,14 @@ impl Runtime for Go {
     fn versions(&self) -> Versions {
         Versions::Installed(&Language {
             program: "go",
-            collections: &[
+            install_roots: &[
                 ".asdf/installs/golang/*/go/bin",
                 ".local/share/mise/installs/go/*/bin",
                 "sdk/*/bin",
             ],
             commands: &[("go", "")],
-            question: "version",
-            ..Language::USUAL
+            version_flag: "version",
+            ..Language::DEFAULT
         })
     }
 }

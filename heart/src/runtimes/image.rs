@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use common::application::image::Ability;
+use common::application::image::Capability;
 use common::instance::Failure;
 use common::manifest::runtime;
 
@@ -18,7 +18,7 @@ impl Runtime for Image {
     }
 
     fn versions(&self) -> Versions {
-        Versions::Own(Ability::Images.version())
+        Versions::Own(Capability::Images.version())
     }
 
     fn arguments(&self, _: &Start<'_>, _: Option<&Path>) -> Result<Vec<String>, Failure> {

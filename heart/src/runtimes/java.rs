@@ -16,13 +16,13 @@ impl Runtime for Java {
     fn versions(&self) -> Versions {
         Versions::Installed(&Language {
             program: "java",
-            collections: &[
+            install_roots: &[
                 ".sdkman/candidates/java/*/bin",
                 ".asdf/installs/java/*/bin",
                 ".local/share/mise/installs/java/*/bin",
             ],
             commands: &[("java", "")],
-            ..Language::USUAL
+            ..Language::DEFAULT
         })
     }
 }

@@ -21,26 +21,26 @@ pub struct Language {
     /// The name of its program in the directories of the `PATH`, which a version may follow.
     pub program: &'static str,
     /// Where tools install versions: absolute, or relative to the user's home directory; `*` is a version.
-    pub collections: &'static [&'static str],
+    pub install_roots: &'static [&'static str],
     /// Commands to put first in the `PATH`, each with its arguments for the program.
     pub commands: &'static [(&'static str, &'static str)],
     /// The directory of programs that an application has installed itself, relative to its own directory.
-    pub own: &'static str,
+    pub local_bin: &'static str,
     /// The argument that makes the program print its version.
-    pub question: &'static str,
+    pub version_flag: &'static str,
     /// True if this program is useless because another one, which it needs, is missing.
-    pub lacks: fn(&Path) -> bool,
+    pub is_incomplete: fn(&Path) -> bool,
 }
 
 impl Language {
     /// The defaults for most languages.
-    pub(crate) const USUAL: Self = Self {
+    pub(crate) const DEFAULT: Self = Self {
         program: "",
-        collections: &[],
+        install_roots: &[],
         commands: &[],
-        own: "bin",
-        question: "--version",
-        lacks: |_| false,
+        local_bin: "bin",
+        version_flag: "--version",
+        is_incomplete: |_| false,
     };
 }
 
@@ -60,7 +60,7 @@ pub struct Version(Vec<u32>);
 impl Version {
     /// The version in the output of a program. Previews, such as `3.14.0rc1`, are ignored: users who request `3` do
     /// not want them.
-    fn said_in(text: &str) -> Option<Self> {
+    fn from_output(text: &str) -> Option<Self> {
         text.split_whitespace().find_map(|word| {
             // Ruby appends the patch level.
             let word = word.split_once('p').map_or(word, |(version, _)| version);
@@ -101,12 +101,15 @@ impl fmt::Display for Version {
 const LATEST: &str = common::manifest::runtime::LATEST;
 
 /// The newest version that matches the request. Whole numbers are compared: `3.1` does not match `3.11`.
-pub(super) fn newest<'a>(installed: &'a [Installed], asked: &str) -> Option<&'a Installed> {
-    let fits = |version: &Version| {
-        asked == LATEST || version.prefixes().any(|prefix| prefix.to_string() == asked)
+pub(super) fn newest<'a>(installed: &'a [Installed], requested: &str) -> Option<&'a Installed> {
+    let is_match = |version: &Version| {
+        requested == LATEST
+            || version
+                .prefixes()
+                .any(|prefix| prefix.to_string() == requested)
     };
-    let fitting = installed.iter().filter(|found| fits(&found.version));
-    fitting.max_by_key(|found| &found.version)
+    let matching = installed.iter().filter(|found| is_match(&found.version));
+    matching.max_by_key(|found| &found.version)
 }
 
 /// All versions that a manifest may request.
@@ -125,8 +128,8 @@ impl Language {
         let path = env::var_os("PATH").unwrap_or_default();
         let mut directories: Vec<PathBuf> = env::split_paths(&path).collect();
         let home = env::home_dir().unwrap_or_default();
-        for collection in self.collections {
-            let (versions, programs) = collection.split_once("/*/").unwrap_or((collection, ""));
+        for install_root in self.install_roots {
+            let (versions, programs) = install_root.split_once("/*/").unwrap_or((install_root, ""));
             let versions = entries(&home.join(versions));
             directories.extend(versions.map(|version| version.join(programs)));
         }
@@ -144,7 +147,7 @@ impl Language {
         let deadline = Instant::now() + ANSWER_LIMIT;
         let answers: Vec<VersionOutput> = programs
             .iter()
-            .map(|program| ask(program, self.question))
+            .map(|program| query_version(program, self.version_flag))
             .collect();
         let mut found = BTreeMap::new();
         for (program, answer) in programs.into_iter().zip(answers) {
@@ -168,10 +171,10 @@ impl Language {
             let version = name.and_then(|name| name.strip_prefix(self.program));
             version.is_some_and(|rest| rest.chars().all(|c| c.is_ascii_digit() || c == '.'))
         };
-        let named = entries(directory).filter(is_named);
-        named
+        let matching = entries(directory).filter(is_named);
+        matching
             .filter_map(|path| fs::canonicalize(path).ok())
-            .filter(|path| path.is_file() && !is_script(path) && !(self.lacks)(path))
+            .filter(|path| path.is_file() && !is_script(path) && !(self.is_incomplete)(path))
     }
 
     /// A `PATH` in which this version comes first; `commands` is the directory for its commands.
@@ -190,11 +193,11 @@ impl Language {
         }
         let others: Vec<PathBuf> = env::split_paths(path).collect();
         // The directory of the program, unless it is already in the `PATH`.
-        let beside = installed.program.parent().map(Path::to_owned);
-        let beside = beside.filter(|beside| !others.contains(beside));
+        let bin_dir = installed.program.parent().map(Path::to_owned);
+        let bin_dir = bin_dir.filter(|bin_dir| !others.contains(bin_dir));
         let all = [commands.to_owned()]
             .into_iter()
-            .chain(beside)
+            .chain(bin_dir)
             .chain(others);
         let joined = env::join_paths(all).map_err(io::Error::other)?;
         Ok(joined.to_string_lossy().into_owned())
@@ -208,13 +211,13 @@ pub(super) fn write_command(
     program: &str,
     arguments: &str,
 ) -> io::Result<()> {
-    let everybody = || Permissions::from_mode(0o755);
+    let executable = || Permissions::from_mode(0o755);
     fs::create_dir_all(directory)?;
-    fs::set_permissions(directory, everybody())?;
+    fs::set_permissions(directory, executable())?;
     let program = program.replace('\'', r"'\''");
     let text = format!("#!/bin/sh\nexec '{program}' {arguments} \"$@\"\n");
     fs::write(directory.join(name), text)?;
-    fs::set_permissions(directory.join(name), everybody())
+    fs::set_permissions(directory.join(name), executable())
 }
 
 /// The paths in a directory, sorted by name; none if it is unreadable.
@@ -235,9 +238,9 @@ fn is_script(path: &Path) -> bool {
 type VersionOutput = mpsc::Receiver<io::Result<Output>>;
 
 /// Makes a program print its version.
-fn ask(program: &Path, question: &str) -> VersionOutput {
+fn query_version(program: &Path, version_flag: &str) -> VersionOutput {
     let mut command = Command::new(program);
-    command.arg(question).stdin(Stdio::null());
+    command.arg(version_flag).stdin(Stdio::null());
     let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || sender.send(command.output()));
     receiver
@@ -246,7 +249,7 @@ fn ask(program: &Path, question: &str) -> VersionOutput {
 fn version_in(answer: &VersionOutput, program: &Path, deadline: Instant) -> Option<Version> {
     let program = program.display();
     match answer.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-        Ok(Ok(output)) => Version::said_in(&String::from_utf8_lossy(&output.stdout)),
+        Ok(Ok(output)) => Version::from_output(&String::from_utf8_lossy(&output.stdout)),
         Ok(Err(error)) => {
             tracing::warn!(%program, %error, "could not ask a program for its version");
             None
@@ -264,7 +267,7 @@ mod tests {
 
     fn installed(versions: &[&str]) -> Vec<Installed> {
         let versions = versions.iter().map(|version| Installed {
-            version: Version::said_in(version).unwrap(),
+            version: Version::from_output(version).unwrap(),
             program: PathBuf::from(version),
         });
         versions.collect()
@@ -274,7 +277,7 @@ mod tests {
     fn the_newest_version_that_begins_as_asked_is_chosen() {
         let installed = installed(&["3.9.18", "3.1.4", "3.11.2", "3.11.10", "2.7.18"]);
 
-        for (asked, expected) in [
+        for (requested, expected) in [
             (LATEST, Some("3.11.10")),
             ("3", Some("3.11.10")),
             ("3.1", Some("3.1.4")),
@@ -285,8 +288,8 @@ mod tests {
             ("", None),
             ("4", None),
         ] {
-            let chosen = newest(&installed, asked).map(|found| found.version.to_string());
-            assert_eq!(chosen.as_deref(), expected, "{asked}");
+            let chosen = newest(&installed, requested).map(|found| found.version.to_string());
+            assert_eq!(chosen.as_deref(), expected, "{requested}");
         }
     }
 
@@ -302,30 +305,33 @@ mod tests {
 
     #[test]
     fn previews_have_no_version() {
-        let said = |text| Version::said_in(text).map(|version| version.to_string());
+        let output_of = |text| Version::from_output(text).map(|version| version.to_string());
 
-        assert_eq!(said("Python 3.11.7").as_deref(), Some("3.11.7"));
-        assert_eq!(said("Python 3.12.0+").as_deref(), Some("3.12.0"));
-        assert_eq!(said("v20.20.2").as_deref(), Some("20.20.2"));
-        assert_eq!(said("ruby 3.1.2p20 (2022-04-12)").as_deref(), Some("3.1.2"));
+        assert_eq!(output_of("Python 3.11.7").as_deref(), Some("3.11.7"));
+        assert_eq!(output_of("Python 3.12.0+").as_deref(), Some("3.12.0"));
+        assert_eq!(output_of("v20.20.2").as_deref(), Some("20.20.2"));
         assert_eq!(
-            said("openjdk 17.0.15 2025-04-15").as_deref(),
+            output_of("ruby 3.1.2p20 (2022-04-12)").as_deref(),
+            Some("3.1.2")
+        );
+        assert_eq!(
+            output_of("openjdk 17.0.15 2025-04-15").as_deref(),
             Some("17.0.15")
         );
-        let go = said("go version go1.19.8 linux/amd64");
+        let go = output_of("go version go1.19.8 linux/amd64");
         assert_eq!(go.as_deref(), Some("1.19.8"));
-        let mariadb = said("mariadbd  Ver 10.11.14-MariaDB-0+deb12u2 for debian-linux-gnu");
+        let mariadb = output_of("mariadbd  Ver 10.11.14-MariaDB-0+deb12u2 for debian-linux-gnu");
         assert_eq!(mariadb.as_deref(), Some("10.11.14"));
-        let redis = said("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0");
+        let redis = output_of("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0");
         assert_eq!(redis.as_deref(), Some("7.0.15"));
-        assert_eq!(said("Python 3.14.0rc1"), None);
-        assert_eq!(said(""), None);
+        assert_eq!(output_of("Python 3.14.0rc1"), None);
+        assert_eq!(output_of(""), None);
     }
 
     #[test]
     fn a_program_is_found_behind_links_and_never_behind_scripts() {
-        let place = tempfile::tempdir().unwrap();
-        let path = |name: &str| place.path().join(name);
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| temp_dir.path().join(name);
         let program = fs::canonicalize("/bin/bash").unwrap();
         for link in ["tool", "tool5.2", "tool-config", "tools"] {
             std::os::unix::fs::symlink(&program, path(link)).unwrap();
@@ -334,10 +340,10 @@ mod tests {
         std::os::unix::fs::symlink(path("absent"), path("tool8")).unwrap();
         let language = Language {
             program: "tool",
-            ..Language::USUAL
+            ..Language::DEFAULT
         };
 
-        let found: Vec<PathBuf> = language.programs(place.path()).collect();
+        let found: Vec<PathBuf> = language.programs(temp_dir.path()).collect();
 
         assert_eq!(found, [program.clone(), program]);
         assert_eq!(language.programs(&path("absent")).count(), 0);
@@ -345,7 +351,7 @@ mod tests {
 
     #[test]
     fn the_commands_of_a_version_come_first() {
-        let place = tempfile::tempdir().unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
         let installed = Installed {
             version: Version(vec![1]),
             program: PathBuf::from("/bin/echo"),
@@ -353,20 +359,20 @@ mod tests {
         let language = Language {
             program: "echo",
             commands: &[("say", ""), ("greet", "hello")],
-            ..Language::USUAL
+            ..Language::DEFAULT
         };
-        let commands = place.path().join("bin");
+        let commands = temp_dir.path().join("bin");
 
         let path = language.path(&installed, &commands, "/usr/bin").unwrap();
 
         assert_eq!(path, format!("{}:/bin:/usr/bin", commands.display()));
-        let said = |line: &str| {
+        let output_of = |line: &str| {
             let mut shell = Command::new("/bin/sh");
             let output = shell.args(["-c", line]).env("PATH", &path).output();
             String::from_utf8(output.unwrap().stdout).unwrap()
         };
-        assert_eq!(said("say 'a  b' c"), "a  b c\n");
-        assert_eq!(said("greet you"), "hello you\n");
+        assert_eq!(output_of("say 'a  b' c"), "a  b c\n");
+        assert_eq!(output_of("greet you"), "hello you\n");
         // This happens again at each start.
         let again = language.path(&installed, &commands, "/usr/bin").unwrap();
         assert_eq!(again, path);

@@ -36,11 +36,11 @@ impl Runtime for &'static ServerKind {
     fn arguments(&self, start: &Start<'_>, program: Option<&Path>) -> Result<Vec<String>, Failure> {
         let text = |path: &Path| path.to_string_lossy().into_owned();
         let program = program.map(text).ok_or_else(|| {
-            let why = format!(
+            let reason = format!(
                 "the programs of `{}` on this node are missing: install them again",
                 self.runtime
             );
-            failure(FailureCode::Unsupported, why)
+            failure(FailureCode::Unsupported, reason)
         })?;
         let words = [
             text(start.pm),

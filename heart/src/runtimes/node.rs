@@ -16,15 +16,15 @@ impl Runtime for Node {
     fn versions(&self) -> Versions {
         Versions::Installed(&Language {
             program: "node",
-            collections: &[
+            install_roots: &[
                 ".nvm/versions/node/*/bin",
                 ".local/share/fnm/node-versions/*/installation/bin",
                 ".asdf/installs/nodejs/*/bin",
                 ".local/share/mise/installs/node/*/bin",
             ],
             commands: &[("node", "")],
-            own: "node_modules/.bin",
-            ..Language::USUAL
+            local_bin: "node_modules/.bin",
+            ..Language::DEFAULT
         })
     }
 }

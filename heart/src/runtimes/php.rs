@@ -21,15 +21,15 @@ impl Runtime for Php {
     fn versions(&self) -> Versions {
         Versions::Installed(&Language {
             program: "php",
-            collections: &[
+            install_roots: &[
                 ".phpenv/versions/*/bin",
                 ".asdf/installs/php/*/bin",
                 ".local/share/mise/installs/php/*/bin",
             ],
             commands: &[("php", "")],
-            own: "vendor/bin",
-            lacks: |php| manager(php).is_none(),
-            ..Language::USUAL
+            local_bin: "vendor/bin",
+            is_incomplete: |php| find_fpm(php).is_none(),
+            ..Language::DEFAULT
         })
     }
 
@@ -37,23 +37,23 @@ impl Runtime for Php {
         let Program::Static { document_root } = &start.assigned.runtime.program else {
             return start.launch_command();
         };
-        let manager = program.and_then(manager).ok_or_else(|| {
+        let fpm = program.and_then(find_fpm).ok_or_else(|| {
             let text = "the php-fpm of this node is missing: install it again";
             failure(FailureCode::Unsupported, text)
         })?;
         let mut arguments = static_files::arguments(start, document_root)?;
-        arguments.extend(["--php".to_owned(), manager.to_string_lossy().into_owned()]);
+        arguments.extend(["--php".to_owned(), fpm.to_string_lossy().into_owned()]);
         Ok(arguments)
     }
 }
 
 /// The process manager of a `php`: `/usr/sbin/php-fpm8.2` for `/usr/bin/php8.2`.
-fn manager(php: &Path) -> Option<PathBuf> {
+fn find_fpm(php: &Path) -> Option<PathBuf> {
     let name = php.file_name()?.to_str()?.replacen("php", "php-fpm", 1);
     let directory = php.parent()?;
-    let places = [directory.parent()?.join("sbin"), directory.to_owned()];
-    let mut managers = places.iter().map(|place| place.join(&name));
-    managers.find(|manager| manager.is_file())
+    let directories = [directory.parent()?.join("sbin"), directory.to_owned()];
+    let mut candidates = directories.iter().map(|dir| dir.join(&name));
+    candidates.find(|fpm| fpm.is_file())
 }
 
 #[cfg(test)]
@@ -62,15 +62,15 @@ mod tests {
 
     #[test]
     fn a_php_without_its_process_manager_is_not_offered() {
-        let place = tempfile::tempdir().unwrap();
-        let (bin, sbin) = (place.path().join("bin"), place.path().join("sbin"));
+        let dir = tempfile::tempdir().unwrap();
+        let (bin, sbin) = (dir.path().join("bin"), dir.path().join("sbin"));
         std::fs::create_dir(&bin).unwrap();
         std::fs::create_dir(&sbin).unwrap();
-        assert_eq!(manager(&bin.join("php8.2")), None);
+        assert_eq!(find_fpm(&bin.join("php8.2")), None);
 
         std::fs::write(sbin.join("php-fpm8.2"), "").unwrap();
 
-        assert_eq!(manager(&bin.join("php8.2")), Some(sbin.join("php-fpm8.2")));
-        assert_eq!(manager(&bin.join("php8.1")), None);
+        assert_eq!(find_fpm(&bin.join("php8.2")), Some(sbin.join("php-fpm8.2")));
+        assert_eq!(find_fpm(&bin.join("php8.1")), None);
     }
 }

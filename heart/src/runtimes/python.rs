@@ -16,7 +16,7 @@ impl Runtime for Python {
     fn versions(&self) -> Versions {
         Versions::Installed(&Language {
             program: "python3",
-            collections: &[
+            install_roots: &[
                 ".pyenv/versions/*/bin",
                 ".asdf/installs/python/*/bin",
                 ".local/share/mise/installs/python/*/bin",
@@ -28,8 +28,8 @@ impl Runtime for Python {
                 ("pip", "-m pip"),
                 ("pip3", "-m pip"),
             ],
-            own: ".venv/bin",
-            ..Language::USUAL
+            local_bin: ".venv/bin",
+            ..Language::DEFAULT
         })
     }
 }

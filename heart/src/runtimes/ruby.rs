@@ -16,14 +16,14 @@ impl Runtime for Ruby {
     fn versions(&self) -> Versions {
         Versions::Installed(&Language {
             program: "ruby",
-            collections: &[
+            install_roots: &[
                 ".rbenv/versions/*/bin",
                 ".asdf/installs/ruby/*/bin",
                 ".local/share/mise/installs/ruby/*/bin",
             ],
             commands: &[("ruby", "")],
-            own: "vendor/bin",
-            ..Language::USUAL
+            local_bin: "vendor/bin",
+            ..Language::DEFAULT
         })
     }
 }

@@ -81,13 +81,13 @@ struct ServerSettings {
 /// Executes the server that the arguments name, or runs a task on its data.
 #[must_use]
 pub fn main() -> ExitCode {
-    if env::args_os().nth(2).is_some_and(|word| word == "replay") {
+    if env::args_os().nth(2).is_some_and(|arg| arg == "replay") {
         return replay::main();
     }
-    let why = if env::args_os().nth(2).is_some_and(|word| word == "task") {
-        let words = env::args_os().skip(3);
-        let words: Vec<String> = words.map(|word| word.display().to_string()).collect();
-        match upgrade::run(&words) {
+    let reason = if env::args_os().nth(2).is_some_and(|arg| arg == "task") {
+        let args = env::args_os().skip(3);
+        let args: Vec<String> = args.map(|arg| arg.display().to_string()).collect();
+        match upgrade::run(&args) {
             Ok(()) => return ExitCode::SUCCESS,
             Err(error) => error.to_string(),
         }
@@ -98,24 +98,24 @@ pub fn main() -> ExitCode {
         }
     };
     // If stderr is closed, there is still the exit code.
-    writeln!(io::stderr(), "{why}").unwrap_or_default();
+    writeln!(io::stderr(), "{reason}").unwrap_or_default();
     ExitCode::FAILURE
 }
 
 fn start() -> io::Result<()> {
-    let mut words = env::args_os().skip(2);
+    let mut args = env::args_os().skip(2);
     let usage = || io::Error::other("`pm server` is started by the heart: KIND PROGRAM");
     let (kind, program) = (
-        words.next().ok_or_else(usage)?,
-        words.next().ok_or_else(usage)?,
+        args.next().ok_or_else(usage)?,
+        args.next().ok_or_else(usage)?,
     );
     let kind = KINDS.iter().find(|known| kind == known.runtime);
     let kind = kind.ok_or_else(usage)?;
-    let is_local = words.next().is_some_and(|word| word == LOCAL);
+    let is_local = args.next().is_some_and(|arg| arg == LOCAL);
     let port = variable("PORT")?.parse().map_err(io::Error::other)?;
-    let order = ServerSettings::from_environment(program.into(), port, is_local)?;
-    let _lock = lock(&order.data, FlockOperation::NonBlockingLockExclusive)?;
-    (kind.run)(order)
+    let settings = ServerSettings::from_environment(program.into(), port, is_local)?;
+    let _lock = lock(&settings.data, FlockOperation::NonBlockingLockExclusive)?;
+    (kind.run)(settings)
 }
 
 /// Replaces this process with a server.
@@ -166,15 +166,15 @@ impl ServerSettings {
         name: &str,
         make: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<PathBuf> {
-        let place = self.data.join(name);
-        if !place.exists() {
+        let path = self.data.join(name);
+        if !path.exists() {
             let partial = self.data.join(format!("{name}.partial"));
             remove_if_present(&partial)?;
             make(&partial)?;
-            fs::rename(&partial, &place)?;
+            fs::rename(&partial, &path)?;
             File::open(&self.data)?.sync_all()?;
         }
-        Ok(place)
+        Ok(path)
     }
 }
 
@@ -194,10 +194,10 @@ fn run(command: &mut Command) -> io::Result<()> {
     if ended.status.success() {
         return Ok(());
     }
-    let said = [ended.stdout, ended.stderr].concat();
-    let said = String::from_utf8_lossy(&said).trim().to_owned();
+    let output = [ended.stdout, ended.stderr].concat();
+    let output = String::from_utf8_lossy(&output).trim().to_owned();
     Err(io::Error::other(format!(
-        "{name} failed with {}: {said}",
+        "{name} failed with {}: {output}",
         ended.status
     )))
 }

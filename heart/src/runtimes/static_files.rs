@@ -36,7 +36,7 @@ impl Runtime for StaticFiles {
 
 /// The command that serves the files of a directory.
 pub(super) fn arguments(start: &Start<'_>, document_root: &str) -> Result<Vec<String>, Failure> {
-    if inside(&start.code, document_root).is_none() {
+    if resolve_within(&start.code, document_root).is_none() {
         let text = format!("the document root `{document_root}` is outside of the package");
         return Err(failure(FailureCode::LaunchFailed, text));
     }
@@ -57,15 +57,15 @@ pub(super) fn arguments(start: &Start<'_>, document_root: &str) -> Result<Vec<St
 }
 
 /// `path` below `root`, unless its text or a link in it leads outside.
-fn inside(root: &Path, path: &str) -> Option<PathBuf> {
+fn resolve_within(root: &Path, path: &str) -> Option<PathBuf> {
     let is_inside = Path::new(path)
         .components()
         .all(|component| matches!(component, Component::Normal(_) | Component::CurDir));
-    (is_inside && !leads_out(root, path)).then(|| root.join(path))
+    (is_inside && !escapes_root(root, path)).then(|| root.join(path))
 }
 
 /// True if `path` leads out of `root`. A missing path does not: opening it later reports the error.
-fn leads_out(root: &Path, path: &str) -> bool {
+fn escapes_root(root: &Path, path: &str) -> bool {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let beneath = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     openat(CWD, root, flags, Mode::empty())
@@ -81,24 +81,27 @@ mod tests {
     fn a_document_root_stays_inside() {
         let root = Path::new("/code");
 
-        assert_eq!(inside(root, "public"), Some(PathBuf::from("/code/public")));
-        assert_eq!(inside(root, "."), Some(PathBuf::from("/code/.")));
-        assert_eq!(inside(root, ""), Some(PathBuf::from("/code/")));
+        assert_eq!(
+            resolve_within(root, "public"),
+            Some(PathBuf::from("/code/public"))
+        );
+        assert_eq!(resolve_within(root, "."), Some(PathBuf::from("/code/.")));
+        assert_eq!(resolve_within(root, ""), Some(PathBuf::from("/code/")));
         for outside in ["..", "a/../..", "/etc", "a/../b"] {
-            assert_eq!(inside(root, outside), None, "{outside}");
+            assert_eq!(resolve_within(root, outside), None, "{outside}");
         }
     }
 
     #[test]
     fn a_document_root_behind_a_link_that_leads_out_is_refused() {
-        let place = tempfile::tempdir().unwrap();
-        std::fs::create_dir(place.path().join("dist")).unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(temp_dir.path().join("dist")).unwrap();
         for (link, target) in [("public", "dist"), ("etc", "/etc"), ("up", "..")] {
-            std::os::unix::fs::symlink(target, place.path().join(link)).unwrap();
+            std::os::unix::fs::symlink(target, temp_dir.path().join(link)).unwrap();
         }
 
-        assert!(inside(place.path(), "public").is_some());
-        assert_eq!(inside(place.path(), "etc"), None);
-        assert_eq!(inside(place.path(), "up"), None);
+        assert!(resolve_within(temp_dir.path(), "public").is_some());
+        assert_eq!(resolve_within(temp_dir.path(), "etc"), None);
+        assert_eq!(resolve_within(temp_dir.path(), "up"), None);
     }
 }

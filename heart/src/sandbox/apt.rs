@@ -5,11 +5,11 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use host::own;
+use host::set_owner;
 use nix::mount::MsFlags;
 use rustix::fs::OFlags;
 
-use super::build::{attach, bind, within};
+use super::build::{attach, bind, under_root};
 use super::{Files, NODE_SETTINGS, Sandbox, name_of, open_below, read_only};
 
 /// The directory of a package with the files of its Debian packages.
@@ -37,7 +37,7 @@ impl Sandbox {
             for directory in [&lower, &upper, &work, &site.join(part)] {
                 fs::create_dir_all(directory)?;
             }
-            own(&upper, self.user)?;
+            set_owner(&upper, self.user)?;
             read_only::mount_mapped(&Path::new("/").join(part), &lower, users)?;
             let [lower, upper, work] = [lower.display(), upper.display(), work.display()];
             // The layer must make sense without its extended attributes, which packages do not keep.
@@ -72,9 +72,9 @@ impl Sandbox {
         if matches!(self.files, Files::Own(_)) {
             // The application must not change the layer after it has been checked.
             bind(&name_of(&all), &name_of(&all))?;
-            read_only::make(&name_of(&open()?))?;
+            read_only::apply(&name_of(&open()?))?;
         }
-        for (part, inside) in [("usr", "/usr"), ("etc", NODE_SETTINGS)] {
+        for (part, sandbox_path) in [("usr", "/usr"), ("etc", NODE_SETTINGS)] {
             // The application may have replaced them with links.
             let path = Path::new(APT_LAYER).join(part);
             let Ok(layer) = open_below(&package, &path, OFlags::PATH | OFlags::DIRECTORY) else {
@@ -84,7 +84,7 @@ impl Sandbox {
             let options = format!("lowerdir={}:/{part}", name_of(&layer).display());
             attach(
                 None,
-                &within(site, Path::new(inside)),
+                &under_root(site, Path::new(sandbox_path)),
                 Some("overlay"),
                 MsFlags::MS_RDONLY,
                 Some(&options),
@@ -95,19 +95,19 @@ impl Sandbox {
 }
 
 /// Refuses a layer with a directory that is private on the node. The layer's mode would apply to the node's files in it.
-fn check_public(layer: &Path, on_node: &Path) -> io::Result<()> {
+fn check_public(layer: &Path, host_path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(layer)? {
         let entry = entry?;
-        let twin = on_node.join(entry.file_name());
-        match twin.symlink_metadata() {
+        let host_entry = host_path.join(entry.file_name());
+        match host_entry.symlink_metadata() {
             Ok(found) if found.is_dir() && entry.file_type()?.is_dir() => {
                 if found.mode() & 0o005 != 0o005 {
                     return Err(io::Error::other(format!(
                         "{} is private on this node",
-                        twin.display()
+                        host_entry.display()
                     )));
                 }
-                check_public(&entry.path(), &twin)?;
+                check_public(&entry.path(), &host_entry)?;
             }
             Ok(_) | Err(_) => {}
         }

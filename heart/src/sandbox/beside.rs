@@ -9,7 +9,7 @@ use std::io;
 use nix::sched::{CloneFlags, setns};
 use rustix::process::geteuid;
 
-use super::{Sandbox, said};
+use super::{Sandbox, with_context};
 use crate::machine::processes::ProcessIdentity;
 
 impl Sandbox {
@@ -20,28 +20,28 @@ impl Sandbox {
             true => CloneFlags::empty(),
             false => CloneFlags::CLONE_NEWUSER,
         };
-        let gone = || io::Error::new(io::ErrorKind::NotFound, "the instance has just ended");
+        let not_running = || io::Error::new(io::ErrorKind::NotFound, "the instance has just ended");
         let inputs = self.beside.as_ref().map(ProcessIdentity::open_pidfd);
-        let namespace = inputs.transpose()?.flatten().ok_or_else(gone)?;
+        let namespace = inputs.transpose()?.flatten().ok_or_else(not_running)?;
         let list = setns(namespace, owned | CloneFlags::CLONE_NEWPID);
-        list.map_err(said("the instance's processes"))
+        list.map_err(with_context("the instance's processes"))
     }
 
     /// Moves the calling process into the instance's sandbox. It is already in the PID namespace, where the instance
     /// has another PID. That does not matter, because `/proc` is still the node's.
     pub(super) fn join_sandbox(&self) -> io::Result<()> {
         let pid = self.beside.as_ref().map_or(0, |inputs| inputs.pid);
-        let apart = [
+        let namespaces = [
             ("cgroup", CloneFlags::CLONE_NEWCGROUP, true),
             ("ipc", CloneFlags::CLONE_NEWIPC, true),
             ("net", CloneFlags::CLONE_NEWNET, self.network.is_some()),
             ("uts", CloneFlags::CLONE_NEWUTS, self.image.is_some()),
             ("mnt", CloneFlags::CLONE_NEWNS, true),
         ];
-        for (name, kind, _) in apart.into_iter().filter(|(_, _, is_own)| *is_own) {
+        for (name, kind, _) in namespaces.into_iter().filter(|(_, _, is_own)| *is_own) {
             let joined = File::open(format!("/proc/{pid}/ns/{name}"))
                 .and_then(|namespace| Ok(setns(namespace, kind)?));
-            joined.map_err(said("the instance's sandbox"))?;
+            joined.map_err(with_context("the instance's sandbox"))?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat, openat2};
 use rustix::io::Errno;
 use rustix::process::{chdir, getegid, geteuid};
 
-use super::{Files, LAYER_WORK, Mount, NODE_SETTINGS, SETTINGS, Sandbox, read_only, said};
+use super::{Files, LAYER_WORK, Mount, NODE_SETTINGS, SETTINGS, Sandbox, read_only, with_context};
 use crate::machine::directories::LAYER_FILES;
 
 /// An empty directory in the heart's directory, on which a sandbox is built.
@@ -50,69 +50,73 @@ impl Sandbox {
     /// Makes the sandbox the root of the calling process, which has its own mount namespace.
     pub(super) fn build(&self, users: Option<&File>) -> io::Result<()> {
         // The paths of layers are relative to it.
-        chdir(&self.heart).map_err(said("the heart's directory"))?;
-        let everything = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-        attach(None, Path::new("/"), None, everything, None).map_err(said("mounts"))?;
-        let site = self.heart.join(SITE);
+        chdir(&self.heart).map_err(with_context("the heart's directory"))?;
+        let recursive = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
+        attach(None, Path::new("/"), None, recursive, None).map_err(with_context("mounts"))?;
+        let new_root = self.heart.join(SITE);
         if let Some(image) = &self.image {
-            return self.build_image(image, &site, users);
+            return self.build_image(image, &new_root, users);
         }
-        memory(&site, "mode=755")?;
-        self.make_places(&site)?;
+        mount_tmpfs(&new_root, "mode=755")?;
+        self.make_mount_points(&new_root)?;
         for one in self.mounts.iter().filter(|one| !one.is_writable) {
-            bring(one, &site)?;
+            add_mount(one, &new_root)?;
         }
-        self.mount_apt_layer(&site)
-            .map_err(said("its Debian packages"))?;
-        self.hide(&site)?;
-        self.name_user(&site).map_err(said(SETTINGS))?;
-        self.show_kernel(&site)?;
-        read_only::make(&site).map_err(said("the read-only mounts"))?;
-        self.bring_package(&site)?;
-        make_devices(&site.join("dev"))?;
+        self.mount_apt_layer(&new_root)
+            .map_err(with_context("its Debian packages"))?;
+        self.hide(&new_root)?;
+        self.make_etc(&new_root).map_err(with_context(SETTINGS))?;
+        self.mount_kernel_fs(&new_root)?;
+        read_only::apply(&new_root).map_err(with_context("the read-only mounts"))?;
+        self.mount_package(&new_root)?;
+        make_devices(&new_root.join("dev"))?;
         for one in self.mounts.iter().filter(|one| one.is_writable) {
             if is_device(one) {
-                make_place(one, &site).map_err(said(&one.inside.to_string_lossy()))?;
+                make_mount_point(one, &new_root)
+                    .map_err(with_context(&one.inside.to_string_lossy()))?;
             }
-            bring_writable(one, &site).map_err(said(&one.inside.to_string_lossy()))?;
+            mount_writable(one, &new_root).map_err(with_context(&one.inside.to_string_lossy()))?;
         }
-        self.hide(&site)?;
-        show_processes(&site)?;
-        if let Some(kept) = &self.kept {
-            kept.mount(&within(&site, &self.home))?;
+        self.hide(&new_root)?;
+        show_processes(&new_root)?;
+        if let Some(kept_mounts) = &self.kept {
+            kept_mounts.mount(&under_root(&new_root, &self.home))?;
         }
-        settle(&site).map_err(said("the root directory"))
+        switch_root(&new_root).map_err(with_context("the root directory"))
     }
 
     /// Covers the hidden paths at every place where the sandbox shows them.
-    pub(super) fn hide(&self, site: &Path) -> io::Result<()> {
+    pub(super) fn hide(&self, new_root: &Path) -> io::Result<()> {
         for path in &self.hidden {
-            hide(&within(site, path))?;
-            if let Ok(below) = path.strip_prefix(SETTINGS) {
-                hide(&within(site, &Path::new(NODE_SETTINGS).join(below)))?;
+            hide(&under_root(new_root, path))?;
+            if let Ok(relative) = path.strip_prefix(SETTINGS) {
+                hide(&under_root(
+                    new_root,
+                    &Path::new(NODE_SETTINGS).join(relative),
+                ))?;
             }
         }
         Ok(())
     }
 
     /// Creates all mount points before anything of the node is mounted, so that nothing on the node changes.
-    fn make_places(&self, site: &Path) -> io::Result<()> {
+    fn make_mount_points(&self, new_root: &Path) -> io::Result<()> {
         for (name, mode) in DIRECTORIES {
-            let directory = site.join(name);
+            let directory = new_root.join(name);
             fs::create_dir(&directory)?;
             fs::set_permissions(&directory, Permissions::from_mode(mode))?;
         }
-        symlink("../run", site.join("var/run"))?;
-        fs::create_dir_all(within(site, &self.home))?;
+        symlink("../run", new_root.join("var/run"))?;
+        fs::create_dir_all(under_root(new_root, &self.home))?;
         for one in self.mounts.iter().filter(|one| !is_device(one)) {
-            make_place(one, site).map_err(said(&one.inside.to_string_lossy()))?;
+            make_mount_point(one, new_root).map_err(with_context(&one.inside.to_string_lossy()))?;
         }
         Ok(())
     }
 
     /// Creates `/etc` with links to the node's files, except those that name users. Mounts would not last: these files
     /// are often replaced, and a mount disappears with the file below it.
-    fn name_user(&self, site: &Path) -> io::Result<()> {
+    fn make_etc(&self, new_root: &Path) -> io::Result<()> {
         if self
             .mounts
             .iter()
@@ -124,24 +128,24 @@ impl Sandbox {
         let user = self.user.unwrap_or_else(|| geteuid().as_raw());
         let group = self.user.unwrap_or_else(|| getegid().as_raw());
         let home = self.home.display();
-        let own = [
+        let files = [
             (
                 "passwd",
                 format!("{USER}:x:{user}:{group}:{USER}:{home}:/bin/sh\n"),
             ),
             ("group", format!("{USER}:x:{group}:\n")),
         ];
-        let place = site.join("etc");
-        fs::create_dir_all(&place)?;
-        for entry in fs::read_dir(within(site, Path::new(NODE_SETTINGS)))? {
+        let etc = new_root.join("etc");
+        fs::create_dir_all(&etc)?;
+        for entry in fs::read_dir(under_root(new_root, Path::new(NODE_SETTINGS)))? {
             let entry = entry?;
             let (outside, name) = (entry.path(), entry.file_name());
-            let inside = place.join(&name);
+            let inside = etc.join(&name);
             if inside.symlink_metadata().is_ok() {
                 // An administrator mounts this one.
                 continue;
             }
-            if let Some((_, line)) = own.iter().find(|(own, _)| name == *own) {
+            if let Some((_, line)) = files.iter().find(|(files, _)| name == *files) {
                 let mut file = File::create(inside)?;
                 // The first entry wins.
                 file.write_all(line.as_bytes())?;
@@ -160,22 +164,24 @@ impl Sandbox {
     }
 
     /// Mounts `/sys`, with the control group of these processes.
-    pub(super) fn show_kernel(&self, site: &Path) -> io::Result<()> {
-        let system = site.join("sys");
+    pub(super) fn mount_kernel_fs(&self, new_root: &Path) -> io::Result<()> {
+        let system = new_root.join("sys");
         if attach(None, &system, Some("sysfs"), MsFlags::empty(), None).is_err() {
             // Only root can mount another sysfs.
-            return bind(Path::new("/sys"), &system).map_err(said("/sys"));
+            return bind(Path::new("/sys"), &system).map_err(with_context("/sys"));
         }
         let groups = system.join("fs/cgroup");
         match &self.group {
-            Some(group) if groups.is_dir() => group.show(&groups).map_err(said("control groups")),
+            Some(group) if groups.is_dir() => {
+                group.show(&groups).map_err(with_context("control groups"))
+            }
             _ => Ok(()),
         }
     }
 
-    pub(super) fn bring_package(&self, site: &Path) -> io::Result<()> {
-        let home = within(site, &self.home);
-        let brought = match &self.files {
+    pub(super) fn mount_package(&self, new_root: &Path) -> io::Result<()> {
+        let home = under_root(new_root, &self.home);
+        let mounted = match &self.files {
             Files::Own(directory) => bind(directory, &home),
             Files::Layered { tree, layer } => {
                 let (tree, layer) = (tree.display(), layer.display());
@@ -188,18 +194,18 @@ impl Sandbox {
                 } else {
                     ",userxattr"
                 });
-                let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-                attach(None, &home, Some("overlay"), plain, Some(&options))
+                let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+                attach(None, &home, Some("overlay"), flags, Some(&options))
             }
         };
-        brought.map_err(said(&self.home.to_string_lossy()))
+        mounted.map_err(with_context(&self.home.to_string_lossy()))
     }
 }
 
 /// Mounts `/proc` for the PID namespace of the calling process.
-pub(super) fn show_processes(site: &Path) -> io::Result<()> {
-    let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    attach(None, &site.join("proc"), Some("proc"), plain, None).map_err(said("/proc"))
+pub(super) fn show_processes(new_root: &Path) -> io::Result<()> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    attach(None, &new_root.join("proc"), Some("proc"), flags, None).map_err(with_context("/proc"))
 }
 
 /// True for writable mounts below `/dev`, which the sandbox creates later than other mount points.
@@ -208,57 +214,57 @@ fn is_device(one: &Mount) -> bool {
 }
 
 /// The path of a file of the sandbox while it is being built.
-pub(super) fn within(site: &Path, path: &Path) -> PathBuf {
-    site.join(path.strip_prefix("/").unwrap_or(path))
+pub(super) fn under_root(new_root: &Path, path: &Path) -> PathBuf {
+    new_root.join(path.strip_prefix("/").unwrap_or(path))
 }
 
-fn make_place(one: &Mount, site: &Path) -> io::Result<()> {
-    let place = within(site, &one.inside);
-    if let Some(directory) = place.parent() {
+fn make_mount_point(one: &Mount, new_root: &Path) -> io::Result<()> {
+    let target = under_root(new_root, &one.inside);
+    if let Some(directory) = target.parent() {
         fs::create_dir_all(directory)?;
     }
     if one.outside == one.inside && one.outside.is_symlink() {
-        return match symlink(fs::read_link(&one.outside)?, place) {
+        return match symlink(fs::read_link(&one.outside)?, target) {
             // It is mounted twice.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             made => made,
         };
     }
     if one.outside.is_dir() {
-        return fs::create_dir_all(place);
+        return fs::create_dir_all(target);
     }
-    File::create(place).map(drop)
+    File::create(target).map(drop)
 }
 
-fn bring(one: &Mount, site: &Path) -> io::Result<()> {
-    let place = within(site, &one.inside);
-    if place.is_symlink() {
+fn add_mount(one: &Mount, new_root: &Path) -> io::Result<()> {
+    let target = under_root(new_root, &one.inside);
+    if target.is_symlink() {
         return Ok(());
     }
-    bind(&one.outside, &place).map_err(said(&one.outside.to_string_lossy()))
+    bind(&one.outside, &target).map_err(with_context(&one.outside.to_string_lossy()))
 }
 
-/// Like [`bring`], but the application may have changed the directories there in an earlier run.
-pub(super) fn bring_writable(one: &Mount, site: &Path) -> io::Result<()> {
+/// Like [`add_mount`], but the application may have changed the directories there in an earlier run.
+pub(super) fn mount_writable(one: &Mount, new_root: &Path) -> io::Result<()> {
     if one.outside.is_symlink() {
-        return bring(one, site);
+        return add_mount(one, new_root);
     }
-    let root = File::open(site)?;
+    let root = File::open(new_root)?;
     let inside = one.inside.strip_prefix("/").unwrap_or(&one.inside);
-    let place = match (inside.parent(), inside.file_name()) {
+    let target = match (inside.parent(), inside.file_name()) {
         (Some(parent), Some(name)) if !one.outside.is_dir() => {
             let flags = OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            let directory = open_or_make(&root, parent)?;
+            let directory = open_or_create(&root, parent)?;
             openat(directory, name, flags, Mode::from_raw_mode(0o644))?
         }
-        _ => open_or_make(&root, inside)?,
+        _ => open_or_create(&root, inside)?,
     };
-    let place = format!("/proc/self/fd/{}", place.as_raw_fd());
-    Ok(bind(&one.outside, Path::new(&place))?)
+    let target = format!("/proc/self/fd/{}", target.as_raw_fd());
+    Ok(bind(&one.outside, Path::new(&target))?)
 }
 
 /// Opens a directory of the sandbox. Links are resolved as from inside, so they never lead to the node's files.
-pub(super) fn open_or_make(root: &File, inside: &Path) -> io::Result<OwnedFd> {
+pub(super) fn open_or_create(root: &File, inside: &Path) -> io::Result<OwnedFd> {
     if inside.as_os_str().is_empty() {
         return Ok(root.try_clone()?.into());
     }
@@ -270,7 +276,7 @@ pub(super) fn open_or_make(root: &File, inside: &Path) -> io::Result<OwnedFd> {
         (open(), inside.parent(), inside.file_name())
     {
         mkdirat(
-            open_or_make(root, parent)?,
+            open_or_create(root, parent)?,
             name,
             Mode::from_raw_mode(0o755),
         )?;
@@ -279,46 +285,54 @@ pub(super) fn open_or_make(root: &File, inside: &Path) -> io::Result<OwnedFd> {
 }
 
 /// Covers a directory that was mounted together with its parent.
-fn hide(place: &Path) -> io::Result<()> {
-    if !place.is_dir() {
+fn hide(target: &Path) -> io::Result<()> {
+    if !target.is_dir() {
         return Ok(());
     }
-    memory(place, "mode=000,size=4k")
+    mount_tmpfs(target, "mode=000,size=4k")
 }
 
-pub(super) fn make_devices(place: &Path) -> io::Result<()> {
-    memory(place, "mode=755,size=64k")?;
+pub(super) fn make_devices(mount_point: &Path) -> io::Result<()> {
+    mount_tmpfs(mount_point, "mode=755,size=64k")?;
     for name in DEVICES {
-        let (outside, inside) = (Path::new("/dev").join(name), place.join(name));
+        let (outside, inside) = (Path::new("/dev").join(name), mount_point.join(name));
         if outside.exists() {
             File::create(&inside)?;
-            bind(&outside, &inside).map_err(said(name))?;
+            bind(&outside, &inside).map_err(with_context(name))?;
         }
     }
     for (name, target) in DEVICE_LINKS {
-        symlink(target, place.join(name))?;
+        symlink(target, mount_point.join(name))?;
     }
     for name in ["pts", "shm"] {
-        fs::create_dir(place.join(name))?;
+        fs::create_dir(mount_point.join(name))?;
     }
-    memory(&place.join("shm"), "mode=1777")?;
-    let plain = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
+    mount_tmpfs(&mount_point.join("shm"), "mode=1777")?;
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
     let options = Some("newinstance,ptmxmode=0666,mode=0620");
-    attach(None, &place.join("pts"), Some("devpts"), plain, options).map_err(said("/dev/pts"))
+    attach(
+        None,
+        &mount_point.join("pts"),
+        Some("devpts"),
+        flags,
+        options,
+    )
+    .map_err(with_context("/dev/pts"))
 }
 
 /// Makes the sandbox the root, and unmounts the old one.
-pub(super) fn settle(site: &Path) -> nix::Result<()> {
-    nix::unistd::chdir(site)?;
+pub(super) fn switch_root(new_root: &Path) -> nix::Result<()> {
+    nix::unistd::chdir(new_root)?;
     // This puts the old root above the new one, where it can be unmounted.
     nix::unistd::pivot_root(".", ".")?;
     umount2(".", MntFlags::MNT_DETACH)?;
     nix::unistd::chdir("/")
 }
 
-fn memory(place: &Path, options: &str) -> io::Result<()> {
-    let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    attach(None, place, Some("tmpfs"), plain, Some(options)).map_err(said(&place.to_string_lossy()))
+fn mount_tmpfs(target: &Path, options: &str) -> io::Result<()> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    attach(None, target, Some("tmpfs"), flags, Some(options))
+        .map_err(with_context(&target.to_string_lossy()))
 }
 
 /// Includes everything that is mounted below.
@@ -334,14 +348,14 @@ pub(super) fn bind(outside: &Path, inside: &Path) -> nix::Result<()> {
 
 pub(super) fn attach(
     source: Option<&Path>,
-    place: &Path,
+    target: &Path,
     kind: Option<&str>,
     flags: MsFlags,
     options: Option<&str>,
 ) -> nix::Result<()> {
     // The source that lists of mounts show if there is none.
     let name = kind.map(Path::new);
-    mount(source.or(name), place, kind, flags, options)
+    mount(source.or(name), target, kind, flags, options)
 }
 
 #[cfg(test)]
@@ -350,18 +364,18 @@ mod tests {
 
     #[test]
     fn link_of_an_application_leads_to_no_directory_of_the_node() {
-        let place = tempfile::tempdir().unwrap();
-        let [site, node] = ["site", "node"].map(|name| place.path().join(name));
-        fs::create_dir_all(site.join("tmp")).unwrap();
+        let target = tempfile::tempdir().unwrap();
+        let [new_root, node] = ["site", "node"].map(|name| target.path().join(name));
+        fs::create_dir_all(new_root.join("tmp")).unwrap();
         fs::create_dir(&node).unwrap();
-        symlink(&node, site.join("tmp/planted")).unwrap();
-        let root = File::open(&site).unwrap();
+        symlink(&node, new_root.join("tmp/planted")).unwrap();
+        let root = File::open(&new_root).unwrap();
 
-        let planted = open_or_make(&root, Path::new("tmp/planted/deep"));
-        let plain = open_or_make(&root, Path::new("tmp/plain/deep"));
+        let planted = open_or_create(&root, Path::new("tmp/planted/deep"));
+        let flags = open_or_create(&root, Path::new("tmp/plain/deep"));
 
         assert!(planted.is_err());
         assert_eq!(fs::read_dir(&node).unwrap().count(), 0);
-        assert!(plain.is_ok() && site.join("tmp/plain/deep").is_dir());
+        assert!(flags.is_ok() && new_root.join("tmp/plain/deep").is_dir());
     }
 }

@@ -8,7 +8,7 @@ use std::{fs, io};
 use common::assignment::{REPLACED_FILES, service_of_directory};
 use common::manifest::service::{ALL_DIRECTORIES, DIRECTORIES};
 
-use super::{Mount, own_all};
+use super::{Mount, chown_all};
 
 /// The data directories of an application.
 #[derive(Debug)]
@@ -21,11 +21,11 @@ pub(crate) struct DataDirectories<'a> {
 
 impl DataDirectories<'_> {
     /// Creates those that do not exist yet.
-    pub(crate) fn make(&self, user: Option<u32>) -> io::Result<()> {
+    pub(crate) fn create(&self, user: Option<u32>) -> io::Result<()> {
         for name in self.names {
             let directory = self.directory.join(name);
             fs::create_dir_all(&directory)?;
-            own_all(&directory, user)?;
+            chown_all(&directory, user)?;
         }
         Ok(())
     }
@@ -35,7 +35,7 @@ impl DataDirectories<'_> {
     pub(crate) fn mount_for_client(&self, user: Option<u32>) -> io::Result<Mount> {
         let replaced = self.directory.join(REPLACED_FILES);
         fs::create_dir_all(&replaced)?;
-        own_all(&replaced, user)?;
+        chown_all(&replaced, user)?;
         // The client lists it, which the umask of the systemd service would forbid.
         fs::set_permissions(&self.directory, fs::Permissions::from_mode(0o755))?;
         Ok(Mount::write(&self.directory, ALL_DIRECTORIES))
@@ -43,25 +43,25 @@ impl DataDirectories<'_> {
 
     /// The mounts for a sandbox.
     pub(crate) fn mounts(&self) -> impl Iterator<Item = Mount> {
-        let inside = Path::new(DIRECTORIES);
+        let sandbox_path = Path::new(DIRECTORIES);
         let names = self.names.iter();
         names.map(move |name| {
-            let inside = inside.join(service_of_directory(name));
-            Mount::write(self.directory.join(name), inside)
+            let sandbox_path = sandbox_path.join(service_of_directory(name));
+            Mount::write(self.directory.join(name), sandbox_path)
         })
     }
 
     /// Replaces the paths in `PM_SERVICES` with those on the node, for processes without a sandbox.
-    pub(crate) fn show_as_it_is(&self, environment: &mut BTreeMap<String, String>) {
+    pub(crate) fn use_host_paths(&self, environment: &mut BTreeMap<String, String>) {
         let Some(services) = environment.get_mut("PM_SERVICES") else {
             return;
         };
         for name in self.names {
             // Quoted as in JSON, because the data directory may have any name.
             let text = |path: PathBuf| serde_json::json!(path.to_string_lossy()).to_string();
-            let inside = Path::new(DIRECTORIES).join(service_of_directory(name));
-            let outside = self.directory.join(name);
-            *services = services.replace(&text(inside), &text(outside));
+            let sandbox_path = Path::new(DIRECTORIES).join(service_of_directory(name));
+            let host_path = self.directory.join(name);
+            *services = services.replace(&text(sandbox_path), &text(host_path));
         }
     }
 }
@@ -72,23 +72,23 @@ mod tests {
 
     #[test]
     fn directories_stay_and_are_found_with_and_without_a_sandbox() {
-        let place = tempfile::tempdir().unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
         let data = DataDirectories {
-            directory: place.path().join("5"),
+            directory: temp_dir.path().join("5"),
             // The first one was deleted.
             names: &["uploads@1".to_owned()],
         };
-        data.make(None).unwrap();
-        fs::write(place.path().join("5/uploads@1/file"), "kept").unwrap();
-        data.make(None).unwrap();
-        assert!(place.path().join("5/uploads@1/file").exists());
+        data.create(None).unwrap();
+        fs::write(temp_dir.path().join("5/uploads@1/file"), "kept").unwrap();
+        data.create(None).unwrap();
+        assert!(temp_dir.path().join("5/uploads@1/file").exists());
 
         let seen: Vec<Mount> = data.mounts().collect();
         assert_eq!(seen[0].inside, Path::new("/data/uploads"));
         let services = r#"{"uploads":{"directory":"/data/uploads"}}"#.to_owned();
         let mut environment = BTreeMap::from([("PM_SERVICES".to_owned(), services)]);
-        data.show_as_it_is(&mut environment);
-        let outside = place.path().join("5/uploads@1");
-        assert!(environment["PM_SERVICES"].contains(outside.to_str().unwrap()));
+        data.use_host_paths(&mut environment);
+        let host_path = temp_dir.path().join("5/uploads@1");
+        assert!(environment["PM_SERVICES"].contains(host_path.to_str().unwrap()));
     }
 }

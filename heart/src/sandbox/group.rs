@@ -26,10 +26,10 @@ const PERIOD: u64 = 100_000;
 /// The largest distance of a group from its memory limit when the kernel refuses it more: one huge page.
 const ALLOCATION_MAX: u64 = 2 << 20;
 /// How long a new group may be empty before its first process starts.
-const BEGINS_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait until a group is empty after its processes were killed. On a busy machine, this takes most of a
 /// second, because the kernel first removes their sandboxes.
-const EMPTY_WITHIN: Duration = Duration::from_secs(10);
+const EMPTY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The heart's directories for each priority, by controller; version 2 has a single entry with an empty name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,10 +72,10 @@ impl Groups {
     /// Creates the directories for the heart whose data directory is `heart`. An error is a sentence for people.
     pub(crate) fn prepare(heart: &Path) -> Result<Self, String> {
         let heart = fs::metadata(heart).map_err(|error| error.to_string())?;
-        let own = format!("{}-{}", heart.dev(), heart.ino());
+        let name = format!("{}-{}", heart.dev(), heart.ino());
         Ok(Self {
-            serving: Priority::Serving.prepare(&own)?,
-            background: Priority::Background.prepare(&own)?,
+            serving: Priority::Serving.prepare(&name)?,
+            background: Priority::Background.prepare(&name)?,
         })
     }
 
@@ -87,39 +87,37 @@ impl Groups {
     /// The controllers that the kernel does not offer, so that their limits are not enforced.
     pub(crate) fn missing_controllers(&self) -> Vec<&'static str> {
         let unified = self.serving.get("");
-        let enabled = unified.map(|place| enabled_controllers(place));
-        let is_there = |controller: &str| match &enabled {
+        let enabled = unified.map(|path| enabled_controllers(path));
+        let is_available = |controller: &str| match &enabled {
             Some(enabled) => enabled.iter().any(|one| one == controller),
             None => self.serving.contains_key(controller),
         };
         CONTROLLERS
             .into_iter()
-            .filter(|one| !is_there(one))
+            .filter(|one| !is_available(one))
             .collect()
     }
 
     /// The group of a run.
     pub(crate) fn group(&self, priority: Priority, run: &str) -> Group {
-        let places = match priority {
+        let paths = match priority {
             Priority::Serving => self.serving.iter(),
             Priority::Background => self.background.iter(),
         };
         Group {
-            places: places
-                .map(|(one, at)| (one.clone(), at.join(run)))
-                .collect(),
+            places: paths.map(|(one, at)| (one.clone(), at.join(run))).collect(),
         }
     }
 
     /// Removes empty groups whose shims were killed.
     pub(crate) fn sweep(&self) {
-        for place in self.serving.values().chain(self.background.values()) {
-            for entry in fs::read_dir(place).into_iter().flatten().flatten() {
-                let made = entry.metadata().and_then(|metadata| metadata.modified());
-                let age = made.ok().and_then(|made| made.elapsed().ok());
+        for path in self.serving.values().chain(self.background.values()) {
+            for entry in fs::read_dir(path).into_iter().flatten().flatten() {
+                let created = entry.metadata().and_then(|metadata| metadata.modified());
+                let age = created.ok().and_then(|created| created.elapsed().ok());
                 // The shim of a new group may be about to start a process there. Groups with processes cannot be
                 // removed anyway.
-                if age.is_some_and(|age| age > BEGINS_WITHIN) {
+                if age.is_some_and(|age| age > START_TIMEOUT) {
                     fs::remove_dir(entry.path()).ok();
                 }
             }
@@ -131,24 +129,24 @@ const fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-fn version(places: &BTreeMap<String, PathBuf>) -> u32 {
-    if places.contains_key("") { 2 } else { 1 }
+fn version(paths: &BTreeMap<String, PathBuf>) -> u32 {
+    if paths.contains_key("") { 2 } else { 1 }
 }
 
 impl Group {
     /// Creates the group and sets its limits.
-    pub(crate) fn make(&self, limits: &Limits) -> io::Result<()> {
-        for place in self.places.values() {
-            match fs::create_dir(place) {
+    pub(crate) fn create(&self, limits: &Limits) -> io::Result<()> {
+        for path in self.places.values() {
+            match fs::create_dir(path) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
                 _ => {}
             }
         }
         for (controller, name, value) in settings(version(&self.places), limits) {
-            let Some(place) = self.place(controller) else {
+            let Some(path) = self.path(controller) else {
                 continue;
             };
-            let file = place.join(name);
+            let file = path.join(name);
             // Kernels without swap accounting lack the file for it.
             if file.exists() {
                 fs::write(file, value)?;
@@ -161,37 +159,31 @@ impl Group {
     /// does not support this.
     ///
     /// Moving an existing process takes the kernel ten milliseconds, because it waits for every processor.
-    pub(crate) fn birthplace(&self) -> io::Result<Option<File>> {
+    pub(crate) fn clone_target(&self) -> io::Result<Option<File>> {
         self.places.get("").map(File::open).transpose()
     }
 
     /// Moves the calling process into the group, unless it started there.
     pub(crate) fn join(&self) -> io::Result<()> {
-        if let Some(place) = self.places.get("") {
-            let members = place.join("cgroup.procs");
+        if let Some(path) = self.places.get("") {
+            let members = path.join("cgroup.procs");
             return match fs::read(&members)?.is_empty() {
                 true => fs::write(members, "0"),
                 false => Ok(()),
             };
         }
         // The process has only this thread, and moving a thread does not wait for every processor.
-        let mut places = self.places.values();
-        places.try_for_each(|place| fs::write(place.join("tasks"), "0"))
+        let mut paths = self.places.values();
+        paths.try_for_each(|path| fs::write(path.join("tasks"), "0"))
     }
 
     /// Mounts the group at `at`, where its processes look for it. They see it as the root group.
     pub(crate) fn show(&self, at: &Path) -> io::Result<()> {
-        let bind = |place: &PathBuf, at: &Path| {
-            mount(
-                Some(place),
-                at,
-                None::<&str>,
-                MsFlags::MS_BIND,
-                None::<&str>,
-            )
+        let bind = |path: &PathBuf, at: &Path| {
+            mount(Some(path), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)
         };
-        if let Some(place) = self.places.get("") {
-            return Ok(bind(place, at)?);
+        if let Some(path) = self.places.get("") {
+            return Ok(bind(path, at)?);
         }
         mount(
             Some("tmpfs"),
@@ -200,26 +192,26 @@ impl Group {
             MsFlags::empty(),
             Some("mode=755,size=64k"),
         )?;
-        for (controller, place) in &self.places {
+        for (controller, path) in &self.places {
             let at = at.join(controller);
             fs::create_dir(&at)?;
-            bind(place, &at)?;
+            bind(path, &at)?;
         }
         Ok(())
     }
 
     /// What the group's processes use; none if the group is gone.
-    pub(crate) fn counted(&self) -> Option<GroupUsage> {
+    pub(crate) fn usage(&self) -> Option<GroupUsage> {
         let version = version(&self.places);
-        let memory = self.place("memory");
-        let memory = memory.and_then(|place| used_memory(place, version));
-        let cpu = self.place(ACCOUNTING).and_then(|place| match version {
+        let memory = self.path("memory");
+        let memory = memory.and_then(|path| used_memory(path, version));
+        let cpu = self.path(ACCOUNTING).and_then(|path| match version {
             2 => {
-                let text = fs::read_to_string(place.join("cpu.stat")).ok()?;
+                let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
                 Some(field(&text, "usage_usec"))
             }
             // In nanoseconds.
-            _ => Some(number(&place.join("cpuacct.usage"))? / 1000),
+            _ => Some(number(&path.join("cpuacct.usage"))? / 1000),
         });
         // The kernel may lack one of the controllers.
         memory.or(cpu).map(|_| GroupUsage {
@@ -231,7 +223,7 @@ impl Group {
     /// How often limits stopped the group's processes since it was created.
     pub(crate) fn refused(&self) -> LimitEvents {
         let read = |controller, name| {
-            let file = self.place(controller).map(|place| place.join(name));
+            let file = self.path(controller).map(|path| path.join(name));
             let text = file.and_then(|file| fs::read_to_string(file).ok());
             text.unwrap_or_default()
         };
@@ -242,7 +234,7 @@ impl Group {
         } else {
             // Version 1 has no such event, and newer kernels leave `failcnt` at zero.
             let was_full = |prefix: &str| {
-                let bytes = |name| number(&self.place("memory")?.join(format!("{prefix}.{name}")));
+                let bytes = |name| number(&self.path("memory")?.join(format!("{prefix}.{name}")));
                 let peak = bytes("max_usage_in_bytes").zip(bytes("limit_in_bytes"));
                 peak.is_some_and(|(peak, limit)| peak.saturating_add(ALLOCATION_MAX) >= limit)
             };
@@ -261,16 +253,16 @@ impl Group {
 
     /// Removes the group after its processes have ended, which the kernel may notice a moment later.
     pub(crate) fn remove(&self) -> io::Result<()> {
-        let deadline = Instant::now() + EMPTY_WITHIN;
-        for place in self.places.values() {
+        let deadline = Instant::now() + EMPTY_TIMEOUT;
+        for path in self.places.values() {
             loop {
-                match fs::remove_dir(place) {
+                match fs::remove_dir(path) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => break,
                     Err(error)
                         if error.kind() == io::ErrorKind::ResourceBusy
                             && Instant::now() < deadline =>
                     {
-                        crate::machine::processes::pause();
+                        crate::machine::processes::sleep();
                     }
                     removed => {
                         removed?;
@@ -282,7 +274,7 @@ impl Group {
         Ok(())
     }
 
-    fn place(&self, controller: &str) -> Option<&PathBuf> {
+    fn path(&self, controller: &str) -> Option<&PathBuf> {
         self.places.get("").or_else(|| self.places.get(controller))
     }
 }
@@ -335,7 +327,7 @@ mod tests {
             pids: Some(7),
             disk: Some(1),
         };
-        let said = |version| {
+        let settings_for = |version| {
             let settings = settings(version, &limits).into_iter();
             settings
                 .map(|(_, name, value)| format!("{name}={value}"))
@@ -343,7 +335,7 @@ mod tests {
         };
 
         assert_eq!(
-            said(2),
+            settings_for(2),
             [
                 "memory.max=1048576",
                 "memory.swap.max=0",
@@ -352,7 +344,7 @@ mod tests {
             ]
         );
         assert_eq!(
-            said(1),
+            settings_for(1),
             [
                 "memory.limit_in_bytes=1048576",
                 "memory.memsw.limit_in_bytes=1048576",

@@ -13,9 +13,9 @@ use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat2, unlinkat};
 use serde::{Deserialize, Serialize};
 
 use super::build::{
-    bind, bring_writable, make_devices, open_or_make, settle, show_processes, within,
+    bind, make_devices, mount_writable, open_or_create, show_processes, switch_root, under_root,
 };
-use super::{Sandbox, open_below, read_only, said};
+use super::{Sandbox, open_below, read_only, with_context};
 
 /// The image of a sandbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,36 +52,39 @@ impl Sandbox {
         users: Option<&File>,
     ) -> io::Result<()> {
         unshare(CloneFlags::CLONE_NEWUTS)?;
-        nix::unistd::sethostname(&image.hostname).map_err(said("its hostname"))?;
-        self.bring_package(site)?;
+        nix::unistd::sethostname(&image.hostname).map_err(with_context("its hostname"))?;
+        self.mount_package(site)?;
         let root = File::open(site)?;
         for name in ["proc", "sys", "dev"] {
             // Nothing runs in these files yet, so they are still directories when they are used by name.
-            open_or_make(&root, Path::new(name))?;
+            open_or_create(&root, Path::new(name))?;
             open_below(&root, Path::new(name), OFlags::PATH | OFlags::DIRECTORY)
-                .map_err(said(name))?;
+                .map_err(with_context(name))?;
         }
         if let Some((changes, users)) = image.system_changes.as_ref().zip(users) {
             self.mount_system(site, changes, users)
-                .map_err(said("the writable system"))?;
+                .map_err(with_context("the writable system"))?;
             self.hide(site)?;
         }
         for volume in &image.volumes {
             self.mount_volume(volume, &root)
-                .map_err(said(&format!("the volume {}", volume.inside.display())))?;
+                .map_err(with_context(&format!(
+                    "the volume {}",
+                    volume.inside.display()
+                )))?;
         }
         for one in &self.mounts {
             remove_link(&root, &one.inside);
-            bring_writable(one, site).map_err(said(&one.inside.to_string_lossy()))?;
+            mount_writable(one, site).map_err(with_context(&one.inside.to_string_lossy()))?;
         }
         self.make_directory(&root, &image.directory)
-            .map_err(said("its working directory"))?;
+            .map_err(with_context("its working directory"))?;
         // These come last, so that no link of the image leads the steps above into them.
-        self.show_kernel(site)?;
-        read_only::make(&site.join("sys")).map_err(said("/sys"))?;
+        self.mount_kernel_fs(site)?;
+        read_only::apply(&site.join("sys")).map_err(with_context("/sys"))?;
         make_devices(&site.join("dev"))?;
         show_processes(site)?;
-        settle(site).map_err(said("the root directory"))
+        switch_root(site).map_err(with_context("the root directory"))
     }
 
     fn mount_volume(&self, volume: &VolumeMount, root: &File) -> io::Result<()> {
@@ -101,12 +104,12 @@ impl Sandbox {
     }
 
     /// Opens a directory of the image. Missing ones are created for the image's user.
-    fn make_directory(&self, root: &File, inside: &Path) -> io::Result<File> {
-        match (open_inside(root, inside), inside.parent()) {
+    fn make_directory(&self, root: &File, path: &Path) -> io::Result<File> {
+        match (open_inside(root, path), path.parent()) {
             (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {
                 self.make_directory(root, parent)?;
-                open_or_make(root, &within(Path::new(""), inside))?;
-                let created = open_inside(root, inside)?;
+                open_or_create(root, &under_root(Path::new(""), path))?;
+                let created = open_inside(root, path)?;
                 fchown(&created, self.process_user(), self.process_user())?;
                 Ok(created)
             }
@@ -121,8 +124,8 @@ fn open_inside(root: &File, directory: &Path) -> io::Result<File> {
 }
 
 /// Removes a link where a file must be mounted, such as `/etc/resolv.conf`. If that fails, so does the mount.
-fn remove_link(root: &File, inside: &Path) {
-    if let Some((parent, name)) = inside.parent().zip(inside.file_name())
+fn remove_link(root: &File, path: &Path) {
+    if let Some((parent, name)) = path.parent().zip(path.file_name())
         && let Ok(parent) = open_inside(root, parent)
         && name_of(&parent).join(name).is_symlink()
     {

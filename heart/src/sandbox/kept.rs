@@ -12,7 +12,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use serde::{Deserialize, Serialize};
 
 use super::build::bind;
-use super::{name_of, said};
+use super::{name_of, with_context};
 
 /// The kept directories of a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,14 +28,17 @@ impl KeptMounts {
     pub(super) fn mount(&self, home: &Path) -> io::Result<()> {
         let (store, home) = (File::open(&self.store)?, File::open(home)?);
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let inside = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
         for path in &self.directories {
             let mount = || -> io::Result<()> {
                 let source = open_below(&store, path, flags)?;
-                let target = File::from(openat2(&home, path, flags, Mode::empty(), inside)?);
+                let target = File::from(openat2(&home, path, flags, Mode::empty(), resolve)?);
                 Ok(bind(&name_of(&source), &name_of(&target))?)
             };
-            mount().map_err(said(&format!("the kept directory {}", path.display())))?;
+            mount().map_err(with_context(&format!(
+                "the kept directory {}",
+                path.display()
+            )))?;
         }
         Ok(())
     }
@@ -43,6 +46,6 @@ impl KeptMounts {
 
 /// Opens a path in a directory that an application can change, without following any link.
 pub(crate) fn open_below(root: &File, path: &Path, flags: OFlags) -> rustix::io::Result<File> {
-    let below = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-    openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), below).map(File::from)
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+    openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve).map(File::from)
 }

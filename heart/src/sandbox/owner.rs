@@ -5,18 +5,18 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use host::own;
+use host::set_owner;
 
 /// Gives everything in a directory to a user, if the directory has another owner: the node's range of users may have
 /// changed since it was created.
-pub(crate) fn own_all(directory: &Path, user: Option<u32>) -> io::Result<()> {
+pub(crate) fn chown_all(directory: &Path, user: Option<u32>) -> io::Result<()> {
     let owner = fs::metadata(directory)?.uid();
     if user.is_none_or(|user| user == owner) {
         return Ok(());
     }
     if owner >= super::FIRST_OFFSET {
         // The application has changed the owner itself, and may be changing the paths below too.
-        return own(directory, user);
+        return set_owner(directory, user);
     }
     let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {
@@ -27,10 +27,10 @@ pub(crate) fn own_all(directory: &Path, user: Option<u32>) -> io::Result<()> {
             }
             // The other users of images do not depend on the node's configuration.
             if !(super::FIRST_OFFSET..).contains(&entry.metadata()?.uid()) {
-                own(&entry.path(), user)?;
+                set_owner(&entry.path(), user)?;
             }
         }
     }
     // The directory comes last, so that an interrupted run starts over.
-    own(directory, user)
+    set_owner(directory, user)
 }

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use crate::machine::control_groups::{CONTROLLERS, ROOT, first_version};
+use crate::machine::control_groups::{CONTROLLERS, ROOT, v1_paths};
 
 /// The kernel's default weight in version 2.
-const ORDINARY_WEIGHT: u64 = 100;
+const DEFAULT_WEIGHT: u64 = 100;
 /// The same in version 1.
-const ORDINARY_SHARES: u64 = 1024;
+const DEFAULT_SHARES: u64 = 1024;
 
 /// The CPU priority of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,58 +43,58 @@ impl Priority {
     /// Creates a heart's directory for such runs in each hierarchy, and sets the weight above it. Returns the
     /// directories by controller. An error is a sentence for people.
     pub(super) fn prepare(self, heart: &str) -> Result<BTreeMap<String, PathBuf>, String> {
-        let own = Path::new(self.directory()).join(heart);
+        let relative = Path::new(self.directory()).join(heart);
         let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let places = match first_version(&memberships, Path::new(ROOT)) {
-            Some(places) => places
+        let paths = match v1_paths(&memberships, Path::new(ROOT)) {
+            Some(paths) => paths
                 .into_iter()
-                .map(|(one, at)| (one, at.join(&own)))
+                .map(|(one, at)| (one, at.join(&relative)))
                 .collect(),
-            None => BTreeMap::from([(String::new(), second_version(&own)?)]),
+            None => BTreeMap::from([(String::new(), create_v2(&relative)?)]),
         };
-        for place in places.values() {
-            create(place)?;
+        for path in paths.values() {
+            create(path)?;
             for (name, unit) in [
-                ("cpu.weight", ORDINARY_WEIGHT),
-                ("cpu.shares", ORDINARY_SHARES),
+                ("cpu.weight", DEFAULT_WEIGHT),
+                ("cpu.shares", DEFAULT_SHARES),
             ] {
-                let file = place.with_file_name(name);
+                let file = path.with_file_name(name);
                 if file.exists() {
                     fs::write(&file, (self.weight() * unit).to_string())
                         .map_err(|error| format!("could not write {}: {error}", file.display()))?;
                 }
             }
         }
-        Ok(places)
+        Ok(paths)
     }
 }
 
 /// The controllers of the groups below this one, in version 2.
-pub(super) fn enabled_controllers(place: &Path) -> Vec<String> {
-    let enabled = fs::read_to_string(place.join("cgroup.subtree_control")).unwrap_or_default();
+pub(super) fn enabled_controllers(path: &Path) -> Vec<String> {
+    let enabled = fs::read_to_string(path.join("cgroup.subtree_control")).unwrap_or_default();
     enabled.split_whitespace().map(str::to_owned).collect()
 }
 
-/// Creates `own`, and enables the available controllers at every level above it.
-fn second_version(own: &Path) -> Result<PathBuf, String> {
-    let mut place = PathBuf::from(ROOT);
-    enable_controllers(&place)?;
-    for level in own {
-        place.push(level);
-        create(&place)?;
-        enable_controllers(&place)?;
+/// Creates `relative`, and enables the available controllers at every level above it.
+fn create_v2(relative: &Path) -> Result<PathBuf, String> {
+    let mut path = PathBuf::from(ROOT);
+    enable_controllers(&path)?;
+    for level in relative {
+        path.push(level);
+        create(&path)?;
+        enable_controllers(&path)?;
     }
     // Without the memory controller, nothing above fails in a container whose root group has processes.
-    let kind = fs::read_to_string(place.join("cgroup.type")).unwrap_or_default();
+    let kind = fs::read_to_string(path.join("cgroup.type")).unwrap_or_default();
     if kind.trim() != "domain" {
-        return Err(format!("{} cannot contain processes", place.display()));
+        return Err(format!("{} cannot contain processes", path.display()));
     }
-    Ok(place)
+    Ok(path)
 }
 
-fn enable_controllers(place: &Path) -> Result<(), String> {
-    let enabled = enabled_controllers(place);
-    let control = place.join("cgroup.subtree_control");
+fn enable_controllers(path: &Path) -> Result<(), String> {
+    let enabled = enabled_controllers(path);
+    let control = path.join("cgroup.subtree_control");
     for controller in CONTROLLERS {
         if enabled.iter().any(|one| one == controller) {
             continue;
@@ -117,7 +117,7 @@ fn enable_controllers(place: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn create(place: &Path) -> Result<(), String> {
-    fs::create_dir_all(place)
-        .map_err(|error| format!("could not create {}: {error}", place.display()))
+fn create(path: &Path) -> Result<(), String> {
+    fs::create_dir_all(path)
+        .map_err(|error| format!("could not create {}: {error}", path.display()))
 }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 use rustix::ioctl::{Getter, Setter, ioctl, opcode};
 
-use super::said;
+use super::with_context;
 
 /// The kernel's `struct fsxattr`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,14 +49,14 @@ const PROJECTS: u32 = 1 << 31;
 const COUNTER: &str = "projects";
 
 /// True if the file system of this empty directory supports project quotas.
-pub(crate) fn works(heart: &Path, directory: &Path) -> io::Result<bool> {
-    if !is_kept(directory)? {
+pub(crate) fn is_supported(heart: &Path, directory: &Path) -> io::Result<bool> {
+    if !is_enabled(directory)? {
         return Ok(false);
     }
-    hold(heart, &[directory.to_owned()], None).map(|()| true)
+    apply_limit(heart, &[directory.to_owned()], None).map(|()| true)
 }
 
-fn is_kept(directory: &Path) -> io::Result<bool> {
+fn is_enabled(directory: &Path) -> io::Result<bool> {
     let device = fs::metadata(directory)?.dev();
     let device = format!("{}:{}", libc::major(device), libc::minor(device));
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
@@ -73,14 +73,18 @@ fn has_option(mounts: &str, device: &str) -> bool {
 
 /// Applies one limit to everything in these directories together, including new files. Without a limit, it removes the
 /// old one. The first directory keeps the project that it has, whichever version of `pm` chose it.
-pub(crate) fn hold(heart: &Path, directories: &[PathBuf], limit: Option<u64>) -> io::Result<()> {
+pub(crate) fn apply_limit(
+    heart: &Path,
+    directories: &[PathBuf],
+    limit: Option<u64>,
+) -> io::Result<()> {
     let Some(first) = directories.first() else {
         return Ok(());
     };
     let first = File::open(first)?;
     let project = match attributes_of(&first)?.project {
         project @ PROJECTS.. => project,
-        _ => new_project(heart, &first).map_err(said("the number of its quota"))?,
+        _ => new_project(heart, &first).map_err(with_context("the number of its quota"))?,
     };
     for path in directories {
         let directory = File::open(path)?;
@@ -96,13 +100,14 @@ pub(crate) fn hold(heart: &Path, directories: &[PathBuf], limit: Option<u64>) ->
         attributes.flags |= INHERITED;
         // SAFETY: this request reads exactly this structure.
         unsafe { ioctl(&directory, Setter::<SET, Attributes>::new(attributes)) }
-            .map_err(said("the project of its files"))?;
+            .map_err(with_context("the project of its files"))?;
     }
     let blocks = limit.map_or(0, |limit| limit.saturating_add(SLACK).div_ceil(BLOCK));
     let mut quota = no_quota();
     quota.dqb_bhardlimit = blocks;
     quota.dqb_valid = libc::QIF_BLIMITS;
-    control(&first, libc::Q_SETQUOTA, project, &mut quota).map_err(said("the quota of its files"))
+    quotactl(&first, libc::Q_SETQUOTA, project, &mut quota)
+        .map_err(with_context("the quota of its files"))
 }
 
 fn attributes_of(directory: &File) -> io::Result<Attributes> {
@@ -134,7 +139,7 @@ fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
         // The largest number is not a valid project.
         project = (project.saturating_add(1) % u32::MAX) | PROJECTS;
         let mut quota = no_quota();
-        match control(directory, libc::Q_GETQUOTA, project, &mut quota) {
+        match quotactl(directory, libc::Q_GETQUOTA, project, &mut quota) {
             Ok(()) if quota.dqb_curinodes > 0 => {}
             // XFS has no record of a project that was never used.
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -151,7 +156,7 @@ const fn no_quota() -> libc::dqblk {
 }
 
 /// Reads (`Q_GETQUOTA`) or sets (`Q_SETQUOTA`) the quota of a project on the file system of `directory`.
-fn control(
+fn quotactl(
     directory: &File,
     command: libc::c_int,
     project: u32,
@@ -183,8 +188,8 @@ mod tests {
                       40 22 8:2 / /srv rw shared:2 - xfs /dev/sda2 rw,attr2,prjquota\n\
                       41 22 8:3 / /var rw - xfs /dev/sda3 rw,pqnoenforce\n";
 
-        let kept = ["8:1", "8:2", "8:3", "8:4"].map(|device| has_option(mounts, device));
+        let enabled = ["8:1", "8:2", "8:3", "8:4"].map(|device| has_option(mounts, device));
 
-        assert_eq!(kept, [false, true, false, false]);
+        assert_eq!(enabled, [false, true, false, false]);
     }
 }

@@ -27,7 +27,7 @@ const FROM_DESCRIPTOR: libc::c_int = 4;
 ///
 /// # Errors
 /// The error of the system call, which needs Linux 5.12.
-pub(super) fn make(path: &Path) -> io::Result<()> {
+pub(super) fn apply(path: &Path) -> io::Result<()> {
     set(libc::AT_FDCWD, &text(path)?, AT_RECURSIVE, None)
 }
 

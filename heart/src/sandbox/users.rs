@@ -78,8 +78,8 @@ impl UserRange {
     }
 
     /// The ID on the node of the user as whom the program starts.
-    pub(crate) fn user_on_node(&self) -> Option<u32> {
-        self.owners().map(|owners| owners.on_node(self.user.into()))
+    pub(crate) fn host_user(&self) -> Option<u32> {
+        self.owners().map(|owners| owners.host_id(self.user.into()))
     }
 
     /// Gives the range to the new user namespace of a process.
@@ -95,7 +95,7 @@ impl UserRange {
         if let Some(namespace) = namespace {
             for output in [rustix::stdio::stdout(), rustix::stdio::stderr()] {
                 // Programs open `/dev/stdout` by name, even after they have switched to another user.
-                fchown(output, self.user_on_node(), self.user_on_node())?;
+                fchown(output, self.host_user(), self.host_user())?;
                 fchmod(output, Mode::from_raw_mode(0o666))?;
             }
             // This process is still the node's root, so nothing in there may trace it. Executing the program undoes this.

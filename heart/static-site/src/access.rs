@@ -30,50 +30,51 @@ use rewrite::{Request, RewriteOutcome};
 const HTACCESS: &str = ".htaccess";
 
 /// How many files to cache. If a site has more, some are read again.
-const KNOWN_MAX: usize = 4096;
+const CACHE_MAX: usize = 4096;
 
 /// The rules in the site's `.htaccess` files, read when needed.
 #[derive(Debug, Default)]
 pub(super) struct Access {
     /// By directory, with the version of the file that was read; none for an unreadable file.
-    known: HashMap<String, (Option<Content>, Rc<Htaccess>)>,
+    cache: HashMap<String, (Option<Content>, Rc<Htaccess>)>,
 }
 
 impl Access {
     /// True if this visitor may access the file `path`, or the output of the script there.
     pub(super) fn admits(&mut self, root: &Root, path: &str, visitor: Visitor<'_>) -> bool {
-        let all = self.on_the_way(root, path);
+        let all = self.rules_along(root, path);
         let name = path.rsplit('/').next().unwrap_or(path);
-        if !admits(&all.iter().map(|(_, said)| &**said), name, visitor) {
+        if !admits(&all.iter().map(|(_, rules)| &**rules), name, visitor) {
             return false;
         }
         let is_file = |path: &str| root.kind(path).map(|kind| kind == PathKind::File);
-        let fate = |all: &[(&str, Rc<Htaccess>)], path| {
+        let outcome = |all: &[(&str, Rc<Htaccess>)], path| {
             let rewrites = all
                 .iter()
-                .map(|(directory, said)| (*directory, &said.rewrites));
+                .map(|(directory, rules)| (*directory, &rules.rewrites));
             let request = Request {
                 visitor,
                 path,
                 is_file: &is_file,
             };
-            let mut refused = all.iter().flat_map(|(_, said)| &said.refused);
+            let mut refused = all.iter().flat_map(|(_, rules)| &rules.refused);
             match refused.any(|address| address.is_match(&format!("/{path}")).unwrap_or(true)) {
                 true => RewriteOutcome::Refused,
-                false => rewrite::fate(rewrites, &request),
+                false => rewrite::evaluate(rewrites, &request),
             }
         };
-        if fate(&all, path) != RewriteOutcome::Served {
+        if outcome(&all, path) != RewriteOutcome::Served {
             return false;
         }
         // `index.php` also answers for other paths, which may have their own rules.
-        let asked = visitor.path();
-        let asked = asked.trim_start_matches('/');
-        asked == path || fate(&self.on_the_way(root, asked), asked) != RewriteOutcome::Refused
+        let requested = visitor.path();
+        let requested = requested.trim_start_matches('/');
+        requested == path
+            || outcome(&self.rules_along(root, requested), requested) != RewriteOutcome::Refused
     }
 
     /// The files that apply to a path, the outermost first, with their directories.
-    fn on_the_way<'a>(&mut self, root: &Root, path: &'a str) -> Vec<(&'a str, Rc<Htaccess>)> {
+    fn rules_along<'a>(&mut self, root: &Root, path: &'a str) -> Vec<(&'a str, Rc<Htaccess>)> {
         let ends = path.match_indices('/').map(|(end, _)| end);
         let directories = std::iter::once(0).chain(ends);
         let directories = directories.filter_map(|end| path.get(..end));
@@ -90,36 +91,36 @@ impl Access {
         };
         let opened = root.rules(&path).transpose()?;
         let content = opened.as_ref().ok().map(|(_, content)| *content);
-        if let Some((known, said)) = self.known.get(directory)
-            && *known == content
+        if let Some((cached, rules)) = self.cache.get(directory)
+            && *cached == content
         {
-            return Some(Rc::clone(said));
+            return Some(Rc::clone(rules));
         }
-        let said = match opened.and_then(|(file, _)| read_text(file)) {
+        let rules = match opened.and_then(|(file, _)| read_text(file)) {
             Ok(text) => Htaccess::parse(&text),
             Err(error) => {
                 super::log(&format!(
                     "paasmaker: could not read {path}, so all access to the files there is denied: {error}"
                 ));
-                Htaccess::refusing()
+                Htaccess::denying_all()
             }
         };
-        for notice in notices(&path, &said) {
+        for notice in notices(&path, &rules) {
             super::log(&format!("paasmaker: {notice}"));
         }
-        if self.known.len() >= KNOWN_MAX {
-            self.known.clear();
+        if self.cache.len() >= CACHE_MAX {
+            self.cache.clear();
         }
-        let said = Rc::new(said);
-        let kept = (content, Rc::clone(&said));
-        self.known.insert(directory.to_owned(), kept);
-        Some(said)
+        let rules = Rc::new(rules);
+        let entry = (content, Rc::clone(&rules));
+        self.cache.insert(directory.to_owned(), entry);
+        Some(rules)
     }
 }
 
 /// The access rules in `.htaccess` files below a directory that cannot be evaluated, with a sentence for each line.
 #[must_use]
-pub fn unclear_access(directory: &Path) -> Vec<String> {
+pub fn unsupported_rules(directory: &Path) -> Vec<String> {
     let mut walk = WalkBuilder::new(directory);
     walk.standard_filters(false).sort_by_file_name(Ord::cmp);
     let files = walk.build().flatten();
@@ -129,15 +130,15 @@ pub fn unclear_access(directory: &Path) -> Vec<String> {
             let path = file.path().display().to_string();
             let text = File::open(file.path()).and_then(read_text);
             // If the file is unreadable, serving the site reports that.
-            let said = Htaccess::parse(&text.unwrap_or_default());
-            notices(&path, &said)
+            let rules = Htaccess::parse(&text.unwrap_or_default());
+            notices(&path, &rules)
         })
         .collect()
 }
 
-fn notices(path: &str, said: &Htaccess) -> Vec<String> {
-    let unclear = said.unclear.iter();
-    unclear
+fn notices(path: &str, rules: &Htaccess) -> Vec<String> {
+    let unsupported = rules.unsupported.iter();
+    unsupported
         .map(|(number, line)| {
             format!("{path}:{number}: cannot evaluate `{line}`, so all access to the files that it protects is denied")
         })
@@ -150,25 +151,25 @@ fn admits<'a>(
     name: &str,
     visitor: Visitor<'_>,
 ) -> bool {
-    let asked = AccessRequest {
+    let request = AccessRequest {
         visitor,
-        variables: all.clone().flat_map(|said| &said.variables).collect(),
+        variables: all.clone().flat_map(|rules| &rules.variables).collect(),
     };
-    let sections = || all.clone().flat_map(|said| &said.sections);
-    let mut said = EffectiveRules::default();
+    let sections = || all.clone().flat_map(|rules| &rules.sections);
+    let mut rules = EffectiveRules::default();
     for section in sections().filter(|section| section.files.is_none()) {
-        said.add(section, visitor);
+        rules.add(section, visitor);
     }
     for section in sections() {
-        let is_about = section.files.as_ref().map(|files| files.is_match(name));
-        match is_about {
-            Some(Ok(true)) => said.add(section, visitor),
+        let applies = section.files.as_ref().map(|files| files.is_match(name));
+        match applies {
+            Some(Ok(true)) => rules.add(section, visitor),
             Some(Ok(false)) | None => {}
             // Evaluating the pattern takes too long.
             Some(Err(_)) => return false,
         }
     }
-    said.admits(&asked)
+    rules.admits(&request)
 }
 
 /// The rules that apply to a request.
@@ -182,13 +183,13 @@ struct EffectiveRules<'a> {
 impl<'a> EffectiveRules<'a> {
     fn add(&mut self, section: &'a Section, visitor: Visitor<'_>) {
         let statements = section.statements.iter();
-        let counting = statements.filter(|statement| statement.methods.include(visitor.method));
+        let applicable = statements.filter(|statement| statement.methods.include(visitor.method));
         let (mut required, mut listed) = (Vec::new(), Vec::new());
-        for statement in counting {
-            match &statement.says {
+        for statement in applicable {
+            match &statement.directive {
                 Directive::Require(requirement) => required.push(requirement),
                 Directive::Refuse => self.is_refused = true,
-                says => listed.push(says),
+                directive => listed.push(directive),
             }
         }
         if !required.is_empty() {
@@ -199,28 +200,32 @@ impl<'a> EffectiveRules<'a> {
         }
     }
 
-    fn admits(&self, asked: &AccessRequest<'_>) -> bool {
+    fn admits(&self, request: &AccessRequest<'_>) -> bool {
         let is_required = !self.required.is_empty();
-        let fulfils =
-            Combinator::Any.verdict(self.required.iter().copied(), asked) == Verdict::Granted;
-        let mut satisfied = self.listed.iter().rev().filter_map(|says| match says {
-            Directive::Satisfy { any } => Some(*any),
-            _ => None,
-        });
-        let lists = self.lists_admit(asked);
+        let is_fulfilled =
+            Combinator::Any.verdict(self.required.iter().copied(), request) == Verdict::Granted;
+        let mut satisfied = self
+            .listed
+            .iter()
+            .rev()
+            .filter_map(|directive| match directive {
+                Directive::Satisfy { any } => Some(*any),
+                _ => None,
+            });
+        let lists = self.lists_admit(request);
         match satisfied.next() {
             _ if self.is_refused => false,
-            Some(true) => lists || (is_required && fulfils),
-            Some(false) | None => lists && (!is_required || fulfils),
+            Some(true) => lists || (is_required && is_fulfilled),
+            Some(false) | None => lists && (!is_required || is_fulfilled),
         }
     }
 
     /// The verdict of `Allow` and `Deny`. If it is unclear, access is denied.
-    fn lists_admit(&self, asked: &AccessRequest<'_>) -> bool {
-        let is_met = |condition: &Condition| condition.is_met(asked);
+    fn lists_admit(&self, request: &AccessRequest<'_>) -> bool {
+        let is_met = |condition: &Condition| condition.is_met(request);
         let (mut order, mut is_allowed, mut is_denied) = (AccessOrder::default(), false, false);
-        for says in &self.listed {
-            match says {
+        for directive in &self.listed {
+            match directive {
                 Directive::Order(last) => order = *last,
                 Directive::Allow(condition) => is_allowed |= is_met(condition) == Some(true),
                 Directive::Deny(condition) => is_denied |= is_met(condition) != Some(false),

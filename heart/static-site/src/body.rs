@@ -11,7 +11,7 @@ use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc;
 
 /// How much of a file a connection holds in memory.
-const PIECE_BYTES: usize = 32 << 10;
+const CHUNK_BYTES: usize = 32 << 10;
 
 /// A body: a text, a part of a file, or empty.
 #[derive(Debug)]
@@ -20,10 +20,10 @@ pub(super) enum ResponseBody {
     File {
         file: File,
         offset: u64,
-        left: u64,
+        remaining: u64,
     },
     /// The output of a program, until it ends.
-    Arriving(mpsc::Receiver<io::Result<Bytes>>),
+    Streaming(mpsc::Receiver<io::Result<Bytes>>),
 }
 
 impl ResponseBody {
@@ -40,28 +40,32 @@ impl Body for ResponseBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
-        if let Self::Arriving(pieces) = &mut *self {
-            return pieces.poll_recv(context).map_ok(Frame::data);
+        if let Self::Streaming(chunks) = &mut *self {
+            return chunks.poll_recv(context).map_ok(Frame::data);
         }
         Poll::Ready(match &mut *self {
-            Self::Arriving(_) => None,
+            Self::Streaming(_) => None,
             Self::Text(text) if text.is_empty() => None,
             Self::Text(text) => Some(Ok(Frame::data(std::mem::take(text)))),
-            Self::File { left: 0, .. } => None,
-            Self::File { file, offset, left } => {
-                let wanted = usize::try_from(*left)
-                    .unwrap_or(PIECE_BYTES)
-                    .min(PIECE_BYTES);
-                let mut piece = vec![0; wanted];
+            Self::File { remaining: 0, .. } => None,
+            Self::File {
+                file,
+                offset,
+                remaining,
+            } => {
+                let wanted = usize::try_from(*remaining)
+                    .unwrap_or(CHUNK_BYTES)
+                    .min(CHUNK_BYTES);
+                let mut chunk = vec![0; wanted];
                 // Usually, this reads from the kernel's cache. A slow disk delays only this site.
-                match file.read_at(&mut piece, *offset) {
+                match file.read_at(&mut chunk, *offset) {
                     // The file became shorter. The connection is aborted, so that the client notices.
                     Ok(0) => Some(Err(io::ErrorKind::UnexpectedEof.into())),
                     Ok(read) => {
-                        piece.truncate(read);
+                        chunk.truncate(read);
                         *offset += read as u64;
-                        *left -= read as u64;
-                        Some(Ok(Frame::data(piece.into())))
+                        *remaining -= read as u64;
+                        Some(Ok(Frame::data(chunk.into())))
                     }
                     Err(error) => Some(Err(error)),
                 }
@@ -72,16 +76,16 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Text(text) => text.is_empty(),
-            Self::File { left, .. } => *left == 0,
-            Self::Arriving(_) => false,
+            Self::File { remaining, .. } => *remaining == 0,
+            Self::Streaming(_) => false,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Text(text) => SizeHint::with_exact(text.len() as u64),
-            Self::File { left, .. } => SizeHint::with_exact(*left),
-            Self::Arriving(_) => SizeHint::default(),
+            Self::File { remaining, .. } => SizeHint::with_exact(*remaining),
+            Self::Streaming(_) => SizeHint::default(),
         }
     }
 }

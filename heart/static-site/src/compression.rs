@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 
 use bytes::Bytes;
-use common::rules::compression::{LEAST_BYTES, accepts_gzip};
+use common::rules::compression::{MIN_BYTES, accepts_gzip};
 use flate2::Compression;
 use flate2::read::GzEncoder;
 use http::HeaderMap;
@@ -14,13 +14,13 @@ use http::header::ACCEPT_ENCODING;
 use super::file::OpenFile;
 
 /// Compressing larger files would delay all other requests.
-const MOST_BYTES: u64 = 4 << 20;
+const FILE_MAX_BYTES: u64 = 4 << 20;
 /// The size of the cache.
-const KEPT_BYTES: usize = 8 << 20;
+const CACHE_MAX_BYTES: usize = 8 << 20;
 
 /// Compressed files, by the tag of their content.
 #[derive(Debug, Default)]
-pub(super) struct Compressed(HashMap<String, Bytes>);
+pub(super) struct GzipCache(HashMap<String, Bytes>);
 
 /// True if the client accepts compressed responses.
 pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
@@ -28,19 +28,19 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
     accepts_gzip(values.filter_map(|value| value.to_str().ok()))
 }
 
-impl Compressed {
+impl GzipCache {
     /// The compressed file; none if compression does not help.
-    pub(super) fn of(&mut self, file: &OpenFile) -> Option<Bytes> {
-        if !(LEAST_BYTES..=MOST_BYTES).contains(&file.size) {
+    pub(super) fn get(&mut self, file: &OpenFile) -> Option<Bytes> {
+        if !(MIN_BYTES..=FILE_MAX_BYTES).contains(&file.size) {
             return None;
         }
-        if let Some(known) = self.0.get(&file.tag) {
-            return Some(known.clone());
+        if let Some(cached) = self.0.get(&file.tag) {
+            return Some(cached.clone());
         }
         // If the file is unreadable, sending it uncompressed reports the error.
         let compressed = Bytes::from(compress(file).ok()?);
-        let kept: usize = self.0.values().map(Bytes::len).sum();
-        if kept + compressed.len() > KEPT_BYTES {
+        let cached_bytes: usize = self.0.values().map(Bytes::len).sum();
+        if cached_bytes + compressed.len() > CACHE_MAX_BYTES {
             self.0.clear();
         }
         self.0.insert(file.tag.clone(), compressed.clone());

@@ -25,10 +25,10 @@ const TAGS: usize = 4096;
 const HASHED_MAX_BYTES: u64 = 4 << 20;
 
 /// The size of the pieces in which files are hashed.
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// How many evenly spaced pieces of a large file to hash.
-const PIECES: u64 = 16;
+const CHUNKS: u64 = 16;
 
 /// The largest file with rules: more than anyone writes by hand.
 const TEXT_MAX_BYTES: u64 = 1 << 20;
@@ -42,7 +42,7 @@ pub(super) struct Root {
     path: PathBuf,
     project: OwnedFd,
     /// The root's path in the project; empty if it is the project itself.
-    inside: PathBuf,
+    subpath: PathBuf,
     package: Option<String>,
     /// The persistent directories, to which links may lead too.
     data: Option<(PathBuf, OwnedFd)>,
@@ -99,7 +99,7 @@ impl Root {
         let root = Self {
             path: site.project.clone(),
             project: openat(CWD, &site.project, flags, Mode::empty())?,
-            inside: site
+            subpath: site
                 .document_root
                 .components()
                 .filter(|component| *component != Component::CurDir)
@@ -120,11 +120,11 @@ impl Root {
 
     /// Opens `relative`. Links that lead out of the project, pipes and devices are treated as missing.
     pub(super) fn find(&mut self, relative: &str) -> SitePath {
-        let is_manifest = self.inside.as_os_str().is_empty() && MANIFESTS.contains(&relative);
+        let is_manifest = self.subpath.as_os_str().is_empty() && MANIFESTS.contains(&relative);
         if is_manifest || rules::FILES.contains(&relative) {
             return SitePath::Nothing;
         }
-        let (file, metadata) = match self.look(relative) {
+        let (file, metadata) = match self.try_open(relative) {
             Some((_, metadata)) if metadata.is_dir() => return SitePath::Directory,
             Some(found) if found.1.is_file() && !secret::is_php(relative) => found,
             Some(_) | None => return SitePath::Nothing,
@@ -141,7 +141,7 @@ impl Root {
 
     /// The type of `relative`.
     pub(super) fn kind(&self, relative: &str) -> Option<PathKind> {
-        let (_, metadata) = self.look(relative)?;
+        let (_, metadata) = self.try_open(relative)?;
         match (metadata.is_dir(), metadata.is_file()) {
             (true, _) => Some(PathKind::Directory),
             (_, true) => Some(PathKind::File),
@@ -158,12 +158,14 @@ impl Root {
             Ok(_) => Err(io::Error::other("it is not a file")),
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
             // Nothing is served from an unreadable directory.
-            Err(_) if directory.is_some_and(|directory| self.look(directory).is_none()) => Ok(None),
+            Err(_) if directory.is_some_and(|directory| self.try_open(directory).is_none()) => {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }
 
-    fn look(&self, relative: &str) -> Option<(File, Metadata)> {
+    fn try_open(&self, relative: &str) -> Option<(File, Metadata)> {
         self.open_and_stat(relative).ok()
     }
 
@@ -182,17 +184,21 @@ impl Root {
 
     /// Opens the target of a link into the application's persistent directories.
     fn open_data(&self, relative: &Path, flags: OFlags) -> io::Result<OwnedFd> {
-        let (place, data) = self.data.as_ref().ok_or(Errno::XDEV)?;
-        let whole = self.path.join(&self.inside).join(relative).canonicalize()?;
-        let inside = whole.strip_prefix(place).map_err(|_| Errno::XDEV)?;
+        let (data_root, data) = self.data.as_ref().ok_or(Errno::XDEV)?;
+        let full_path = self
+            .path
+            .join(&self.subpath)
+            .join(relative)
+            .canonicalize()?;
+        let data_path = full_path.strip_prefix(data_root).map_err(|_| Errno::XDEV)?;
         let beneath = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-        Ok(openat2(data, inside, flags, Mode::empty(), beneath)?)
+        Ok(openat2(data, data_path, flags, Mode::empty(), beneath)?)
     }
 
     fn open_inside(&self, relative: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
         openat2(
             &self.project,
-            self.inside.join(relative),
+            self.subpath.join(relative),
             flags,
             Mode::empty(),
             ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS,
@@ -202,8 +208,8 @@ impl Root {
     /// The tag of a file. It is the same wherever the same version runs, but changes if a startup command writes
     /// something else. None for a manifest.
     fn tag(&mut self, file: &File, relative: &str, content: Content) -> io::Result<Option<String>> {
-        if let Some((known, tag)) = self.tags.get(relative)
-            && *known == content
+        if let Some((cached, tag)) = self.tags.get(relative)
+            && *cached == content
         {
             return Ok(tag.clone());
         }
@@ -219,8 +225,8 @@ impl Root {
         if self.tags.len() >= TAGS {
             self.tags.clear();
         }
-        let kept = (content, tag.clone());
-        self.tags.insert(relative.to_owned(), kept);
+        let entry = (content, tag.clone());
+        self.tags.insert(relative.to_owned(), entry);
         Ok(tag)
     }
 
@@ -242,11 +248,11 @@ impl Root {
         }
         hasher.update(relative.as_bytes());
         hasher.update(&size.to_le_bytes());
-        let mut piece = vec![0; PIECE_BYTES];
-        let last = size - PIECE_BYTES as u64;
-        for number in 0..PIECES {
-            file.read_exact_at(&mut piece, last * number / (PIECES - 1))?;
-            hasher.update(&piece);
+        let mut chunk = vec![0; CHUNK_BYTES];
+        let last = size - CHUNK_BYTES as u64;
+        for number in 0..CHUNKS {
+            file.read_exact_at(&mut chunk, last * number / (CHUNKS - 1))?;
+            hasher.update(&chunk);
         }
         Ok(())
     }
@@ -264,7 +270,7 @@ pub(super) fn read_text(file: File) -> io::Result<String> {
 }
 
 fn hash(hasher: &mut Hasher, file: &File) -> io::Result<()> {
-    let mut buffer = vec![0; PIECE_BYTES];
+    let mut buffer = vec![0; CHUNK_BYTES];
     let mut offset = 0;
     loop {
         match file.read_at(&mut buffer, offset)? {

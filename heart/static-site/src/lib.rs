@@ -52,7 +52,7 @@ use php::{Php, Pool};
 use response::Files;
 use visitor::Visitor;
 
-pub use access::unclear_access;
+pub use access::unsupported_rules;
 pub use mounts::mount_arguments;
 
 /// The most connections at once; each uses up to about 130 KiB. Others wait in the listen queue.
@@ -60,7 +60,7 @@ const CONNECTIONS: usize = 1024;
 
 /// How long the head of a request may take, and when an idle connection is closed. This is longer than routers keep
 /// connections in their pool, so that the router closes them first.
-const HEAD_LIMIT: Duration = Duration::from_secs(120);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// hyper's buffer for a connection. It limits the head to what a router accepts and adds.
 const HEAD_MAX_BYTES: usize = 68 << 10;
@@ -199,8 +199,8 @@ fn site(arguments: &[OsString]) -> Option<Site> {
     Some(site)
 }
 
-fn fail(words: &str) -> ExitCode {
-    log(&format!("pm static: {words}"));
+fn fail(message: &str) -> ExitCode {
+    log(&format!("pm static: {message}"));
     ExitCode::FAILURE
 }
 
@@ -324,9 +324,9 @@ impl Server {
 }
 
 impl Pages {
-    async fn answer(&self, request: Request<Incoming>, client: IpAddr) -> Response<ResponseBody> {
+    async fn respond(&self, request: Request<Incoming>, client: IpAddr) -> Response<ResponseBody> {
         if let Some(mounts) = &self.mounts {
-            return mounts.answer(request, client);
+            return mounts.respond(request, client);
         }
         let path = RequestPath::parse(request.uri().path());
         let mut response = self.content(request, client).await;
@@ -346,11 +346,11 @@ impl Pages {
         // It is unknown whether a rule protects such a path, so no script may answer it.
         let is_unclear = names.is_none() && self.files.borrow().rules().has_logins();
         let names = names.unwrap_or_default();
-        let lets_in = |names: &[String]| {
+        let authorizes = |names: &[String]| {
             let files = self.files.borrow();
-            files.rules().lets_in(names, request.headers())
+            files.rules().authorizes(names, request.headers())
         };
-        if !lets_in(&names) {
+        if !authorizes(&names) {
             return response::challenge();
         }
         if let Some(php) = self.php.as_ref().filter(|_| !is_unclear) {
@@ -361,11 +361,11 @@ impl Pages {
                 let address = visitor.address;
                 return match refusal {
                     Some(refusal) => refusal,
-                    None => php.answer(&script, request, address).await,
+                    None => php.respond(&script, request, address).await,
                 };
             }
         }
-        response::answer(&mut self.files.borrow_mut(), &request, visitor)
+        response::respond(&mut self.files.borrow_mut(), &request, visitor)
     }
 }
 
@@ -395,7 +395,7 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
                 );
             }
             // Out of descriptors or memory. The connection stays in the queue until a later attempt.
-            Err(_) => wait_a_little(&shutdown).await,
+            Err(_) => back_off(&shutdown).await,
         }
     }
     drop(listener);
@@ -403,10 +403,10 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
     drop(tokio::time::timeout(DRAIN_LIMIT, graceful.shutdown()).await);
 }
 
-async fn wait_a_little(shutdown: &CancellationToken) {
+async fn back_off(shutdown: &CancellationToken) {
     /// Long enough to avoid a busy loop, short enough that users do not notice.
-    const PAUSE: Duration = Duration::from_millis(50);
-    drop(tokio::time::timeout(PAUSE, shutdown.cancelled()).await);
+    const DELAY: Duration = Duration::from_millis(50);
+    drop(tokio::time::timeout(DELAY, shutdown.cancelled()).await);
 }
 
 /// A connection and its client's address.
@@ -426,11 +426,11 @@ fn serve_connection(
     let pages = Rc::clone(pages);
     let service = service_fn(move |request| {
         let pages = Rc::clone(&pages);
-        async move { Ok::<_, Infallible>(pages.answer(request, client).await) }
+        async move { Ok::<_, Infallible>(pages.respond(request, client).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_LIMIT)
+        .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(HEAD_MAX_BYTES)
         .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(stream), service);

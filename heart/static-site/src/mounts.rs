@@ -54,7 +54,7 @@ impl Mounts {
         Ok((!all.is_empty()).then_some(Self(all)))
     }
 
-    pub(super) fn answer<Ignored>(
+    pub(super) fn respond<Ignored>(
         &self,
         mut request: Request<Ignored>,
         client: std::net::IpAddr,
@@ -63,7 +63,7 @@ impl Mounts {
             .0
             .iter()
             .rfind(|(prefix, _)| is_below(request.uri().path(), prefix));
-        let below = mount.and_then(|(prefix, _)| {
+        let subpath = mount.and_then(|(prefix, _)| {
             request
                 .uri()
                 .path()
@@ -71,20 +71,20 @@ impl Mounts {
                 .parse()
                 .ok()
         });
-        let Some(((prefix, files), below)) = mount.zip(below) else {
+        let Some(((prefix, files), subpath)) = mount.zip(subpath) else {
             return response::text(StatusCode::NOT_FOUND, "not found");
         };
-        *request.uri_mut() = below;
-        let mut response = response::answer(
+        *request.uri_mut() = subpath;
+        let mut response = response::respond(
             &mut files.borrow_mut(),
             &request,
             Visitor::of(&request, client),
         );
         if let Some(location) = response.headers_mut().get_mut(LOCATION)
-            && let Ok(whole) =
+            && let Ok(prefixed) =
                 HeaderValue::from_bytes(&[prefix.as_bytes(), location.as_bytes()].concat())
         {
-            *location = whole;
+            *location = prefixed;
         }
         response
     }

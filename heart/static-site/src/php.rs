@@ -29,7 +29,7 @@ pub(super) use pool::Pool;
 
 const INDEX: &str = "index.php";
 /// Tells PHP that a web server has chosen the script.
-const CHOSEN: &str = "200";
+const REDIRECT_STATUS: &str = "200";
 
 /// The connection to `php-fpm`.
 #[derive(Debug)]
@@ -52,11 +52,11 @@ pub(super) struct Script {
 /// The script that answers a request, if there is one: that of the path, unless the site's rules choose another.
 pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Script> {
     let script = script(&files.root, path);
-    let is_there = match &script {
+    let exists = match &script {
         Some(script) => !script.is_front,
         None => files.root.kind(&names.join("/")).is_some(),
     };
-    match files.rules().course(names, is_there) {
+    match files.rules().outcome(names, exists) {
         Some(RuleOutcome::File(_, to)) => {
             self::script(&files.root, &to).filter(|script| !script.is_front)
         }
@@ -133,7 +133,7 @@ impl Php {
     }
 
     /// Lets a script answer a request.
-    pub(super) async fn answer(
+    pub(super) async fn respond(
         &self,
         script: &Script,
         request: Request<Incoming>,
@@ -178,20 +178,23 @@ impl Php {
         let host = header("host").unwrap_or_default();
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
         let scheme = header("x-forwarded-proto").unwrap_or("http");
-        let usual = if scheme == "https" { "443" } else { "80" };
+        let default_port = if scheme == "https" { "443" } else { "80" };
         let root = self.document_root.to_string_lossy();
         let path = format!("/{}", script.file);
         let client = client.to_string();
         let mut all = vec![
             ("GATEWAY_INTERFACE", "CGI/1.1"),
             ("SERVER_SOFTWARE", "paasmaker"),
-            ("REDIRECT_STATUS", CHOSEN),
+            ("REDIRECT_STATUS", REDIRECT_STATUS),
             ("REQUEST_METHOD", head.method.as_str()),
             ("REQUEST_URI", target),
             ("QUERY_STRING", head.uri.query().unwrap_or_default()),
             ("REQUEST_SCHEME", scheme),
             ("SERVER_NAME", name),
-            ("SERVER_PORT", header("x-forwarded-port").unwrap_or(usual)),
+            (
+                "SERVER_PORT",
+                header("x-forwarded-port").unwrap_or(default_port),
+            ),
             ("REMOTE_ADDR", &client),
             ("DOCUMENT_ROOT", &root),
             ("DOCUMENT_URI", &path),
@@ -228,9 +231,9 @@ fn headers(headers: &HeaderMap) -> impl Iterator<Item = (String, Vec<u8>)> {
     names.map(|name| {
         let values = headers.get_all(name).iter();
         let values: Vec<&[u8]> = values.map(http::HeaderValue::as_bytes).collect();
-        let between: &[u8] = if name == "cookie" { b"; " } else { b", " };
+        let separator: &[u8] = if name == "cookie" { b"; " } else { b", " };
         let variable = format!("HTTP_{}", name.to_ascii_uppercase().replace('-', "_"));
-        (variable, values.join(between))
+        (variable, values.join(separator))
     })
 }
 
@@ -241,9 +244,9 @@ mod tests {
 
     #[test]
     fn a_path_means_a_script_a_file_or_the_front_controller() {
-        let place = tempfile::tempdir().unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
         let write = |name: &str| {
-            let path = place.path().join(name);
+            let path = temp_dir.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "").unwrap();
         };
@@ -257,7 +260,7 @@ mod tests {
         ];
         files.into_iter().for_each(write);
         let root = Root::open(&Site {
-            project: place.path().to_owned(),
+            project: temp_dir.path().to_owned(),
             document_root: PathBuf::new(),
             package: None,
             data: None,
@@ -265,17 +268,17 @@ mod tests {
             mounts: Vec::new(),
         });
         let root = root.unwrap();
-        let meant = |path| script(&root, path).map(|script| (script.file, script.rest));
+        let resolve = |path| script(&root, path).map(|script| (script.file, script.rest));
         let some = |file: &str, rest: &str| Some((file.to_owned(), rest.to_owned()));
 
-        assert_eq!(meant("/"), some("index.php", ""));
-        assert_eq!(meant("/a.php"), some("a.php", ""));
-        assert_eq!(meant("/a.php/x/y%20z/"), some("a.php", "/x/y z/"));
-        assert_eq!(meant("/news/"), some("news/index.php", ""));
-        assert_eq!(meant("/wp-json/posts"), some("index.php", ""));
-        assert_eq!(meant("/empty/"), some("index.php", ""));
+        assert_eq!(resolve("/"), some("index.php", ""));
+        assert_eq!(resolve("/a.php"), some("a.php", ""));
+        assert_eq!(resolve("/a.php/x/y%20z/"), some("a.php", "/x/y z/"));
+        assert_eq!(resolve("/news/"), some("news/index.php", ""));
+        assert_eq!(resolve("/wp-json/posts"), some("index.php", ""));
+        assert_eq!(resolve("/empty/"), some("index.php", ""));
         for path in ["/b.css", "/news", "/docs/", "/.env", "/../a.php"] {
-            assert_eq!(meant(path), None, "{path}");
+            assert_eq!(resolve(path), None, "{path}");
         }
     }
 

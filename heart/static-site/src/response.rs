@@ -15,7 +15,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::access::Access;
 use super::body::ResponseBody;
-use super::compression::{self, Compressed};
+use super::compression::{self, GzipCache};
 use super::content_type::content_type;
 use super::file::{OpenFile, PathKind, Root, SitePath, read_text};
 use super::path::RequestPath;
@@ -34,7 +34,7 @@ pub(super) struct Files {
     pub(super) root: Root,
     rules: Rules,
     access: Access,
-    compressed: Compressed,
+    compressed: GzipCache,
 }
 
 impl Files {
@@ -50,7 +50,7 @@ impl Files {
         visitor: Visitor<'_>,
     ) -> Option<Response<ResponseBody>> {
         let names: Vec<String> = path.split('/').map(str::to_owned).collect();
-        if !self.rules.lets_in(&names, visitor.headers) {
+        if !self.rules.authorizes(&names, visitor.headers) {
             return Some(challenge());
         }
         let is_admitted = self.access.admits(&self.root, path, visitor);
@@ -74,13 +74,13 @@ impl Files {
             root,
             rules: Rules::read("", ""),
             access: Access::default(),
-            compressed: Compressed::default(),
+            compressed: GzipCache::default(),
         }
     }
 }
 
 /// Answers `request` with the files of `site`.
-pub(super) fn answer<Ignored>(
+pub(super) fn respond<Ignored>(
     site: &mut Files,
     request: &Request<Ignored>,
     visitor: Visitor<'_>,
@@ -111,8 +111,8 @@ fn answer_get<Ignored>(
     };
     let query = request.uri().query();
     let found = find(&mut site.root, &path);
-    match site.rules.course(&path.names, found.is_some()) {
-        Some(RuleOutcome::Elsewhere(status, to)) => return elsewhere(status, &to, query),
+    match site.rules.outcome(&path.names, found.is_some()) {
+        Some(RuleOutcome::Elsewhere(status, to)) => return redirect_to(status, &to, query),
         Some(RuleOutcome::File(status, to)) => {
             let target = RequestPath::parse(&to);
             if let Some(Page::File(file, name)) =
@@ -136,7 +136,7 @@ fn answer_get<Ignored>(
     }
     match found {
         Some(Page::File(file, name)) => send(site, file, &name, visitor),
-        Some(Page::Directory) => elsewhere(
+        Some(Page::Directory) => redirect_to(
             StatusCode::MOVED_PERMANENTLY,
             &path.directory_location(),
             query,
@@ -182,7 +182,7 @@ fn find(root: &mut Root, path: &RequestPath) -> Option<Page> {
 }
 
 /// Redirects a client. The query is kept, unless the target has its own.
-fn elsewhere(status: StatusCode, to: &str, query: Option<&str>) -> Response<ResponseBody> {
+fn redirect_to(status: StatusCode, to: &str, query: Option<&str>) -> Response<ResponseBody> {
     let mut response = text(status, "this page has another address");
     set(&mut response, LOCATION, &with_query(to, query));
     response
@@ -193,7 +193,7 @@ fn not_found(site: &mut Files) -> Response<ResponseBody> {
         return text(StatusCode::NOT_FOUND, "not found");
     };
     let size = page.size;
-    let mut response = whole(page, StatusCode::NOT_FOUND, NOT_FOUND_PAGE, 0, size);
+    let mut response = file_response(page, StatusCode::NOT_FOUND, NOT_FOUND_PAGE, 0, size);
     site.rules
         .add_headers(NOT_FOUND_PAGE, response.headers_mut());
     response
@@ -230,33 +230,29 @@ fn send(
     }
     let headers = visitor.headers;
     let tag = file.tag.clone();
-    if headers.contains_key(IF_MATCH) && !names(headers, IF_MATCH, |named| named == tag) {
+    if headers.contains_key(IF_MATCH) && !names(headers, IF_MATCH, |etag| etag == tag) {
         return text(StatusCode::PRECONDITION_FAILED, "the file has changed");
     }
     let is_compressible = compresses_well(content_type(name));
-    let packed = format!("{}-gzip\"", tag.trim_end_matches('"'));
+    let gzip_tag = format!("{}-gzip\"", tag.trim_end_matches('"'));
     // This is the weak comparison, because proxies that compress a response make its tag weak.
-    let is_known = |named: &str| {
-        let named = named.strip_prefix("W/").unwrap_or(named);
-        named == tag || named == packed
+    let is_known = |etag: &str| {
+        let etag = etag.strip_prefix("W/").unwrap_or(etag);
+        etag == tag || etag == gzip_tag
     };
-    let takes_packed =
+    let use_gzip =
         is_compressible && !headers.contains_key(RANGE) && compression::is_accepted(headers);
     let mut response = if names(headers, IF_NONE_MATCH, is_known) {
         let mut response = Response::new(ResponseBody::empty());
         *response.status_mut() = StatusCode::NOT_MODIFIED;
-        set(
-            &mut response,
-            ETAG,
-            if takes_packed { &packed } else { &tag },
-        );
+        set(&mut response, ETAG, if use_gzip { &gzip_tag } else { &tag });
         response
-    } else if let Some(content) = takes_packed.then(|| site.compressed.of(&file)).flatten() {
+    } else if let Some(content) = use_gzip.then(|| site.compressed.get(&file)).flatten() {
         let mut response = Response::new(ResponseBody::Text(content.clone()));
         set(&mut response, CONTENT_TYPE, content_type(name));
         set(&mut response, CONTENT_LENGTH, &content.len().to_string());
         set(&mut response, CONTENT_ENCODING, "gzip");
-        set(&mut response, ETAG, &packed);
+        set(&mut response, ETAG, &gzip_tag);
         response
     } else {
         let mut response = part(file, name, headers);
@@ -278,10 +274,11 @@ fn send(
 fn part(file: OpenFile, name: &str, headers: &HeaderMap) -> Response<ResponseBody> {
     let size = file.size;
     match wanted_range(&file, headers) {
-        Range::Whole => whole(file, StatusCode::OK, name, 0, size),
+        Range::Whole => file_response(file, StatusCode::OK, name, 0, size),
         Range::Part { first, last } => {
             let length = last - first + 1;
-            let mut response = whole(file, StatusCode::PARTIAL_CONTENT, name, first, length);
+            let mut response =
+                file_response(file, StatusCode::PARTIAL_CONTENT, name, first, length);
             let range = format!("bytes {first}-{last}/{size}");
             set(&mut response, CONTENT_RANGE, &range);
             response
@@ -297,7 +294,7 @@ fn part(file: OpenFile, name: &str, headers: &HeaderMap) -> Response<ResponseBod
     }
 }
 
-fn whole(
+fn file_response(
     file: OpenFile,
     status: StatusCode,
     name: &str,
@@ -307,7 +304,7 @@ fn whole(
     let mut response = Response::new(ResponseBody::File {
         file: file.file,
         offset,
-        left: length,
+        remaining: length,
     });
     *response.status_mut() = status;
     set(&mut response, CONTENT_TYPE, content_type(name));
@@ -315,11 +312,11 @@ fn whole(
     response
 }
 
-pub(super) fn text(status: StatusCode, words: &'static str) -> Response<ResponseBody> {
-    let mut response = Response::new(ResponseBody::Text(words.into()));
+pub(super) fn text(status: StatusCode, message: &'static str) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::Text(message.into()));
     *response.status_mut() = status;
     set(&mut response, CONTENT_TYPE, content_type(".txt"));
-    set(&mut response, CONTENT_LENGTH, &words.len().to_string());
+    set(&mut response, CONTENT_LENGTH, &message.len().to_string());
     response
 }
 
@@ -335,13 +332,13 @@ fn header(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
 }
 
 /// True if a condition contains the file's tag or `*`.
-fn names(headers: &HeaderMap, condition: HeaderName, is_its: impl Fn(&str) -> bool) -> bool {
+fn names(headers: &HeaderMap, condition: HeaderName, is_match: impl Fn(&str) -> bool) -> bool {
     let values = headers.get_all(condition).iter();
     values
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .map(str::trim)
-        .any(|tag| tag == "*" || is_its(tag))
+        .any(|tag| tag == "*" || is_match(tag))
 }
 
 enum Range {

@@ -49,7 +49,7 @@ impl Rules {
                     rules.redirects.push(redirect);
                 }
                 Ok(_) => log(REDIRECTS, number, "exceeds the allowed number of redirects"),
-                Err(why) => log(REDIRECTS, number, why),
+                Err(reason) => log(REDIRECTS, number, reason),
             }
         }
         rules.read_headers(headers);
@@ -81,8 +81,8 @@ impl Rules {
             } else if let Some((_, block)) = self.headers.last_mut()
                 && !block.add(text)
             {
-                let why = "is not a header such as `Cache-Control: no-cache`";
-                log(HEADERS, number, why);
+                let reason = "is not a header such as `Cache-Control: no-cache`";
+                log(HEADERS, number, reason);
             }
         }
         self.headers
@@ -95,21 +95,25 @@ impl Rules {
     }
 
     /// True if the path needs no password, or if the request has a valid one.
-    pub(super) fn lets_in(&self, names: &[String], headers: &HeaderMap) -> bool {
-        let given = headers
+    pub(super) fn authorizes(&self, names: &[String], headers: &HeaderMap) -> bool {
+        let credentials = headers
             .get(AUTHORIZATION)
             .and_then(|value| value.to_str().ok());
-        let given = given.and_then(|value| value.strip_prefix("Basic "));
+        let credentials = credentials.and_then(|value| value.strip_prefix("Basic "));
         let blocks = self
             .headers
             .iter()
             .filter(|(path, _)| path.find(names).is_some());
-        let mut asked = blocks.filter_map(|(_, block)| block.logins.as_ref());
-        asked.all(|logins| logins.iter().any(|login| Some(login.as_str()) == given))
+        let mut required = blocks.filter_map(|(_, block)| block.logins.as_ref());
+        required.all(|logins| {
+            logins
+                .iter()
+                .any(|login| Some(login.as_str()) == credentials)
+        })
     }
 
     /// The redirect for a path. `has_file` says whether there is a file at this path.
-    pub(super) fn course(&self, names: &[String], has_file: bool) -> Option<RuleOutcome> {
+    pub(super) fn outcome(&self, names: &[String], has_file: bool) -> Option<RuleOutcome> {
         let mut redirects = self.redirects.iter();
         redirects.find_map(|redirect| {
             if has_file && !redirect.is_forced {
@@ -117,7 +121,7 @@ impl Rules {
             }
             let to = redirect.target(names)?;
             let status = StatusCode::from_u16(redirect.status).ok()?;
-            Some(if redirect.is_redirection() {
+            Some(if redirect.is_redirect() {
                 RuleOutcome::Elsewhere(status, to)
             } else {
                 RuleOutcome::File(status, to)
@@ -187,11 +191,15 @@ impl Block {
     fn add(&mut self, line: &str) -> bool {
         if is_login(line) {
             // If the line contains no valid login, all access is denied, because the files are meant to be protected.
-            let given = line.split_once(':').map_or("", |(_, given)| given);
-            let given = given.split_whitespace().filter(|login| login.contains(':'));
+            let credentials = line
+                .split_once(':')
+                .map_or("", |(_, credentials)| credentials);
+            let credentials = credentials
+                .split_whitespace()
+                .filter(|login| login.contains(':'));
             let known = self.logins.get_or_insert_default();
             let before = known.len();
-            known.extend(given.map(|login| STANDARD.encode(login)));
+            known.extend(credentials.map(|login| STANDARD.encode(login)));
             return known.len() > before;
         }
         match header(line) {
@@ -224,8 +232,8 @@ fn path(line: &str) -> Option<(&str, bool)> {
     is_path.then_some((text, true))
 }
 
-fn log(file: &str, number: usize, why: &str) {
-    super::log(&format!("paasmaker: ignored {file}:{number}: it {why}"));
+fn log(file: &str, number: usize, reason: &str) {
+    super::log(&format!("paasmaker: ignored {file}:{number}: it {reason}"));
 }
 
 fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
@@ -241,16 +249,16 @@ fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
 mod tests {
     use super::*;
 
-    fn course(rules: &str, path: &str, has_file: bool) -> Option<RuleOutcome> {
+    fn outcome(rules: &str, path: &str, has_file: bool) -> Option<RuleOutcome> {
         let names: Vec<String> = path.split('/').skip(1).map(str::to_owned).collect();
-        Rules::read(rules, "").course(&names, has_file)
+        Rules::read(rules, "").outcome(&names, has_file)
     }
 
     #[test]
     fn the_first_line_that_fits_decides() {
         let rules = "# ours\n/old /new\n/blog/:year/:slug /:slug-:year 302\n/a/* https://a.example/:splat 308\n\
                      /secret /404.html 404!\n/* /index.html 200\n/never /there\n/x /y 999\n/z /y 301 Country=de\n";
-        let elsewhere = |code, to: &str| {
+        let redirect = |code, to: &str| {
             let status = StatusCode::from_u16(code).unwrap();
             Some(RuleOutcome::Elsewhere(status, to.to_owned()))
         };
@@ -259,26 +267,26 @@ mod tests {
             Some(RuleOutcome::File(status, path.to_owned()))
         };
 
-        assert_eq!(course(rules, "/old", false), elsewhere(301, "/new"));
-        assert_eq!(course(rules, "/old", true), None);
+        assert_eq!(outcome(rules, "/old", false), redirect(301, "/new"));
+        assert_eq!(outcome(rules, "/old", true), None);
         assert_eq!(
-            course(rules, "/blog/2024/hi", false),
-            elsewhere(302, "/hi-2024")
+            outcome(rules, "/blog/2024/hi", false),
+            redirect(302, "/hi-2024")
         );
         assert_eq!(
-            course(rules, "/a/b c/d", false),
-            elsewhere(308, "https://a.example/b%20c/d")
+            outcome(rules, "/a/b c/d", false),
+            redirect(308, "https://a.example/b%20c/d")
         );
-        assert_eq!(course("/shop/ /shop", "/shop", false), None);
-        let fragment = elsewhere(302, "/help#prices");
+        assert_eq!(outcome("/shop/ /shop", "/shop", false), None);
+        let fragment = redirect(302, "/help#prices");
         assert_eq!(
-            course("/faq /help#prices 302 # why", "/faq", false),
+            outcome("/faq /help#prices 302 # why", "/faq", false),
             fragment
         );
-        assert_eq!(course(rules, "/secret", true), file(404, "/404.html"));
+        assert_eq!(outcome(rules, "/secret", true), file(404, "/404.html"));
         for path in ["/never", "/blog/2024", "/x", "/z"] {
             assert_eq!(
-                course(rules, path, false),
+                outcome(rules, path, false),
                 file(200, "/index.html"),
                 "{path}"
             );
@@ -287,7 +295,7 @@ mod tests {
 
     #[test]
     fn patterns_are_read_as_urls_or_not_at_all() {
-        let to = |rule, path| match course(rule, path, false)? {
+        let to = |rule, path| match outcome(rule, path, false)? {
             RuleOutcome::Elsewhere(_, to) | RuleOutcome::File(_, to) => Some(to),
         };
 
@@ -346,7 +354,7 @@ mod tests {
         let visitor =
             HeaderMap::from_iter([(AUTHORIZATION, "Basic bWU6c2VjcmV0".parse().unwrap())]);
         let names = ["in".to_owned(), "a".to_owned()];
-        for (text, is_let_in) in [
+        for (text, is_allowed) in [
             ("/in/*\nBasic-Auth: me:secret", true),
             ("in/*\n  basic-auth: me:secret", true),
             ("https://a.example/in/*\n  Basic-Auth: me:secret", true),
@@ -355,24 +363,26 @@ mod tests {
             ("  Basic-Auth: me:secret", true),
         ] {
             let rules = Rules::read("", text);
-            assert!(!rules.lets_in(&names, &HeaderMap::new()), "{text}");
-            assert_eq!(rules.lets_in(&names, &visitor), is_let_in, "{text}");
+            assert!(!rules.authorizes(&names, &HeaderMap::new()), "{text}");
+            assert_eq!(rules.authorizes(&names, &visitor), is_allowed, "{text}");
         }
     }
 
     #[test]
     fn a_password_is_asked_for_and_never_told() {
         let rules = Rules::read("", "/in/*\n  Basic-Auth: me:secret you:other\n");
-        let lets_in = |path: &str, given: &str| {
+        let authorizes = |path: &str, credentials: &str| {
             let names: Vec<String> = path.split('/').map(str::to_owned).collect();
-            let headers = HeaderMap::from_iter([(AUTHORIZATION, given.parse().unwrap())]);
-            rules.lets_in(&names, &headers)
+            let headers = HeaderMap::from_iter([(AUTHORIZATION, credentials.parse().unwrap())]);
+            rules.authorizes(&names, &headers)
         };
         let mut headers = HeaderMap::new();
         rules.add_headers("in/a", &mut headers);
 
         assert!(headers.is_empty());
-        assert!(lets_in("out", "") && !lets_in("in/a", "") && !lets_in("in/a", "Basic eA=="));
-        assert!(lets_in("in/a", "Basic bWU6c2VjcmV0"));
+        assert!(
+            authorizes("out", "") && !authorizes("in/a", "") && !authorizes("in/a", "Basic eA==")
+        );
+        assert!(authorizes("in/a", "Basic bWU6c2VjcmV0"));
     }
 }

@@ -23,14 +23,14 @@ mod sources;
 
 #[test]
 fn the_same_content_gives_the_same_package() {
-    let place = tempfile::tempdir().unwrap();
-    let first = sample(&place.path().join("first"));
-    let second = sample(&place.path().join("second"));
+    let temp = tempfile::tempdir().unwrap();
+    let first = sample(&temp.path().join("first"));
+    let second = sample(&temp.path().join("second"));
     // Another umask, and another day.
     fs::set_permissions(second.join("readme.txt"), mode(0o664)).unwrap();
     let readme = File::open(second.join("readme.txt")).unwrap();
     readme.set_modified(SystemTime::UNIX_EPOCH).unwrap();
-    let [a, b, c] = ["a", "b", "c"].map(|name| place.path().join(name));
+    let [a, b, c] = ["a", "b", "c"].map(|name| temp.path().join(name));
 
     let packed = pack(&first, &a);
     assert_eq!(pack(&second, &b), packed);
@@ -41,7 +41,7 @@ fn the_same_content_gives_the_same_package() {
         common::digest::Digest::of(&fs::read(&a).unwrap())
     );
 
-    let out = place.path().join("out");
+    let out = temp.path().join("out");
     let summary = unpack(File::open(&a).unwrap(), &out, &Limits::default()).unwrap();
     assert_eq!(pack(&out, &c), packed);
     assert_eq!(
@@ -65,9 +65,9 @@ fn the_same_content_gives_the_same_package() {
 
 #[test]
 fn a_package_inside_its_directory_leaves_itself_out() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = sample(&place.path().join("first"));
-    let outside = pack(&directory, &place.path().join("outside"));
+    let temp = tempfile::tempdir().unwrap();
+    let directory = sample(&temp.path().join("first"));
+    let outside = pack(&directory, &temp.path().join("outside"));
 
     let inside = pack(&directory, &directory.join("package"));
 
@@ -77,8 +77,8 @@ fn a_package_inside_its_directory_leaves_itself_out() {
 #[test]
 fn archives_of_other_programs_are_taken() {
     require(&[need::ZSTD]);
-    let place = tempfile::tempdir().unwrap();
-    let directory = sample(&place.path().join("first"));
+    let temp = tempfile::tempdir().unwrap();
+    let directory = sample(&temp.path().join("first"));
     let deep = directory.join("d".repeat(70)).join("e".repeat(70));
     fs::create_dir_all(&deep).unwrap();
     fs::write(deep.join("ümläut"), "x").unwrap();
@@ -92,14 +92,14 @@ fn archives_of_other_programs_are_taken() {
         ("posix", "--format=posix"),
         ("ustar", "--format=ustar"),
     ] {
-        let archive = place.path().join("archive");
+        let archive = temp.path().join("archive");
         let status = Command::new("tar")
             .args(["-C".as_ref(), directory.as_os_str(), "-cf".as_ref()])
             .arg(&archive)
             .args([&format!("--format={format}"), compression, "."])
             .status();
         assert!(status.unwrap().success());
-        let out = place.path().join("out");
+        let out = temp.path().join("out");
 
         unpack(File::open(&archive).unwrap(), &out, &Limits::default()).unwrap();
 
@@ -114,8 +114,8 @@ fn archives_of_other_programs_are_taken() {
 
 #[test]
 fn modes_do_not_depend_on_the_umask() {
-    let place = tempfile::tempdir().unwrap();
-    let out = place.path().join("out");
+    let temp = tempfile::tempdir().unwrap();
+    let out = temp.path().join("out");
     let bytes = archive(&[file("a/b/c"), directory("d"), with_mode("run", 0o700)]);
 
     let before = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
@@ -132,20 +132,20 @@ fn modes_do_not_depend_on_the_umask() {
 
 #[test]
 fn an_existing_destination_is_left_alone() {
-    let place = tempfile::tempdir().unwrap();
-    fs::write(place.path().join("mine"), "x").unwrap();
+    let temp = tempfile::tempdir().unwrap();
+    fs::write(temp.path().join("mine"), "x").unwrap();
 
-    let result = unpack(&archive(&[file("a")])[..], place.path(), &Limits::default());
+    let result = unpack(&archive(&[file("a")])[..], temp.path(), &Limits::default());
 
     assert!(matches!(result, Err(UnpackError::Write { .. })));
-    assert!(place.path().join("mine").exists());
+    assert!(temp.path().join("mine").exists());
 }
 
 #[test]
 fn a_copied_tree_is_equal_and_apart() {
-    let place = tempfile::tempdir().unwrap();
-    let original = sample(&place.path().join("first"));
-    let copy = place.path().join("copy");
+    let temp = tempfile::tempdir().unwrap();
+    let original = sample(&temp.path().join("first"));
+    let copy = temp.path().join("copy");
 
     copy_tree(&original, &copy, SystemTime::now(), None).unwrap();
 
@@ -161,7 +161,7 @@ fn a_copied_tree_is_equal_and_apart() {
 
 /// Packs a source.
 fn pack(directory: &Path, out: &Path) -> PackageReference {
-    let contents = Contents::of_source(directory).unwrap();
+    let contents = Contents::from_source(directory).unwrap();
     contents.pack(out, &|_| {}).unwrap().reference
 }
 

@@ -9,7 +9,7 @@ use common::instance::{Failure, FailureCode, InstanceState};
 use common::time::Span;
 use testing::{SmallDisk, need, require};
 
-use crate::node::{Node, eventually, instance, lives, script, subject};
+use crate::node::{Node, eventually, instance, is_alive, script, subject};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_turns_a_source_into_a_package_that_runs() {
@@ -25,7 +25,7 @@ async fn a_build_turns_a_source_into_a_package_that_runs() {
     );
 
     node.pacemaker.assign_builds(vec![build]);
-    let package = succeeds(&node, 3).await;
+    let package = wait_built(&node, 3).await;
 
     let log = String::from_utf8(node.pacemaker.memory().logs[&JobId(3)].clone()).unwrap();
     assert!(log.starts_with("out\nerr\n{\"application\""), "{log}");
@@ -35,7 +35,7 @@ async fn a_build_turns_a_source_into_a_package_that_runs() {
     worker.standalone = true;
     worker.standalone_wait = Span(50);
     node.pacemaker.assign_instances(vec![worker]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     let code = node.instance_directory(1).join("code");
     assert_eq!(
         fs::read_to_string(code.join("prepare.txt")).unwrap(),
@@ -68,13 +68,15 @@ async fn a_build_whose_directory_cannot_be_removed_succeeds() {
     let disk = SmallDisk::mount(&code.join(".git"), 64 << 10);
     fs::write(code.join("mounted"), "").unwrap();
 
-    succeeds(&node, 3).await;
+    wait_built(&node, 3).await;
     // The heart has moved it aside. Back in its place, it can be unmounted.
-    let mut left = fs::read_dir(node.data().join("builds"))
+    let mut leftovers = fs::read_dir(node.data().join("builds"))
         .unwrap()
         .map(|entry| entry.unwrap().path());
-    let aside = left.find(|path| path.join("code/.git").exists()).unwrap();
-    fs::rename(aside, node.data().join("builds/3")).unwrap();
+    let leftover = leftovers
+        .find(|path| path.join("code/.git").exists())
+        .unwrap();
+    fs::rename(leftover, node.data().join("builds/3")).unwrap();
     drop(disk);
 }
 
@@ -86,7 +88,7 @@ async fn equal_builds_give_equal_packages() {
     second.job = JobId(4);
     node.pacemaker.assign_builds(vec![first, second]);
 
-    assert_eq!(succeeds(&node, 3).await, succeeds(&node, 4).await);
+    assert_eq!(wait_built(&node, 3).await, wait_built(&node, 4).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,7 +97,7 @@ async fn a_failing_prepare_command_says_why_and_leaves_nothing() {
     let build = build(&node, &["echo compiling", "exit 3", "echo never"]);
 
     node.pacemaker.assign_builds(vec![build]);
-    let failure = fails(&node, 3).await;
+    let failure = wait_failed(&node, 3).await;
 
     assert_eq!(failure.code, FailureCode::PrepareFailed);
     assert_eq!(failure.message, "the script exited with code 3");
@@ -114,28 +116,28 @@ async fn a_build_that_takes_too_long_is_killed() {
     build.timeout = Span(300);
 
     node.pacemaker.assign_builds(vec![build]);
-    let failure = fails(&node, 3).await;
+    let failure = wait_failed(&node, 3).await;
 
     assert_eq!(failure.code, FailureCode::PrepareFailed);
     assert!(failure.message.contains("longer than 300ms"), "{failure:?}");
-    assert!(!lives(failure.output_tail.trim().parse().unwrap()));
+    assert!(!is_alive(failure.output_tail.trim().parse().unwrap()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_that_is_no_longer_wanted_is_killed() {
     let node = Node::started().await;
-    let mark = node.directory.path().join("pid");
-    let command = format!("echo $$ > {}", mark.display());
+    let marker = node.directory.path().join("pid");
+    let command = format!("echo $$ > {}", marker.display());
     node.pacemaker
         .assign_builds(vec![build(&node, &[&command, "sleep 1000"])]);
-    let pid = || fs::read_to_string(&mark).ok()?.trim().parse().ok();
+    let pid = || fs::read_to_string(&marker).ok()?.trim().parse().ok();
     let pid: u32 = eventually("the build runs", pid, String::new).await;
 
     node.pacemaker.assign_builds(Vec::new());
     let forgotten = || node.pacemaker.build(JobId(3)).is_none().then_some(());
     eventually("the build is forgotten", forgotten, String::new).await;
 
-    assert!(!lives(pid));
+    assert!(!is_alive(pid));
     assert!(!node.data().join("builds/3").exists());
 }
 
@@ -145,7 +147,7 @@ async fn much_output_arrives_whole_and_in_order() {
     let build = build(&node, &["seq 1 200000"]);
     node.pacemaker.assign_builds(vec![build]);
 
-    succeeds(&node, 3).await;
+    wait_built(&node, 3).await;
 
     let expected: String = (1..=200_000).map(|number| format!("{number}\n")).collect();
     let log = node.pacemaker.memory().logs[&JobId(3)].clone();
@@ -161,29 +163,29 @@ async fn much_output_arrives_whole_and_in_order() {
 async fn a_build_goes_on_after_the_heart_was_killed() {
     let mut node = Node::new().await;
     node.start_process(None);
-    let mark = node.directory.path().join("pid");
+    let marker = node.directory.path().join("pid");
     let gate = node.directory.path().join("gate");
     let commands = [
-        format!("echo $$ >> {}", mark.display()),
+        format!("echo $$ >> {}", marker.display()),
         format!("while [ ! -e {} ]; do sleep 0.01; done", gate.display()),
         "echo foo > prepare.txt".to_owned(),
     ];
     let commands: Vec<&str> = commands.iter().map(String::as_str).collect();
     node.pacemaker.assign_builds(vec![build(&node, &commands)]);
-    let begun = |count| {
-        let text = fs::read_to_string(&mark).ok()?;
+    let started = |count| {
+        let text = fs::read_to_string(&marker).ok()?;
         let pids: Vec<u32> = text.lines().filter_map(|line| line.parse().ok()).collect();
         (pids.len() == count).then(|| pids[count - 1])
     };
-    let first = eventually("the build runs", || begun(1), String::new).await;
+    let first = eventually("the build runs", || started(1), String::new).await;
 
     node.kill();
     node.start_process(None);
-    eventually("it runs again", || begun(2), String::new).await;
-    assert!(!lives(first));
+    eventually("it runs again", || started(2), String::new).await;
+    assert!(!is_alive(first));
     fs::write(gate, "").unwrap();
 
-    succeeds(&node, 3).await;
+    wait_built(&node, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,22 +198,22 @@ async fn a_build_of_a_source_that_is_not_there_fails() {
     };
     node.pacemaker.assign_builds(vec![build]);
 
-    assert_eq!(fails(&node, 3).await.code, FailureCode::FetchFailed);
+    assert_eq!(wait_failed(&node, 3).await.code, FailureCode::FetchFailed);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_build_downloads_is_there_for_the_next() {
     let node = Node::started().await;
-    let place = "\"$XDG_CACHE_HOME/wheel\"";
+    let cache_path = "\"$XDG_CACHE_HOME/wheel\"";
     let commands = [
-        &*format!("cat {place} 2> /dev/null || echo none"),
-        &*format!("echo kept > {place}"),
+        &*format!("cat {cache_path} 2> /dev/null || echo none"),
+        &*format!("echo kept > {cache_path}"),
     ];
     for (job, expected) in [(1, "none\n"), (2, "kept\n")] {
         let mut build = build(&node, &commands);
         build.job = JobId(job);
         node.pacemaker.assign_builds(vec![build]);
-        succeeds(&node, job).await;
+        wait_built(&node, job).await;
 
         let log = node.pacemaker.memory().logs[&JobId(job)].clone();
         assert_eq!(String::from_utf8(log).unwrap(), expected);
@@ -228,11 +230,11 @@ async fn directory_is_made_anew_only_when_its_files_have_changed() {
         let mut build = build(&node, &[before, make, "cat made/when"]);
         build.job = JobId(job);
         node.pacemaker.assign_builds(vec![build]);
-        succeeds(&node, job).await;
+        wait_built(&node, job).await;
         let log = node.pacemaker.memory().logs[&JobId(job)].clone();
         let log = String::from_utf8(log).unwrap();
-        let when = log.lines().last().unwrap().to_owned();
-        seen.push((log.contains("installing"), when));
+        let built_at = log.lines().last().unwrap().to_owned();
+        seen.push((log.contains("installing"), built_at));
     }
 
     let [first, second, third] = &seen[..] else {
@@ -280,7 +282,7 @@ async fn third_build_says_which_jobs_it_waits_for() {
     .await;
     node.pacemaker.assign_builds(builds[2..].to_vec());
 
-    succeeds(&node, 17).await;
+    wait_built(&node, 17).await;
     assert_eq!(
         log(17),
         "waiting for 2 other builds on its node: jobs 1 and 14\nbegun\nits turn\n"
@@ -322,14 +324,14 @@ async fn ends(node: &Node, job: u64) -> BuildState {
     .await
 }
 
-async fn succeeds(node: &Node, job: u64) -> PackageReference {
+async fn wait_built(node: &Node, job: u64) -> PackageReference {
     match ends(node, job).await {
         BuildState::Succeeded { package } => package,
         other => panic!("{other:?}"),
     }
 }
 
-async fn fails(node: &Node, job: u64) -> Failure {
+async fn wait_failed(node: &Node, job: u64) -> Failure {
     match ends(node, job).await {
         BuildState::Failed { failure } => failure,
         other => panic!("{other:?}"),

@@ -15,14 +15,14 @@ struct Logs {
 
 /// One answer.
 #[derive(Debug, PartialEq)]
-struct Piece {
+struct LogChunk {
     text: String,
     next: u64,
     is_end: bool,
 }
 
 impl Logs {
-    async fn of(node: &Node) -> Self {
+    async fn serve(node: &Node) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let routes = node.running().routes.clone();
@@ -33,7 +33,7 @@ impl Logs {
         }
     }
 
-    async fn read(&self, instance: u64, query: &str) -> Option<Piece> {
+    async fn read(&self, instance: u64, query: &str) -> Option<LogChunk> {
         let url = format!("{}/{instance}/log?{query}", self.base);
         let answer = self.client.get(url).bearer_auth(TOKEN).send().await;
         let answer = answer.unwrap();
@@ -42,7 +42,7 @@ impl Logs {
         }
         assert_eq!(answer.status(), 200);
         let header = |name: &str| answer.headers()[name].to_str().unwrap().to_owned();
-        Some(Piece {
+        Some(LogChunk {
             next: header("pm-log-offset").parse().unwrap(),
             is_end: header("pm-log-end") == "true",
             text: answer.text().await.unwrap(),
@@ -56,7 +56,7 @@ async fn end_of(commands: &str) -> Failure {
     let mut worker = node.worker(1, commands);
     worker.standalone_wait = Span::seconds(60);
     node.pacemaker.assign_instances(vec![worker]);
-    let failed = node.fails(1, FailureCode::Exited).await;
+    let failed = node.wait_failed(1, FailureCode::Exited).await;
     failed.failure.unwrap()
 }
 
@@ -123,20 +123,20 @@ async fn a_missing_program_or_interpreter_is_named() {
     node.pacemaker.assign_instances(vec![missing, script]);
 
     let message = |failure: Option<Failure>| failure.unwrap().message;
-    let missing = node.fails(1, FailureCode::LaunchFailed).await;
+    let missing = node.wait_failed(1, FailureCode::LaunchFailed).await;
     // What follows is where `python` is, if the machine itself has none.
     let expected = "could not start `no-such-program`: there is no `no-such-program` in the PATH of this node, /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     let missing = message(missing.failure);
     assert!(missing.starts_with(expected), "{missing}");
     // Packed without the right to be executed.
-    let script = node.fails(2, FailureCode::LaunchFailed).await;
+    let script = node.wait_failed(2, FailureCode::LaunchFailed).await;
     assert!(message(script.failure).contains("`app.py` is not executable"));
 
     let package = node.package(&[("app.py", "#!/usr/bin/env no-such-python\n")]);
     let mut script = instance(3, package, "./app.py");
     script.startup = vec![crate::node::script(&["chmod +x app.py"])];
     node.pacemaker.assign_instances(vec![script]);
-    let script = message(node.fails(3, FailureCode::Exited).await.failure);
+    let script = message(node.wait_failed(3, FailureCode::Exited).await.failure);
     let expected = "`app.py` asks for `no-such-python` in its first line";
     assert!(script.contains(expected), "{script}");
 }
@@ -144,12 +144,12 @@ async fn a_missing_program_or_interpreter_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_said_while_stopping_is_read_when_the_instance_is_gone() {
     let node = Node::started().await;
-    let logs = Logs::of(&node).await;
+    let logs = Logs::serve(&node).await;
     let commands = "exec 2>/dev/null; trap 'printf \"job 17 was not finished\"; exit 0' TERM
         echo up; while :; do sleep 0.01; done";
     node.pacemaker
         .assign_instances(vec![node.worker(1, commands)]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     let first = logs.read(1, "follow=true").await.unwrap();
     assert_eq!((first.text.as_str(), first.is_end), ("up\n", false));
 
@@ -158,20 +158,20 @@ async fn what_was_said_while_stopping_is_read_when_the_instance_is_gone() {
         let mut next = first.next;
         let mut text = String::new();
         loop {
-            let piece = logs
+            let chunk = logs
                 .read(1, &format!("after={next}&follow=true"))
                 .await
                 .unwrap();
-            text.push_str(&piece.text);
-            next = piece.next;
-            if piece.is_end {
+            text.push_str(&chunk.text);
+            next = chunk.next;
+            if chunk.is_end {
                 return text;
             }
         }
     };
     let removal = async {
         node.pacemaker.assign_instances(Vec::new());
-        node.is_rid_of(1).await;
+        node.wait_removed(1).await;
     };
     let (followed, ()) = tokio::join!(follower, removal);
 
@@ -183,19 +183,19 @@ async fn what_was_said_while_stopping_is_read_when_the_instance_is_gone() {
         "{end}"
     );
     assert!(end.ends_with(", as requested\n"), "{end}");
-    let whole = logs.read(1, "tail=100").await.unwrap();
+    let full_log = logs.read(1, "tail=100").await.unwrap();
     assert_eq!(
-        (whole.text, whole.is_end),
+        (full_log.text, full_log.is_end),
         (format!("up\n{followed}"), true)
     );
 
     node.pacemaker.assign(|assignment| {
         assignment.deleted_applications = vec![ApplicationId(5)];
     });
-    let kept = node.data().join("logs/5");
+    let log_dir = node.data().join("logs/5");
     eventually(
         "it goes with its application",
-        || (!kept.exists()).then_some(()),
+        || (!log_dir.exists()).then_some(()),
         String::new,
     )
     .await;
@@ -205,7 +205,7 @@ async fn what_was_said_while_stopping_is_read_when_the_instance_is_gone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_has_every_end_of_its_instance() {
     let node = Node::started().await;
-    let logs = Logs::of(&node).await;
+    let logs = Logs::serve(&node).await;
     let mut worker = node.worker(1, "printf 'run'; exit 3");
     worker.startup = vec![script(&["echo startup"])];
     worker.standalone_wait = Span::seconds(60);
@@ -259,18 +259,18 @@ async fn one_that_runs_again_says_why_it_was_restarted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_instance_that_never_had_a_process_leaves_no_log() {
     let node = Node::started().await;
-    let logs = Logs::of(&node).await;
+    let logs = Logs::serve(&node).await;
     let mut server = node.server(1);
     server.goal = InstanceGoal::Registered;
     server.runtime.program = Program::Command {
         launch_command: "true".to_owned(),
     };
     node.pacemaker.assign_instances(vec![server]);
-    node.reaches(1, InstanceState::Registered).await;
+    node.wait_for_state(1, InstanceState::Registered).await;
     assert_eq!(logs.read(1, "").await.unwrap().text, "");
 
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 
     assert_eq!(logs.read(1, "").await, None);
 }

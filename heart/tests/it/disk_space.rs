@@ -14,12 +14,12 @@ const KIBIBYTES: usize = 43_000;
 const MEGABYTE: usize = 1_000_000;
 
 /// A heart with a disk of its own; what is first is dropped first.
-struct Crammed {
+struct SmallDiskNode {
     node: Node,
     _disk: SmallDisk,
 }
 
-impl Crammed {
+impl SmallDiskNode {
     async fn start() -> Self {
         require(&[need::ROOT]);
         let disk = SmallDisk::new(KIBIBYTES << 10);
@@ -30,7 +30,7 @@ impl Crammed {
     }
 }
 
-fn free(node: &Node) -> u64 {
+fn free_bytes(node: &Node) -> u64 {
     let disk = rustix::fs::statvfs(node.data()).unwrap();
     disk.f_bavail * disk.f_frsize
 }
@@ -43,54 +43,57 @@ fn with_file(node: &Node, id: u64, content: &str) -> AssignedInstance {
 }
 
 /// Waits until nothing of a failed instance takes room.
-async fn is_cleaned_up(node: &Node, id: u64, before: u64) {
+async fn wait_cleaned_up(node: &Node, id: u64, before: u64) {
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(id).await;
+    node.wait_removed(id).await;
     let partial = node.data().join("packages/partial");
     assert_eq!(fs::read_dir(partial).unwrap().count(), 0);
-    let is_free = || (free(node) + MEGABYTE as u64 > before).then_some(());
-    eventually("the room is free again", is_free, || free(node).to_string()).await;
+    let is_free = || (free_bytes(node) + MEGABYTE as u64 > before).then_some(());
+    eventually("the room is free again", is_free, || {
+        free_bytes(node).to_string()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_package_that_does_not_fit_is_refused_before_it_is_fetched() {
-    let crammed = Crammed::start().await;
+    let crammed = SmallDiskNode::start().await;
     let node = &crammed.node;
-    let before = free(node);
+    let before = free_bytes(node);
     let server = with_file(node, 1, &random_text(10 * MEGABYTE));
     let digest = server.package.digest.clone();
     node.pacemaker.assign_instances(vec![server]);
 
-    let failed = node.fails(1, FailureCode::Disk).await;
+    let failed = node.wait_failed(1, FailureCode::Disk).await;
 
     let message = failed.failure.unwrap().message;
     for part in ["too full", "MB are free", "make room"] {
         assert!(message.contains(part), "{message}");
     }
     assert!(!node.pacemaker.memory().downloads.contains_key(&digest));
-    is_cleaned_up(node, 1, before).await;
+    wait_cleaned_up(node, 1, before).await;
     node.pacemaker.assign_instances(vec![node.server(2)]);
-    node.reaches(2, InstanceState::Running).await;
+    node.wait_for_state(2, InstanceState::Running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_package_that_grows_too_large_leaves_nothing() {
-    let crammed = Crammed::start().await;
+    let crammed = SmallDiskNode::start().await;
     let node = &crammed.node;
-    let before = free(node);
+    let before = free_bytes(node);
     let server = with_file(node, 1, &"0".repeat(20 * MEGABYTE));
     node.pacemaker.assign_instances(vec![server]);
 
-    let failed = node.fails(1, FailureCode::Disk).await;
+    let failed = node.wait_failed(1, FailureCode::Disk).await;
 
     let message = failed.failure.unwrap().message;
     assert!(message.contains("needs more than 1"), "{message}");
-    is_cleaned_up(node, 1, before).await;
+    wait_cleaned_up(node, 1, before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn packages_that_nothing_needs_make_room_for_the_next() {
-    let crammed = Crammed::start().await;
+    let crammed = SmallDiskNode::start().await;
     let node = &crammed.node;
     for id in 1..=4 {
         let content = id.to_string().repeat(5 * MEGABYTE);
@@ -98,28 +101,28 @@ async fn packages_that_nothing_needs_make_room_for_the_next() {
             .assign_instances(vec![with_file(node, id, &content)]);
 
         // Tree and copy take 10 of them.
-        node.reaches(id, InstanceState::Running).await;
+        node.wait_for_state(id, InstanceState::Running).await;
         node.pacemaker.assign_instances(Vec::new());
-        node.is_rid_of(id).await;
+        node.wait_removed(id).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_packages_that_nothing_needs_make_room_for_a_large_one() {
-    let crammed = Crammed::start().await;
+    let crammed = SmallDiskNode::start().await;
     let node = &crammed.node;
     for id in 1..=8 {
         let content = id.to_string().repeat(MEGABYTE);
         node.pacemaker
             .assign_instances(vec![with_file(node, id, &content)]);
-        node.reaches(id, InstanceState::Running).await;
+        node.wait_for_state(id, InstanceState::Running).await;
         node.pacemaker.assign_instances(Vec::new());
-        node.is_rid_of(id).await;
+        node.wait_removed(id).await;
     }
 
     // How large it is shows only while it is unpacked.
     let large = with_file(node, 9, &"9".repeat(4 * MEGABYTE));
     node.pacemaker.assign_instances(vec![large]);
 
-    node.reaches(9, InstanceState::Running).await;
+    node.wait_for_state(9, InstanceState::Running).await;
 }

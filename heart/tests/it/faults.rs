@@ -11,7 +11,7 @@ use common::instance::{FailureCode, InstanceGoal, InstanceState};
 use common::time::Span;
 use testing::{SmallDisk, need, require};
 
-use crate::node::{Node, ask, eventually, lives, pack};
+use crate::node::{Node, eventually, http_get, is_alive, pack};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crash_loops_do_not_disturb_their_neighbours() {
@@ -24,7 +24,7 @@ async fn crash_loops_do_not_disturb_their_neighbours() {
         .assign_instances(servers.chain(loops).collect());
     let mut before = Vec::new();
     for id in &good {
-        before.push(node.reaches(*id, InstanceState::Running).await);
+        before.push(node.wait_for_state(*id, InstanceState::Running).await);
     }
 
     for id in &bad {
@@ -40,11 +40,12 @@ async fn crash_loops_do_not_disturb_their_neighbours() {
 
     for running in before {
         assert_eq!(
-            node.reaches(running.id.0, InstanceState::Running).await,
+            node.wait_for_state(running.id.0, InstanceState::Running)
+                .await,
             running
         );
         assert_eq!(
-            ask(running.port.unwrap()),
+            http_get(running.port.unwrap()),
             Some(running.pid.unwrap().to_string())
         );
     }
@@ -57,23 +58,23 @@ async fn a_squatter_on_the_port_costs_another_port_and_is_never_taken_for_the_in
     server.goal = InstanceGoal::Registered;
     // The instance gets its port, a stranger takes it before the process does.
     let gate = node.directory.path().join("gate");
-    let mark = node.directory.path().join("mark");
+    let marker = node.directory.path().join("mark");
     server.goal = InstanceGoal::Running;
     server.startup = vec![crate::node::script(&[
-        &format!("echo $PM_PORT > {}", mark.display()),
+        &format!("echo $PM_PORT > {}", marker.display()),
         &format!("while [ ! -e {} ]; do sleep 0.01; done", gate.display()),
     ])];
     node.pacemaker.assign_instances(vec![server]);
-    let port = || fs::read_to_string(&mark).ok()?.trim().parse().ok();
+    let port = || fs::read_to_string(&marker).ok()?.trim().parse().ok();
     let port: u16 = eventually("a port", port, String::new).await;
     let squatter = TcpListener::bind(("127.0.0.1", port)).unwrap();
     fs::write(gate, "").unwrap();
 
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     assert_ne!(running.port, Some(port));
     assert_eq!(
-        ask(running.port.unwrap()),
+        http_get(running.port.unwrap()),
         Some(running.pid.unwrap().to_string())
     );
     let history = node.pacemaker.history(InstanceId(1));
@@ -92,7 +93,7 @@ async fn a_port_that_a_stranger_listens_on_is_passed_over() {
     node.start().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
 
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     assert_eq!(running.port, Some(node.ports.start() + 1));
     drop(squatter);
@@ -106,15 +107,15 @@ async fn an_exhausted_range_is_a_failure_that_ends_when_a_port_is_free() {
     node.start().await;
     let servers: Vec<_> = (1..=3).map(|id| node.server(id)).collect();
     node.pacemaker.assign_instances(servers[..2].to_vec());
-    node.reaches(1, InstanceState::Running).await;
-    node.reaches(2, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
+    node.wait_for_state(2, InstanceState::Running).await;
 
     node.pacemaker.assign_instances(servers.clone());
-    let failed = node.fails(3, FailureCode::NoPort).await;
+    let failed = node.wait_failed(3, FailureCode::NoPort).await;
     assert!(failed.failure.unwrap().message.contains(&first.to_string()));
 
     node.pacemaker.assign_instances(servers[1..].to_vec());
-    node.reaches(3, InstanceState::Running).await;
+    node.wait_for_state(3, InstanceState::Running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,23 +133,23 @@ async fn a_port_is_not_given_to_another_while_its_old_process_lives() {
     *launch_command = format!("sh -c \"trap '' TERM; {launch_command} & wait\"");
     stubborn.stop.grace = Span(500);
     node.pacemaker.assign_instances(vec![stubborn]);
-    let old = node.reaches(1, InstanceState::Running).await;
+    let old = node.wait_for_state(1, InstanceState::Running).await;
 
-    let begin = Instant::now();
+    let started = Instant::now();
     node.pacemaker.assign_instances(vec![node.server(2)]);
-    let new = node.reaches(2, InstanceState::Running).await;
+    let new = node.wait_for_state(2, InstanceState::Running).await;
 
     assert_eq!(new.port, old.port);
-    assert!(begin.elapsed() >= Duration::from_millis(500));
-    assert!(!lives(old.pid.unwrap()));
-    assert_eq!(ask(first), Some(new.pid.unwrap().to_string()));
+    assert!(started.elapsed() >= Duration::from_millis(500));
+    assert!(!is_alive(old.pid.unwrap()));
+    assert_eq!(http_get(first), Some(new.pid.unwrap().to_string()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_package_is_never_laid_out_and_the_old_version_runs_on() {
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
-    let old = node.reaches(1, InstanceState::Running).await;
+    let old = node.wait_for_state(1, InstanceState::Running).await;
     let good = pack(&[("code.txt", "code"), ("more.txt", &"x".repeat(10_000))]);
     let reference = PackageReference {
         digest: Digest::of(&good),
@@ -157,10 +158,10 @@ async fn a_damaged_package_is_never_laid_out_and_the_old_version_runs_on() {
 
     let mut id = 2;
     for step in 0..10 {
-        let place = step * good.len() / 10;
+        let offset = step * good.len() / 10;
         let mut flipped = good.clone();
-        flipped[place] ^= 0x40;
-        let truncated = good[..place].to_vec();
+        flipped[offset] ^= 0x40;
+        let truncated = good[..offset].to_vec();
         let lengthened = [&good[..], b"more"].concat();
         for damaged in [flipped, truncated, lengthened] {
             let mut server = node.server(id);
@@ -171,7 +172,7 @@ async fn a_damaged_package_is_never_laid_out_and_the_old_version_runs_on() {
                 .insert(reference.digest.clone(), damaged.into());
             node.pacemaker
                 .assign_instances(vec![node.server(1), server]);
-            let failed = node.fails(id, FailureCode::PackageDamaged).await;
+            let failed = node.wait_failed(id, FailureCode::PackageDamaged).await;
             let message = failed.failure.unwrap().message;
             assert!(message.contains(reference.digest.as_str()), "{message}");
             assert!(!node.instance_directory(id).join("code").exists());
@@ -179,7 +180,7 @@ async fn a_damaged_package_is_never_laid_out_and_the_old_version_runs_on() {
         }
     }
 
-    assert_eq!(node.reaches(1, InstanceState::Running).await, old);
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, old);
     node.pacemaker
         .memory()
         .packages
@@ -188,7 +189,7 @@ async fn a_damaged_package_is_never_laid_out_and_the_old_version_runs_on() {
     server.package = reference;
     node.pacemaker
         .assign_instances(vec![node.server(1), server]);
-    node.reaches(id, InstanceState::Running).await;
+    node.wait_for_state(id, InstanceState::Running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -201,7 +202,7 @@ async fn a_download_that_breaks_off_goes_on_where_it_was() {
     let digest = server.package.digest.clone();
     node.pacemaker.assign_instances(vec![server]);
 
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
 
     assert_eq!(node.pacemaker.memory().downloads[&digest], 2);
 }
@@ -220,7 +221,7 @@ async fn an_archive_that_leads_out_is_refused() {
     server.package = node.pacemaker.store(builder.into_inner().unwrap());
     node.pacemaker.assign_instances(vec![server]);
 
-    node.fails(1, FailureCode::PackageRefused).await;
+    node.wait_failed(1, FailureCode::PackageRefused).await;
 
     let packages = fs::read_dir(node.data().join("packages")).unwrap();
     assert_eq!(packages.count(), 1, "only the directory of partial ones");
@@ -231,7 +232,7 @@ async fn a_full_disk_is_told_and_what_was_begun_is_removed() {
     require(&[need::ROOT]);
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
-    let old = node.reaches(1, InstanceState::Running).await;
+    let old = node.wait_for_state(1, InstanceState::Running).await;
     // Where the package is unpacked there is room for half of it.
     let partial = node.data().join("packages/partial");
     let _small = SmallDisk::mount(&partial, 256 << 10);
@@ -240,14 +241,14 @@ async fn a_full_disk_is_told_and_what_was_begun_is_removed() {
     node.pacemaker
         .assign_instances(vec![node.server(1), server]);
 
-    let failed = node.fails(2, FailureCode::Disk).await;
+    let failed = node.wait_failed(2, FailureCode::Disk).await;
 
     let message = failed.failure.unwrap().message;
     assert!(message.contains("too full"), "{message}");
     assert_eq!(fs::read_dir(&partial).unwrap().count(), 0);
-    assert_eq!(node.reaches(1, InstanceState::Running).await, old);
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, old);
     node.pacemaker.assign_instances(vec![node.server(1)]);
-    node.is_rid_of(2).await;
+    node.wait_removed(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -258,28 +259,28 @@ async fn packages_that_nothing_needs_are_removed_in_the_end() {
         worker.goal = InstanceGoal::Registered;
         worker.package = node.package(&[("code.txt", &format!("version {id}"))]);
         node.pacemaker.assign_instances(vec![worker]);
-        node.reaches(id, InstanceState::Registered).await;
+        node.wait_for_state(id, InstanceState::Registered).await;
     }
-    let kept = || {
+    let cached = || {
         let packages = fs::read_dir(node.data().join("packages")).unwrap();
         // The needed one, 16 others, and the directory of partial ones.
         let count = packages.count();
         (count == 18).then_some(())
     };
-    eventually("the oldest are gone", kept, String::new).await;
+    eventually("the oldest are gone", cached, String::new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cycles_of_start_and_stop_leak_nothing() {
     const CYCLES: u64 = 1000;
-    const AT_ONCE: u64 = 25;
+    const BATCH_SIZE: u64 = 25;
     let node = Node::started().await;
     let keeper = node.worker(1, "exec sleep 1000");
     node.pacemaker.assign_instances(vec![keeper.clone()]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     let batch = async |from: u64| {
         let mut instances = vec![keeper.clone()];
-        for id in from..from + AT_ONCE {
+        for id in from..from + BATCH_SIZE {
             let mut worker = node.worker(id, "exec sleep 1000");
             worker.standalone_wait = Span(1);
             // Half of them have a port.
@@ -289,19 +290,19 @@ async fn cycles_of_start_and_stop_leak_nothing() {
             instances.push(worker);
         }
         node.pacemaker.assign_instances(instances);
-        for id in from..from + AT_ONCE {
-            node.reaches(id, InstanceState::Running).await;
+        for id in from..from + BATCH_SIZE {
+            node.wait_for_state(id, InstanceState::Running).await;
         }
         node.pacemaker.assign_instances(vec![keeper.clone()]);
-        for id in from..from + AT_ONCE {
-            node.is_rid_of(id).await;
+        for id in from..from + BATCH_SIZE {
+            node.wait_removed(id).await;
         }
     };
     batch(10).await;
     let before = Resources::now();
 
-    for round in 0..CYCLES / AT_ONCE {
-        batch(1000 + round * AT_ONCE).await;
+    for round in 0..CYCLES / BATCH_SIZE {
+        batch(1000 + round * BATCH_SIZE).await;
     }
 
     eventually(
@@ -310,12 +311,12 @@ async fn cycles_of_start_and_stop_leak_nothing() {
         || format!("{before:?} became {:?}", Resources::now()),
     )
     .await;
-    let left: Vec<_> = fs::read_dir(node.data().join("instances"))
+    let remaining: Vec<_> = fs::read_dir(node.data().join("instances"))
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
         .collect();
-    assert_eq!(left, ["1"]);
-    node.reaches(1, InstanceState::Running).await;
+    assert_eq!(remaining, ["1"]);
+    node.wait_for_state(1, InstanceState::Running).await;
 }
 
 /// What this process (which is the heart) and its children hold.
@@ -344,7 +345,7 @@ impl Resources {
             .collect();
         let zombies = children
             .iter()
-            .filter(|pid| !lives(pid.parse().unwrap()))
+            .filter(|pid| !is_alive(pid.parse().unwrap()))
             .count();
         Self {
             descriptors: count("/proc/self/fd"),

@@ -9,18 +9,18 @@ use common::time::Span;
 use heart::process::shim::{ExitRecord, ProcessRecord};
 use rustix::process::{Pid, Signal};
 
-use crate::node::{Node, eventually, lives};
+use crate::node::{Node, eventually, is_alive};
 
 /// A node whose heart is a process of its own and fences, with an exclusive instance 1 and an
 /// ordinary one 2 that run.
-async fn fenced(ttl: Span) -> (Node, InstanceReport, InstanceReport) {
+async fn fenced_node(ttl: Span) -> (Node, InstanceReport, InstanceReport) {
     let mut node = Node::new().await;
     (node.fence_exclusive, node.node_ttl) = (true, ttl);
     node.start_process(None);
     node.pacemaker
         .assign_instances(vec![exclusive(&node, 1), node.server(2)]);
-    let first = node.reaches(1, InstanceState::Running).await;
-    let second = node.reaches(2, InstanceState::Running).await;
+    let first = node.wait_for_state(1, InstanceState::Running).await;
+    let second = node.wait_for_state(2, InstanceState::Running).await;
     (node, first, second)
 }
 
@@ -32,16 +32,16 @@ fn exclusive(node: &Node, id: u64) -> AssignedInstance {
 
 async fn ends(running: &InstanceReport) {
     let pid = running.pid.unwrap();
-    let ended = || (!lives(pid)).then_some(());
+    let ended = || (!is_alive(pid)).then_some(());
     eventually("its end", ended, || format!("{running:?}")).await;
 }
 
 /// Waits until the heart has been given so many more assignments, all of which it has judged by
 /// then but the last.
-async fn asks_again(node: &Node, times: usize) {
+async fn wait_for_polls(node: &Node, times: usize) {
     let before = node.pacemaker.memory().assignments;
-    let asked = || (node.pacemaker.memory().assignments >= before + times).then_some(());
-    eventually("the heart asks again", asked, String::new).await;
+    let polled = || (node.pacemaker.memory().assignments >= before + times).then_some(());
+    eventually("the heart asks again", polled, String::new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,7 +53,7 @@ async fn an_older_term_is_refused_by_the_next_heart_too() {
         assignment.term = 5;
         assignment.instances = vec![server.clone()];
     });
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
     // A new leader that changes nothing has been heard too.
     node.pacemaker.assign(|assignment| {
         assignment.term = 7;
@@ -61,11 +61,11 @@ async fn an_older_term_is_refused_by_the_next_heart_too() {
     });
     node.kill();
     node.start_process(None);
-    let heard = || {
-        let stored = node.kept_assignment()?;
+    let received = || {
+        let stored = node.stored_assignment()?;
         stored.contains("\"term\":7").then_some(())
     };
-    eventually("the term is on disk", heard, String::new).await;
+    eventually("the term is on disk", received, String::new).await;
     node.kill();
 
     node.pacemaker.assign(|assignment| {
@@ -73,11 +73,14 @@ async fn an_older_term_is_refused_by_the_next_heart_too() {
         assignment.instances = Vec::new();
     });
     node.start_process(None);
-    asks_again(&node, 3).await;
-    assert_eq!(node.reaches(1, InstanceState::Running).await, running);
+    wait_for_polls(&node, 3).await;
+    assert_eq!(
+        node.wait_for_state(1, InstanceState::Running).await,
+        running
+    );
 
     node.pacemaker.assign(|assignment| assignment.term = 7);
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,25 +91,28 @@ async fn another_clusters_assignment_is_refused_whatever_its_generation() {
         assignment.cluster = "ours".to_owned();
         assignment.instances = vec![server.clone()];
     });
-    let running = node.reaches(1, InstanceState::Running).await;
-    let told = || (node.pacemaker.memory().cluster == "ours").then_some(());
-    eventually("the report says whose the node is", told, String::new).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
+    let reported = || (node.pacemaker.memory().cluster == "ours").then_some(());
+    eventually("the report says whose the node is", reported, String::new).await;
 
     node.pacemaker.assign(|assignment| {
         assignment.cluster = "theirs".to_owned();
         assignment.instances = Vec::new();
     });
-    asks_again(&node, 3).await;
-    assert_eq!(node.reaches(1, InstanceState::Running).await, running);
+    wait_for_polls(&node, 3).await;
+    assert_eq!(
+        node.wait_for_state(1, InstanceState::Running).await,
+        running
+    );
 
     node.pacemaker
         .assign(|assignment| assignment.cluster = "ours".to_owned());
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_dead() {
-    let (mut node, first, second) = fenced(Span::seconds(1)).await;
+    let (mut node, first, second) = fenced_node(Span::seconds(1)).await;
 
     node.kill();
     ends(&first).await;
@@ -115,7 +121,7 @@ async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_dead() {
     let record = || ExitRecord::read(&run).unwrap();
     let record = eventually("the record", record, String::new).await;
     assert!(record.cut_off && record.stop_requested, "{record:?}");
-    assert!(lives(second.pid.unwrap()), "only the exclusive one ends");
+    assert!(is_alive(second.pid.unwrap()), "only the exclusive one ends");
 
     node.start_process(None);
     let again = || {
@@ -124,16 +130,16 @@ async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_dead() {
     };
     let again = eventually("it runs again", again, String::new).await;
     assert_eq!(again.restarts, 0, "it did not crash");
-    assert_eq!(node.reaches(2, InstanceState::Running).await, second);
+    assert_eq!(node.wait_for_state(2, InstanceState::Running).await, second);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_stopped() {
-    let (node, first, second) = fenced(Span::seconds(1)).await;
+    let (node, first, second) = fenced_node(Span::seconds(1)).await;
 
     node.signal(Signal::STOP);
     ends(&first).await;
-    assert!(lives(second.pid.unwrap()));
+    assert!(is_alive(second.pid.unwrap()));
     node.signal(Signal::CONT);
 
     let again = || {
@@ -160,13 +166,13 @@ async fn an_exclusive_instance_that_ignores_the_stop_is_killed_long_before_its_g
     stubborn.exclusive = true;
     stubborn.stop.grace = Span::seconds(600);
     node.pacemaker.assign_instances(vec![stubborn]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
-    let begun = Instant::now();
+    let started = Instant::now();
     node.kill();
     ends(&running).await;
 
-    assert!(begun.elapsed() < Duration::from_secs(30));
+    assert!(started.elapsed() < Duration::from_secs(30));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,7 +184,7 @@ async fn an_exclusive_instance_of_a_machine_that_was_paused_is_killed_at_once_wh
     stubborn.exclusive = true;
     stubborn.stop.grace = Span::seconds(600);
     node.pacemaker.assign_instances(vec![stubborn]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
     let run = node.instance_directory(1).join("run");
     let shim = ProcessRecord::read(&run).unwrap().unwrap().shim.pid;
 
@@ -187,9 +193,9 @@ async fn an_exclusive_instance_of_a_machine_that_was_paused_is_killed_at_once_wh
         signal(pid, Signal::STOP);
     }
     node.signal(Signal::STOP);
-    let mut pause = tokio::time::interval(Duration::from_millis(3000));
-    pause.tick().await;
-    pause.tick().await;
+    let mut ticker = tokio::time::interval(Duration::from_millis(3000));
+    ticker.tick().await;
+    ticker.tick().await;
     let log = node.instance_directory(1).join("log");
     let before = heart::process::shim::log::length(&log).unwrap();
     // The shim comes last, because it kills the application at once.
@@ -210,7 +216,7 @@ fn signal(pid: u32, signal: Signal) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pacemaker_that_has_no_leader_keeps_no_exclusive_instance_running() {
-    let (node, first, second) = fenced(Span::seconds(1)).await;
+    let (node, first, second) = fenced_node(Span::seconds(1)).await;
 
     // Its watches are answered all the time.
     node.pacemaker.memory().is_leaderless = true;
@@ -219,8 +225,8 @@ async fn a_pacemaker_that_has_no_leader_keeps_no_exclusive_instance_running() {
     let worker = node.worker(3, "exec sleep 1000");
     node.pacemaker
         .assign(|assignment| assignment.instances.push(worker));
-    let given = || (node.pacemaker.memory().assignments > before).then_some(());
-    eventually("an assignment is given", given, String::new).await;
+    let assigned = || (node.pacemaker.memory().assignments > before).then_some(());
+    eventually("an assignment is given", assigned, String::new).await;
     let directory = node.instance_directory(3).join("run/process.json");
     let runs = || directory.exists().then_some(());
     eventually("what is not exclusive runs", runs, String::new).await;
@@ -233,13 +239,13 @@ async fn a_pacemaker_that_has_no_leader_keeps_no_exclusive_instance_running() {
         (found.state == InstanceState::Running && found.pid != first.pid).then_some(found)
     };
     eventually("it runs again", again, String::new).await;
-    assert_eq!(node.reaches(2, InstanceState::Running).await, second);
+    assert_eq!(node.wait_for_state(2, InstanceState::Running).await, second);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ttl_is_what_the_cluster_says() {
     // By what it was told, this heart would let exclusive instances run for ten minutes.
-    let (mut node, first, second) = fenced(Span::seconds(600)).await;
+    let (mut node, first, second) = fenced_node(Span::seconds(600)).await;
     let generation = node
         .pacemaker
         .assign(|assignment| assignment.node_ttl = Span::seconds(1));
@@ -252,32 +258,32 @@ async fn the_ttl_is_what_the_cluster_says() {
     node.pacemaker.memory().reports = 0;
     let reported = || (node.pacemaker.memory().reports > 2).then_some(());
     eventually("reports", reported, String::new).await;
-    assert_eq!(node.reaches(2, InstanceState::Running).await, second);
+    assert_eq!(node.wait_for_state(2, InstanceState::Running).await, second);
 
-    node.pacemaker.go_away();
+    node.pacemaker.stop();
     ends(&first).await;
 
-    assert!(lives(second.pid.unwrap()));
+    assert!(is_alive(second.pid.unwrap()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pause_shorter_than_the_ttl_harms_nothing() {
-    let (node, first, second) = fenced(Span::seconds(20)).await;
+    let (node, first, second) = fenced_node(Span::seconds(20)).await;
     let reports = || node.pacemaker.memory().reports;
 
     for _ in 0..3 {
         let before = reports();
         node.signal(Signal::STOP);
-        let mut pause = tokio::time::interval(Duration::from_millis(700));
-        pause.tick().await;
-        pause.tick().await;
+        let mut ticker = tokio::time::interval(Duration::from_millis(700));
+        ticker.tick().await;
+        ticker.tick().await;
         node.signal(Signal::CONT);
         let reported = || (reports() > before + 1).then_some(());
         eventually("reports", reported, String::new).await;
     }
 
-    assert_eq!(node.reaches(1, InstanceState::Running).await, first);
-    assert_eq!(node.reaches(2, InstanceState::Running).await, second);
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, first);
+    assert_eq!(node.wait_for_state(2, InstanceState::Running).await, second);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -285,35 +291,35 @@ async fn an_exclusive_instance_of_the_only_node_outlives_its_heart() {
     let mut node = Node::new().await;
     node.start_process(None);
     node.pacemaker.assign_instances(vec![exclusive(&node, 1)]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     node.kill();
-    let mut pause = tokio::time::interval(Duration::from_millis(2500));
-    pause.tick().await;
-    pause.tick().await;
+    let mut ticker = tokio::time::interval(Duration::from_millis(2500));
+    ticker.tick().await;
+    ticker.tick().await;
 
-    assert!(lives(running.pid.unwrap()));
+    assert!(is_alive(running.pid.unwrap()));
     assert!(!node.data().join("lease").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_costs_a_shim_no_memory_worth_mentioning() {
-    let (node, first, second) = fenced(Span::seconds(1)).await;
+    let (node, first, second) = fenced_node(Span::seconds(1)).await;
     // Several leases long: the shim has woken up and looked.
     let before = node.pacemaker.memory().reports;
     let reported = || (node.pacemaker.memory().reports > before + 10).then_some(());
     eventually("reports", reported, String::new).await;
 
-    let own = |running: &InstanceReport| {
+    let shim_memory = |running: &InstanceReport| {
         let run = node.instance_directory(running.id.0).join("run");
         let shim = ProcessRecord::read(&run).unwrap().unwrap().shim.pid;
         private_kibibytes(shim)
     };
-    let (with, without) = (own(&first), own(&second));
+    let (with_fence, without_fence) = (shim_memory(&first), shim_memory(&second));
 
     assert!(
-        with <= without + 64,
-        "{with} KiB with a lease, {without} KiB without"
+        with_fence <= without_fence + 64,
+        "{with_fence} KiB with a lease, {without_fence} KiB without"
     );
 }
 
@@ -332,8 +338,8 @@ async fn a_node_that_was_removed_stops_what_it_runs_and_never_starts_it_again() 
     node.start_process(None);
     node.pacemaker
         .assign_instances(vec![node.server(1), node.server(2)]);
-    let first = node.reaches(1, InstanceState::Running).await;
-    let second = node.reaches(2, InstanceState::Running).await;
+    let first = node.wait_for_state(1, InstanceState::Running).await;
+    let second = node.wait_for_state(2, InstanceState::Running).await;
 
     node.pacemaker.remove_node(true);
 
@@ -344,16 +350,16 @@ async fn a_node_that_was_removed_stops_what_it_runs_and_never_starts_it_again() 
         let is_gone = || (!directory.exists()).then_some(());
         eventually("nothing of it is left", is_gone, String::new).await;
     }
-    let stored = node.kept_assignment().unwrap();
+    let stored = node.stored_assignment().unwrap();
     assert!(stored.contains("\"instances\":[]"), "{stored}");
     // Neither does the next heart begin with it.
     node.kill();
-    let before = node.pacemaker.memory().removals_said;
+    let before = node.pacemaker.memory().removals_sent;
     node.start_process(None);
-    let is_up = || (node.pacemaker.memory().removals_said > before).then_some(());
+    let is_up = || (node.pacemaker.memory().removals_sent > before).then_some(());
     eventually("the next heart asks", is_up, String::new).await;
-    node.is_rid_of(1).await;
-    node.is_rid_of(2).await;
+    node.wait_removed(1).await;
+    node.wait_removed(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -361,17 +367,20 @@ async fn one_answer_that_the_node_was_removed_ends_nothing() {
     let mut node = Node::new().await;
     node.start_process(None);
     node.pacemaker.assign_instances(vec![node.server(1)]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     node.pacemaker.remove_node(true);
-    let said = || (node.pacemaker.memory().removals_said >= 2).then_some(());
-    eventually("it is said", said, String::new).await;
+    let output = || (node.pacemaker.memory().removals_sent >= 2).then_some(());
+    eventually("it is said", output, String::new).await;
     node.pacemaker.remove_node(false);
-    asks_again(&node, 1).await;
+    wait_for_polls(&node, 1).await;
 
     // Longer than a removal that is said again and again is doubted.
     let since = Instant::now();
-    let is_over = || (since.elapsed() > Duration::from_secs(4)).then_some(());
-    eventually("some time has passed", is_over, String::new).await;
-    assert_eq!(node.reaches(1, InstanceState::Running).await, running);
+    let is_done = || (since.elapsed() > Duration::from_secs(4)).then_some(());
+    eventually("some time has passed", is_done, String::new).await;
+    assert_eq!(
+        node.wait_for_state(1, InstanceState::Running).await,
+        running
+    );
 }

@@ -11,24 +11,24 @@ use common::secret::Hidden;
 use common::time::Span;
 use serde_json::Value;
 
-use crate::node::{Node, TOKEN, ask, eventually, lives, script};
+use crate::node::{Node, TOKEN, eventually, http_get, is_alive, script};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_assigned_instance_runs_and_an_unassigned_one_leaves_nothing() {
     let node = Node::started().await;
 
     node.pacemaker.assign_instances(vec![node.server(1)]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     let (port, pid) = (running.port.unwrap(), running.pid.unwrap());
     assert!(node.ports.contains(&port));
-    assert_eq!(ask(port), Some(pid.to_string()));
+    assert_eq!(http_get(port), Some(pid.to_string()));
 
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 
-    assert!(!lives(pid));
-    assert_eq!(ask(port), None);
+    assert!(!is_alive(pid));
+    assert_eq!(http_get(port), None);
     let history = node.pacemaker.history(InstanceId(1));
     assert!(
         history
@@ -48,19 +48,19 @@ async fn a_registered_instance_waits_on_disk_and_starts_on_its_old_port_again() 
     let mut instance = node.server(1);
     instance.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![instance.clone()]);
-    let registered = node.reaches(1, InstanceState::Registered).await;
+    let registered = node.wait_for_state(1, InstanceState::Registered).await;
     assert_eq!(registered.port, None);
     assert!(node.instance_directory(1).join("code/code.txt").is_file());
 
     instance.goal = InstanceGoal::Running;
     node.pacemaker.assign_instances(vec![instance.clone()]);
-    let first = node.reaches(1, InstanceState::Running).await;
+    let first = node.wait_for_state(1, InstanceState::Running).await;
     instance.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![instance.clone()]);
-    node.reaches(1, InstanceState::Stopped).await;
+    node.wait_for_state(1, InstanceState::Stopped).await;
     instance.goal = InstanceGoal::Running;
     node.pacemaker.assign_instances(vec![instance.clone()]);
-    let second = node.reaches(1, InstanceState::Running).await;
+    let second = node.wait_for_state(1, InstanceState::Running).await;
 
     assert_eq!(first.port, second.port);
     assert_ne!(first.pid, second.pid);
@@ -72,11 +72,11 @@ async fn a_second_instance_of_a_package_costs_no_second_download() {
     let node = Node::started().await;
     node.pacemaker
         .assign_instances(vec![node.server(1), node.server(2)]);
-    node.reaches(1, InstanceState::Running).await;
-    node.reaches(2, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
+    node.wait_for_state(2, InstanceState::Running).await;
     node.pacemaker
         .assign_instances(vec![node.server(1), node.server(2), node.server(3)]);
-    node.reaches(3, InstanceState::Running).await;
+    node.wait_for_state(3, InstanceState::Running).await;
 
     let digest = node.server(1).package.digest;
     assert_eq!(node.pacemaker.memory().downloads[&digest], 1);
@@ -98,7 +98,7 @@ async fn a_process_sees_what_the_manifest_promises() {
     )]
     .into();
     node.pacemaker.assign_instances(vec![worker]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
 
     let text = fs::read_to_string(node.instance_directory(1).join("code/env.txt")).unwrap();
     let value = |name: &str| {
@@ -125,7 +125,7 @@ async fn startup_commands_run_before_each_ordered_start_and_not_after_a_crash() 
     let mut server = node.server(1);
     server.startup = vec![script(&["echo $PM_PORT >> ../started", "sleep 0.1 &"])];
     node.pacemaker.assign_instances(vec![server.clone()]);
-    let first = node.reaches(1, InstanceState::Running).await;
+    let first = node.wait_for_state(1, InstanceState::Running).await;
     let started = || {
         let text = fs::read_to_string(node.instance_directory(1).join("started")).unwrap();
         text.lines().map(ToOwned::to_owned).collect::<Vec<_>>()
@@ -142,10 +142,10 @@ async fn startup_commands_run_before_each_ordered_start_and_not_after_a_crash() 
 
     server.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![server.clone()]);
-    node.reaches(1, InstanceState::Stopped).await;
+    node.wait_for_state(1, InstanceState::Stopped).await;
     server.goal = InstanceGoal::Running;
     node.pacemaker.assign_instances(vec![server]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     assert_eq!(started().len(), 2);
 }
 
@@ -156,7 +156,7 @@ async fn a_failing_startup_command_says_why_and_never_starts_the_process() {
     server.startup = vec![script(&["echo first", "ls /absent/file", "echo never"])];
     node.pacemaker.assign_instances(vec![server]);
 
-    let failed = node.fails(1, FailureCode::StartupFailed).await;
+    let failed = node.wait_failed(1, FailureCode::StartupFailed).await;
 
     let failure = failed.failure.unwrap();
     assert_eq!(failed.pid, None);
@@ -169,7 +169,7 @@ async fn a_failing_startup_command_says_why_and_never_starts_the_process() {
     assert!(!failure.output_tail.contains("never"));
 
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,9 +183,9 @@ async fn startup_commands_that_are_no_longer_wanted_are_killed() {
     let pid: u32 = eventually("the script runs", pid, String::new).await;
 
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 
-    assert!(!lives(pid));
+    assert!(!is_alive(pid));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,7 +197,7 @@ async fn a_program_that_does_not_exist_is_a_launch_failure() {
     };
     node.pacemaker.assign_instances(vec![server]);
 
-    let failed = node.fails(1, FailureCode::LaunchFailed).await;
+    let failed = node.wait_failed(1, FailureCode::LaunchFailed).await;
 
     let message = failed.failure.unwrap().message;
     assert!(message.contains("/absent/program"), "{message}");
@@ -210,7 +210,7 @@ async fn a_process_that_exits_at_once_fails_with_its_last_words() {
     server.standalone = false;
     node.pacemaker.assign_instances(vec![server]);
 
-    let failed = node.fails(1, FailureCode::Exited).await;
+    let failed = node.wait_failed(1, FailureCode::Exited).await;
 
     let failure = failed.failure.unwrap();
     let message = &failure.message;
@@ -229,12 +229,12 @@ async fn a_process_that_never_listens_is_stopped() {
     server.start_timeout = Span(300);
     node.pacemaker.assign_instances(vec![server]);
 
-    let failed = node.fails(1, FailureCode::NotListening).await;
+    let failed = node.wait_failed(1, FailureCode::NotListening).await;
 
     let failure = failed.failure.unwrap();
     assert!(failure.message.contains("300ms"), "{failure:?}");
     let pid: u32 = failure.output_tail.trim().parse().unwrap();
-    eventually("its end", || (!lives(pid)).then_some(()), String::new).await;
+    eventually("its end", || (!is_alive(pid)).then_some(()), String::new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -251,7 +251,7 @@ async fn an_instance_runs_only_once_its_health_path_answers() {
     server.start_timeout = Span(300);
     node.pacemaker.assign_instances(vec![server.clone()]);
 
-    let failed = node.fails(1, FailureCode::Unhealthy).await;
+    let failed = node.wait_failed(1, FailureCode::Unhealthy).await;
     let message = failed.failure.unwrap().message;
     assert!(
         message.contains("/up answered with status 503"),
@@ -259,7 +259,7 @@ async fn an_instance_runs_only_once_its_health_path_answers() {
     );
 
     fs::write(node.instance_directory(1).join("code/healthy"), "").unwrap();
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -270,8 +270,8 @@ async fn a_standalone_process_must_live_for_a_while() {
     let survivor = node.worker(2, "exec sleep 1000");
     node.pacemaker.assign_instances(vec![worker, survivor]);
 
-    let failed = node.fails(1, FailureCode::Exited).await;
-    let running = node.reaches(2, InstanceState::Running).await;
+    let failed = node.wait_failed(1, FailureCode::Exited).await;
+    let running = node.wait_for_state(2, InstanceState::Running).await;
 
     let message = failed.failure.unwrap().message;
     assert!(
@@ -287,12 +287,12 @@ async fn a_process_that_ignores_the_stop_signal_is_killed_after_the_grace() {
     let mut worker = node.worker(1, "trap '' TERM; (trap '' TERM; sleep 1000) & sleep 1000");
     worker.stop.grace = Span(200);
     node.pacemaker.assign_instances(vec![worker]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 
-    assert!(!lives(running.pid.unwrap()));
+    assert!(!is_alive(running.pid.unwrap()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -303,11 +303,11 @@ async fn the_manifests_stop_signal_is_sent() {
     let mut worker = node.worker(1, script);
     worker.stop.signal = StopSignal::Hup;
     node.pacemaker.assign_instances(vec![worker.clone()]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
 
     worker.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![worker]);
-    node.reaches(1, InstanceState::Stopped).await;
+    node.wait_for_state(1, InstanceState::Stopped).await;
 
     let signal = fs::read_to_string(node.instance_directory(1).join("signal"));
     assert_eq!(signal.unwrap(), "hangup\n");
@@ -324,7 +324,7 @@ async fn a_static_site_is_served_by_the_platform_itself() {
     };
     node.pacemaker.assign_instances(vec![site]);
 
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     let url = format!("http://127.0.0.1:{}/", running.port.unwrap());
     let body = reqwest::get(url).await.unwrap().text().await.unwrap();
@@ -337,7 +337,7 @@ async fn output_is_read_from_the_node_by_who_may() {
     let mut worker = node.worker(1, "echo one; echo two; exec sleep 1000");
     worker.startup = vec![script(&["echo zero"])];
     node.pacemaker.assign_instances(vec![worker]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let base = format!(
         "http://{}/v1/heart/instances",
@@ -382,7 +382,7 @@ async fn output_is_read_from_the_node_by_who_may() {
 async fn metrics_count_instances_by_state() {
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
 
     let text = (node.running().metrics)(Names::Hidden);
 

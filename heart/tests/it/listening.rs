@@ -9,10 +9,10 @@ use common::instance::{FailureCode, InstanceState};
 use common::time::Span;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::node::{Node, ask, eventually, instance, lives, program};
+use crate::node::{Node, eventually, http_get, instance, is_alive, program};
 
 /// A server of one connection at a time, which ends when one comes without a request.
-const IMPATIENT: &str = r#"
+const FRAGILE_SERVER: &str = r#"
 import os, socket
 server = socket.create_server(("0.0.0.0", int(os.environ["PORT"])))
 while True:
@@ -52,14 +52,14 @@ fn server_at(node: &Node, id: u64, addresses: &str) -> AssignedInstance {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_no_request_gets_to_fails_soon_and_hears_what_to_bind() {
     let node = Node::started().await;
-    let begin = Instant::now();
+    let started = Instant::now();
     node.pacemaker
         .assign_instances(vec![server_at(&node, 1, "::1")]);
 
-    let failed = node.fails(1, FailureCode::NotListening).await;
+    let failed = node.wait_failed(1, FailureCode::NotListening).await;
 
     // Long before the start timeout.
-    assert!(begin.elapsed() < Duration::from_secs(60));
+    assert!(started.elapsed() < Duration::from_secs(60));
     let port = failed.port.unwrap();
     let message = failed.failure.unwrap().message;
     for part in [
@@ -70,7 +70,7 @@ async fn a_server_that_no_request_gets_to_fails_soon_and_hears_what_to_bind() {
         assert!(message.contains(&part), "{part} is missing in {message}");
     }
     let pid = failed.pid.unwrap();
-    eventually("its end", || (!lives(pid)).then_some(()), String::new).await;
+    eventually("its end", || (!is_alive(pid)).then_some(()), String::new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,8 +81,8 @@ async fn one_right_address_is_enough() {
         server_at(&node, 2, "::"),
     ]);
 
-    node.reaches(1, InstanceState::Running).await;
-    node.reaches(2, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
+    node.wait_for_state(2, InstanceState::Running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,12 +96,12 @@ async fn a_restart_after_a_crash_must_listen_in_the_right_place_too() {
     let package = node.package(&[("start.sh", &script)]);
     node.pacemaker
         .assign_instances(vec![instance(1, package, "sh start.sh")]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     let pid = Pid::from_raw(i32::try_from(running.pid.unwrap()).unwrap()).unwrap();
     kill_process(pid, Signal::KILL).unwrap();
 
-    node.fails(1, FailureCode::NotListening).await;
+    node.wait_failed(1, FailureCode::NotListening).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,7 +111,7 @@ async fn what_an_earlier_heart_let_pass_is_not_failed_later() {
     node.start().await;
     node.pacemaker
         .assign_instances(vec![server_at(&node, 1, "::1")]);
-    let before = node.reaches(1, InstanceState::Running).await;
+    let before = node.wait_for_state(1, InstanceState::Running).await;
 
     node.stop().await;
     node.instance_address = "127.0.0.1".parse().unwrap();
@@ -120,40 +120,40 @@ async fn what_an_earlier_heart_let_pass_is_not_failed_later() {
     let reported = || (node.pacemaker.memory().reports > reports + 5).then_some(());
     eventually("the next heart reports", reported, String::new).await;
 
-    assert_eq!(node.reaches(1, InstanceState::Running).await, before);
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_listens_only_at_the_former_address_of_the_machine_is_restarted() {
     let node = Node::started().await;
-    let anywhere = server_at(&node, 1, "0.0.0.0");
-    let former = server_at(&node, 2, "127.0.0.1");
-    node.pacemaker.assign_instances(vec![anywhere, former]);
-    let before = node.reaches(1, InstanceState::Running).await;
-    node.reaches(2, InstanceState::Running).await;
+    let wildcard = server_at(&node, 1, "0.0.0.0");
+    let loopback = server_at(&node, 2, "127.0.0.1");
+    node.pacemaker.assign_instances(vec![wildcard, loopback]);
+    let before = node.wait_for_state(1, InstanceState::Running).await;
+    node.wait_for_state(2, InstanceState::Running).await;
 
     let address = &node.running().instance_address;
     address.send_replace("127.0.0.2".parse().unwrap());
 
-    let failed = node.fails(2, FailureCode::NotListening).await;
+    let failed = node.wait_failed(2, FailureCode::NotListening).await;
     let message = failed.failure.unwrap().message;
     assert!(
         message.contains("requests arrive at 127.0.0.2"),
         "{message}"
     );
-    assert_eq!(node.reaches(1, InstanceState::Running).await, before);
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_start_check_makes_no_connection_of_its_own() {
     let node = Node::started().await;
-    let package = node.package(&[("server.py", IMPATIENT)]);
+    let package = node.package(&[("server.py", FRAGILE_SERVER)]);
     node.pacemaker
         .assign_instances(vec![instance(1, package, "python3 server.py")]);
 
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
-    assert_eq!(ask(running.port.unwrap()).as_deref(), Some("patient"));
+    assert_eq!(http_get(running.port.unwrap()).as_deref(), Some("patient"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,8 +175,8 @@ async fn the_health_path_is_asked_as_a_proxy_asks() {
     nameless.start_timeout = Span::seconds(2);
     node.pacemaker.assign_instances(vec![server, nameless]);
 
-    node.reaches(1, InstanceState::Running).await;
-    let failed = node.fails(2, FailureCode::Unhealthy).await;
+    node.wait_for_state(1, InstanceState::Running).await;
+    let failed = node.wait_failed(2, FailureCode::Unhealthy).await;
 
     let message = failed.failure.unwrap().message;
     assert!(message.contains("status 400"), "{message}");

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use crate::pacemaker::{NODE, Pacemaker};
 
 /// How long a level may take to be reached, on a machine that does much else.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The token that may read logs.
 pub(crate) const TOKEN: &str = "log reader";
@@ -99,7 +99,7 @@ impl Node {
     }
 
     /// The assignment that the next heart would begin with, as it is on disk.
-    pub(crate) fn kept_assignment(&self) -> Option<String> {
+    pub(crate) fn stored_assignment(&self) -> Option<String> {
         let names = ["assignment.new.json", "assignment.json"];
         let mut texts = names.into_iter().map(|name| self.data().join(name));
         texts.find_map(|path| {
@@ -136,7 +136,7 @@ impl Node {
 
     /// Starts the heart in a process of its own.
     pub(crate) fn start_process(&mut self, crash_at: Option<CrashPoint>) {
-        let told = json!({
+        let options = json!({
             "node": NODE,
             "data_dir": self.data(),
             "shim_program": program("shim"),
@@ -147,7 +147,7 @@ impl Node {
             "crash_at": crash_at.map(|point| format!("{point:?}")),
         });
         let file = self.directory.path().join("told.json");
-        fs::write(&file, told.to_string()).unwrap();
+        fs::write(&file, options.to_string()).unwrap();
         let child = Command::new(program("fixture"))
             .arg("heart")
             .arg(file)
@@ -175,7 +175,7 @@ impl Node {
     }
 
     /// True once the heart's process has ended by itself.
-    pub(crate) fn has_died(&mut self) -> bool {
+    pub(crate) fn has_exited(&mut self) -> bool {
         match &mut self.heart {
             Some(Heart::Process(child)) => child.try_wait().unwrap().is_some(),
             _ => true,
@@ -204,7 +204,7 @@ impl Node {
     }
 
     /// Waits until an instance is in a state, and says what the report said.
-    pub(crate) async fn reaches(&self, id: u64, state: InstanceState) -> InstanceReport {
+    pub(crate) async fn wait_for_state(&self, id: u64, state: InstanceState) -> InstanceReport {
         let what = || {
             let found = self.pacemaker.instance(InstanceId(id))?;
             (found.state == state).then_some(found)
@@ -216,7 +216,7 @@ impl Node {
     }
 
     /// Waits until an instance has failed for this reason.
-    pub(crate) async fn fails(&self, id: u64, code: FailureCode) -> InstanceReport {
+    pub(crate) async fn wait_failed(&self, id: u64, code: FailureCode) -> InstanceReport {
         let what = || {
             self.pacemaker
                 .history(InstanceId(id))
@@ -235,7 +235,7 @@ impl Node {
     }
 
     /// Waits until an instance is no longer reported and nothing of it is on disk.
-    pub(crate) async fn is_rid_of(&self, id: u64) {
+    pub(crate) async fn wait_removed(&self, id: u64) {
         let what = || {
             let is_reported = self.pacemaker.instance(InstanceId(id)).is_some();
             (!is_reported && !self.instance_directory(id).exists()).then_some(())
@@ -257,7 +257,7 @@ impl Drop for Node {
             Some(Heart::Here(running, shutdown)) => {
                 // It would start again what is killed below; other threads carry its tasks.
                 shutdown.cancel();
-                let deadline = Instant::now() + PATIENCE;
+                let deadline = Instant::now() + TIMEOUT;
                 while !running.finished.is_finished() && Instant::now() < deadline {
                     std::thread::yield_now();
                 }
@@ -285,19 +285,19 @@ impl Drop for Node {
 pub(crate) async fn eventually<T>(
     name: &str,
     mut what: impl FnMut() -> Option<T>,
-    otherwise: impl Fn() -> String,
+    diagnose: impl Fn() -> String,
 ) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    let mut looks = tokio::time::interval(Duration::from_millis(2));
+    let deadline = Instant::now() + TIMEOUT;
+    let mut ticker = tokio::time::interval(Duration::from_millis(2));
     loop {
-        looks.tick().await;
+        ticker.tick().await;
         if let Some(found) = what() {
             return found;
         }
         assert!(
             Instant::now() < deadline,
             "not in time: {name}: {}",
-            otherwise()
+            diagnose()
         );
     }
 }
@@ -330,7 +330,7 @@ pub(crate) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
         fs::write(path, content).unwrap();
     }
     let out = directory.path().join("package");
-    let contents = package::Contents::of_source(&root).unwrap();
+    let contents = package::Contents::from_source(&root).unwrap();
     contents.pack(&out, &|_| {}).unwrap();
     fs::read(out).unwrap()
 }
@@ -402,7 +402,7 @@ pub(crate) fn script(commands: &[&str]) -> ShellScript {
 }
 
 /// The body of `GET /` on a port of this machine; `None` when nobody answers.
-pub(crate) fn ask(port: u16) -> Option<String> {
+pub(crate) fn http_get(port: u16) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream
         .write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -413,7 +413,7 @@ pub(crate) fn ask(port: u16) -> Option<String> {
 }
 
 /// True while a process with this id exists and is no zombie.
-pub(crate) fn lives(pid: u32) -> bool {
+pub(crate) fn is_alive(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
         !stat
             .rsplit_once(')')

@@ -62,13 +62,13 @@ pub(crate) struct Memory {
     /// Reports so far.
     pub(crate) reports: usize,
     /// When the newest report came.
-    pub(crate) heard: Option<Instant>,
+    pub(crate) last_contact: Option<Instant>,
     /// The longest time between two reports.
     pub(crate) longest_gap: Duration,
     /// Assignments given so far.
     pub(crate) assignments: usize,
     /// How often it was said that the node was removed.
-    pub(crate) removals_said: usize,
+    pub(crate) removals_sent: usize,
     /// Every state of every instance, in the order in which they were reported.
     pub(crate) history: BTreeMap<InstanceId, Vec<InstanceReport>>,
     /// Output of builds.
@@ -111,7 +111,7 @@ impl Pacemaker {
     }
 
     /// Another pacemaker of the same cluster, with an address and troubles of its own.
-    pub(crate) async fn another(&self) -> Self {
+    pub(crate) async fn start_peer(&self) -> Self {
         let listener = TcpListener::bind(testing::reserved_address())
             .await
             .unwrap();
@@ -131,7 +131,7 @@ impl Pacemaker {
     }
 
     /// Answers what has been asked meanwhile.
-    pub(crate) fn go_on(&self) {
+    pub(crate) fn resume(&self) {
         self.hanging.send_replace(false);
     }
 
@@ -144,12 +144,12 @@ impl Pacemaker {
     }
 
     /// Stops answering, and breaks every connection.
-    pub(crate) fn go_away(&self) {
+    pub(crate) fn stop(&self) {
         self.serving.lock().unwrap().cancel();
     }
 
     /// Answers again, at the same address.
-    pub(crate) async fn come_back(&self) {
+    pub(crate) async fn restart(&self) {
         *self.serving.lock().unwrap() = CancellationToken::new();
         let listener = loop {
             let socket = TcpSocket::new_v4().unwrap();
@@ -224,7 +224,7 @@ impl Pacemaker {
     fn serve(&self, listener: TcpListener) {
         let router = Router::new()
             .route(nodes::ASSIGNMENT.path, get(watch_assignment))
-            .route(nodes::REPORT.path, post(take_report))
+            .route(nodes::REPORT.path, post(receive_report))
             .route(
                 packages::DOWNLOAD.path,
                 get(download).head(look_up).put(upload),
@@ -301,7 +301,7 @@ async fn watch_assignment(
 }
 
 fn removal(shared: &Shared) -> Response {
-    shared.memory.lock().unwrap().removals_said += 1;
+    shared.memory.lock().unwrap().removals_sent += 1;
     let problem = serde_json::json!({
         "type": "about:blank",
         "title": "The node was removed from the cluster.",
@@ -312,7 +312,7 @@ fn removal(shared: &Shared) -> Response {
     (StatusCode::FORBIDDEN, axum::Json(problem)).into_response()
 }
 
-async fn take_report(
+async fn receive_report(
     State(shared): State<Arc<Shared>>,
     axum::Json(report): axum::Json<Report>,
 ) -> StatusCode {
@@ -333,9 +333,11 @@ async fn take_report(
     memory.cluster = report.cluster;
     memory.reports += 1;
     let now = Instant::now();
-    let gap = memory.heard.map_or(Duration::ZERO, |heard| now - heard);
+    let gap = memory
+        .last_contact
+        .map_or(Duration::ZERO, |last_contact| now - last_contact);
     memory.longest_gap = memory.longest_gap.max(gap);
-    memory.heard = Some(now);
+    memory.last_contact = Some(now);
     StatusCode::NO_CONTENT
 }
 

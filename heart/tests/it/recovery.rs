@@ -10,7 +10,7 @@ use heart::process::shim::{ExitRecord, ProcessRecord};
 use heart::{CrashPoint, crash_point};
 use rustix::process::{Pid, Signal};
 
-use crate::node::{Node, ask, eventually, lives, script};
+use crate::node::{Node, eventually, http_get, is_alive, script};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_heart_finds_its_processes_again() {
@@ -23,14 +23,14 @@ async fn a_killed_heart_finds_its_processes_again() {
     node.pacemaker.assign_instances(instances);
     let mut before = Vec::new();
     for id in 1..=4 {
-        before.push(node.reaches(id, InstanceState::Running).await);
+        before.push(node.wait_for_state(id, InstanceState::Running).await);
     }
 
     node.kill();
     for running in &before {
-        assert!(lives(running.pid.unwrap()));
+        assert!(is_alive(running.pid.unwrap()));
     }
-    assert!(ask(before[0].port.unwrap()).is_some());
+    assert!(http_get(before[0].port.unwrap()).is_some());
     node.pacemaker.memory().history.clear();
     node.pacemaker.memory().report = HeartReport::default();
     node.start_process(None);
@@ -39,7 +39,9 @@ async fn a_killed_heart_finds_its_processes_again() {
     let adopted = || (node.pacemaker.memory().report.incarnation != 0).then_some(());
     eventually("a report", adopted, String::new).await;
     for running in &before {
-        let again = node.reaches(running.id.0, InstanceState::Running).await;
+        let again = node
+            .wait_for_state(running.id.0, InstanceState::Running)
+            .await;
         assert_eq!(again, *running);
         // Not for a moment did it look otherwise, or routers would have been told.
         assert_eq!(node.pacemaker.history(running.id), [again]);
@@ -48,8 +50,8 @@ async fn a_killed_heart_finds_its_processes_again() {
 
     node.pacemaker.assign_instances(Vec::new());
     for running in &before {
-        node.is_rid_of(running.id.0).await;
-        assert!(!lives(running.pid.unwrap()));
+        node.wait_removed(running.id.0).await;
+        assert!(!is_alive(running.pid.unwrap()));
     }
 }
 
@@ -59,35 +61,35 @@ async fn a_heart_without_any_pacemaker_goes_on_with_what_it_knows() {
     node.start_process(None);
     node.pacemaker
         .assign_instances(vec![node.server(1), node.server(2)]);
-    let first = node.reaches(1, InstanceState::Running).await;
-    let second = node.reaches(2, InstanceState::Running).await;
+    let first = node.wait_for_state(1, InstanceState::Running).await;
+    let second = node.wait_for_state(2, InstanceState::Running).await;
 
-    node.pacemaker.go_away();
+    node.pacemaker.stop();
     node.kill();
     kill(first.pid.unwrap());
     eventually(
         "its end",
-        || (!lives(first.pid.unwrap())).then_some(()),
+        || (!is_alive(first.pid.unwrap())).then_some(()),
         String::new,
     )
     .await;
     node.start_process(None);
 
     let port = first.port.unwrap();
-    let answer = eventually("it serves again", || ask(port), String::new).await;
+    let answer = eventually("it serves again", || http_get(port), String::new).await;
     assert_ne!(answer, first.pid.unwrap().to_string());
-    assert!(lives(second.pid.unwrap()));
+    assert!(is_alive(second.pid.unwrap()));
 
     // It is restarted in place too, again and again.
     kill(answer.parse().unwrap());
     eventually(
         "another process",
-        || ask(port).filter(|other| *other != answer),
+        || http_get(port).filter(|other| *other != answer),
         String::new,
     )
     .await;
 
-    node.pacemaker.come_back().await;
+    node.pacemaker.restart().await;
     let counted = || {
         let found = node.pacemaker.instance(InstanceId(1))?;
         (found.state == InstanceState::Running && found.restarts >= 1).then_some(())
@@ -104,7 +106,7 @@ async fn what_ended_while_no_heart_watched_is_told_and_started_again() {
         "echo alive; while [ ! -e ../end ]; do sleep 0.01; done; exit 3",
     );
     node.pacemaker.assign_instances(vec![worker]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     node.kill();
     fs::write(node.instance_directory(1).join("end"), "").unwrap();
@@ -128,26 +130,26 @@ async fn a_stranger_with_the_pid_is_neither_adopted_nor_signalled() {
     node.start_process(None);
     node.pacemaker
         .assign_instances(vec![node.worker(1, "exec sleep 1000")]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
     node.kill();
     let run = node.instance_directory(1).join("run");
     let record = ProcessRecord::read(&run).unwrap().unwrap();
     kill(record.shim.pid);
     eventually(
         "its end",
-        || (!lives(running.pid.unwrap())).then_some(()),
+        || (!is_alive(running.pid.unwrap())).then_some(()),
         String::new,
     )
     .await;
 
     // Somebody else has both numbers today.
-    let mut stranger = std::process::Command::new("sleep")
+    let mut unrelated = std::process::Command::new("sleep")
         .arg("1000")
         .spawn()
         .unwrap();
     let mut reused = record;
-    reused.shim.pid = stranger.id();
-    reused.application.pid = stranger.id();
+    reused.shim.pid = unrelated.id();
+    reused.application.pid = unrelated.id();
     let text = serde_json::to_vec(&reused).unwrap();
     fs::write(run.join("process.json"), text).unwrap();
     node.start_process(None);
@@ -158,27 +160,27 @@ async fn a_stranger_with_the_pid_is_neither_adopted_nor_signalled() {
     };
     let again = eventually("a process of its own", again, String::new).await;
     assert_eq!(again.restarts, 0, "it did not crash");
-    assert_ne!(again.pid, Some(stranger.id()));
-    assert!(stranger.try_wait().unwrap().is_none());
+    assert_ne!(again.pid, Some(unrelated.id()));
+    assert!(unrelated.try_wait().unwrap().is_none());
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(1).await;
-    assert!(stranger.try_wait().unwrap().is_none());
+    node.wait_removed(1).await;
+    assert!(unrelated.try_wait().unwrap().is_none());
 
-    stranger.kill().unwrap();
-    stranger.wait().unwrap();
+    unrelated.kill().unwrap();
+    unrelated.wait().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_heart_that_dies_at_any_step_ends_with_exactly_one_process() {
     for point in crash_point::ALL {
-        let is_of_the_end = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
+        let is_teardown = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
         let mut node = Node::new().await;
         let mut server = node.server(1);
         server.startup = vec![script(&["echo startup"])];
-        if is_of_the_end {
+        if is_teardown {
             node.start_process(None);
             node.pacemaker.assign_instances(vec![server.clone()]);
-            node.reaches(1, InstanceState::Running).await;
+            node.wait_for_state(1, InstanceState::Running).await;
             node.kill();
             node.pacemaker.assign_instances(Vec::new());
         } else {
@@ -187,29 +189,29 @@ async fn a_heart_that_dies_at_any_step_ends_with_exactly_one_process() {
 
         node.start_process(Some(point));
         let name = format!("the crash at {point:?}");
-        while !node.has_died() {
+        while !node.has_exited() {
             tokio::task::yield_now().await;
         }
         node.pacemaker.memory().report = HeartReport::default();
         node.start_process(None);
 
-        if is_of_the_end {
-            let rid = || {
+        if is_teardown {
+            let removed = || {
                 let has_reported = node.pacemaker.memory().report.incarnation != 0;
                 let is_gone = !node.instance_directory(1).exists();
                 (has_reported && is_gone).then_some(())
             };
-            eventually(&name, rid, String::new).await;
-            node.is_rid_of(1).await;
+            eventually(&name, removed, String::new).await;
+            node.wait_removed(1).await;
         } else {
-            let running = node.reaches(1, InstanceState::Running).await;
+            let running = node.wait_for_state(1, InstanceState::Running).await;
             assert_eq!(
                 processes_in(&node.instance_directory(1).join("code")),
                 [running.pid.unwrap()],
                 "{name}"
             );
             assert_eq!(
-                ask(running.port.unwrap()),
+                http_get(running.port.unwrap()),
                 Some(running.pid.unwrap().to_string())
             );
             assert!(!node.instance_directory(1).join("code.partial").exists());
@@ -226,10 +228,10 @@ async fn a_heart_without_assignment_keeps_its_processes_until_it_hears_one() {
     let command = "exec sleep 1000";
     let workers = [node.worker(1, command), node.worker(2, command)];
     node.pacemaker.assign_instances(workers.to_vec());
-    let first = node.reaches(1, InstanceState::Running).await;
-    let second = node.reaches(2, InstanceState::Running).await;
+    let first = node.wait_for_state(1, InstanceState::Running).await;
+    let second = node.wait_for_state(2, InstanceState::Running).await;
     node.stop().await;
-    node.pacemaker.go_away();
+    node.pacemaker.stop();
     for name in ["assignment.json", "assignment.new.json"] {
         fs::write(node.data().join(name), "broken").unwrap();
     }
@@ -239,12 +241,12 @@ async fn a_heart_without_assignment_keeps_its_processes_until_it_hears_one() {
 
     node.start().await;
     for running in [&first, &second] {
-        assert!(lives(running.pid.unwrap()));
+        assert!(is_alive(running.pid.unwrap()));
     }
-    node.pacemaker.come_back().await;
+    node.pacemaker.restart().await;
 
-    assert_eq!(node.reaches(1, InstanceState::Running).await, first);
-    assert_eq!(node.reaches(2, InstanceState::Running).await, second);
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, first);
+    assert_eq!(node.wait_for_state(2, InstanceState::Running).await, second);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -259,7 +261,7 @@ async fn an_assignment_that_the_disk_did_not_take_is_stored_later() {
     }
     node.pacemaker
         .assign_instances(vec![node.worker(1, "exec sleep 1000")]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
 
     // It is sealed, and longer with an instance.
     let path = node.data().join("assignment.json");
@@ -303,23 +305,23 @@ async fn a_process_that_the_journal_does_not_know_is_ended() {
     let mut node = Node::started().await;
     node.pacemaker
         .assign_instances(vec![node.worker(1, "exec sleep 1000")]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
     node.stop().await;
-    assert!(lives(running.pid.unwrap()));
+    assert!(is_alive(running.pid.unwrap()));
     fs::remove_file(node.data().join("journal.redb")).unwrap();
     node.pacemaker.assign_instances(Vec::new());
 
     node.start().await;
 
-    assert!(!lives(running.pid.unwrap()));
-    node.is_rid_of(1).await;
+    assert!(!is_alive(running.pid.unwrap()));
+    node.wait_removed(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_assignment_is_not_obeyed() {
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     // A leader that was replaced long ago speaks up with a high generation.
     node.pacemaker.assign(|assignment| {
@@ -330,10 +332,13 @@ async fn an_old_assignment_is_not_obeyed() {
         assignment.term = 1;
         assignment.instances = vec![node.server(1), node.server(2)];
     });
-    node.reaches(2, InstanceState::Running).await;
+    node.wait_for_state(2, InstanceState::Running).await;
 
     assert_eq!(node.pacemaker.memory().report.assignment, generation);
-    assert_eq!(node.reaches(1, InstanceState::Running).await, running);
+    assert_eq!(
+        node.wait_for_state(1, InstanceState::Running).await,
+        running
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -355,15 +360,15 @@ async fn an_exclusive_instance_is_stopped_when_the_node_is_cut_off() {
     exclusive.stop.grace = Span::seconds(30);
     node.pacemaker
         .assign_instances(vec![exclusive, node.worker(2, "exec sleep 1000")]);
-    let exclusive = node.reaches(1, InstanceState::Running).await;
-    let other = node.reaches(2, InstanceState::Running).await;
+    let exclusive = node.wait_for_state(1, InstanceState::Running).await;
+    let other = node.wait_for_state(2, InstanceState::Running).await;
 
-    node.pacemaker.go_away();
+    node.pacemaker.stop();
     let pid = exclusive.pid.unwrap();
-    eventually("its end", || (!lives(pid)).then_some(()), String::new).await;
-    assert!(lives(other.pid.unwrap()));
+    eventually("its end", || (!is_alive(pid)).then_some(()), String::new).await;
+    assert!(is_alive(other.pid.unwrap()));
 
-    node.pacemaker.come_back().await;
+    node.pacemaker.restart().await;
     let again = || {
         let found = node.pacemaker.instance(InstanceId(1))?;
         (found.state == InstanceState::Running && found.pid != exclusive.pid).then_some(found)
@@ -380,21 +385,24 @@ async fn a_lone_node_never_stops_its_exclusive_instances() {
     let mut exclusive = node.worker(1, "exec sleep 1000");
     exclusive.exclusive = true;
     node.pacemaker.assign_instances(vec![exclusive]);
-    let running = node.reaches(1, InstanceState::Running).await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
-    node.pacemaker.go_away();
+    node.pacemaker.stop();
     // Three times the TTL of one second.
-    let begin = std::time::Instant::now();
+    let started = std::time::Instant::now();
     eventually(
         "time",
-        || (begin.elapsed().as_secs() >= 3).then_some(()),
+        || (started.elapsed().as_secs() >= 3).then_some(()),
         String::new,
     )
     .await;
 
-    assert!(lives(running.pid.unwrap()));
-    node.pacemaker.come_back().await;
-    assert_eq!(node.reaches(1, InstanceState::Running).await, running);
+    assert!(is_alive(running.pid.unwrap()));
+    node.pacemaker.restart().await;
+    assert_eq!(
+        node.wait_for_state(1, InstanceState::Running).await,
+        running
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -405,15 +413,15 @@ async fn an_instance_that_was_being_stopped_stays_stopped() {
     let mut worker = node.worker(1, script);
     worker.stop.grace = Span(500);
     node.pacemaker.assign_instances(vec![worker.clone()]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     worker.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![worker]);
-    node.reaches(1, InstanceState::Stopping).await;
+    node.wait_for_state(1, InstanceState::Stopping).await;
 
     node.kill();
     node.start_process(None);
 
-    let stopped = node.reaches(1, InstanceState::Stopped).await;
+    let stopped = node.wait_for_state(1, InstanceState::Stopped).await;
     assert_eq!((stopped.failure, stopped.restarts), (None, 0));
 }
 
@@ -438,8 +446,8 @@ async fn moved_data_directory_is_used_only_in_its_new_place() {
     let mut node = Node::started().await;
     let workers = [1, 2].map(|id| node.worker(id, "echo started; exec sleep 1000"));
     node.pacemaker.assign_instances(workers.to_vec());
-    let stopped = node.reaches(1, InstanceState::Running).await;
-    let left_running = node.reaches(2, InstanceState::Running).await;
+    let stopped = node.wait_for_state(1, InstanceState::Running).await;
+    let left_running = node.wait_for_state(2, InstanceState::Running).await;
     node.stop().await;
     let run = node.instance_directory(1).join("run");
     let shim = ProcessRecord::read(&run).unwrap().unwrap().shim;

@@ -40,8 +40,8 @@ async fn python_is_of_the_version_that_was_asked_for() {
             "python -c 'import sys; print(sys.executable)' > executable",
         ];
         let (log, package) = build(&node, number, &runtime, &commands).await;
-        let said = format!("Python {version}.");
-        assert_eq!(log.matches(&said).count(), 2, "{log}");
+        let output = format!("Python {version}.");
+        assert_eq!(log.matches(&output).count(), 2, "{log}");
         let has_pip = log.contains(&format!("(python {version})"));
         assert!(has_pip || log.contains("No module named pip"), "{log}");
 
@@ -54,13 +54,13 @@ async fn python_is_of_the_version_that_was_asked_for() {
         worker.runtime = runtime;
         worker.startup = vec![script(&["python --version > startup"])];
         node.pacemaker.assign_instances(vec![worker]);
-        node.reaches(number, InstanceState::Running).await;
+        node.wait_for_state(number, InstanceState::Running).await;
 
         let read = |name: &str| {
             let path = node.instance_directory(number).join("code").join(name);
             fs::read_to_string(path).unwrap_or_default()
         };
-        assert!(read("startup").starts_with(&said));
+        assert!(read("startup").starts_with(&output));
         let is_written = || Some(read("version")).filter(|text| !text.is_empty());
         let running = eventually("the program runs", is_written, String::new).await;
         assert!(running.starts_with(&format!("{version}.")), "{running}");

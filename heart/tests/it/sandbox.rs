@@ -15,7 +15,7 @@ use common::instance::InstanceState;
 use heart::{CrashPoint, crash_point};
 use testing::{Need, need};
 
-use crate::node::{Node, eventually, lives, script};
+use crate::node::{Node, eventually, is_alive, script};
 
 /// In the victim's files and variables. The one who looks for it has it in two parts.
 const SECRET: (&str, &str) = ("the-victims", "-own-secret");
@@ -61,9 +61,9 @@ fn output(node: &Node, id: u64) -> String {
     )
 }
 
-async fn says(node: &Node, id: u64, words: &str) {
-    let said = || output(node, id).contains(words).then_some(());
-    eventually(words, said, || output(node, id)).await;
+async fn wait_for_output(node: &Node, id: u64, text: &str) {
+    let printed = || output(node, id).contains(text).then_some(());
+    eventually(text, printed, || output(node, id)).await;
 }
 
 /// The isolation that a node reports.
@@ -99,8 +99,8 @@ async fn who_looks_for_other_applications_finds_nothing() {
     let mut victim = inputs(&node, 6, 1, hides);
     victim.env = [("SECRET".to_owned(), secret)].into();
     node.pacemaker.assign_instances(vec![victim.clone()]);
-    says(&node, 1, "hidden").await;
-    let running = node.reaches(1, InstanceState::Running).await;
+    wait_for_output(&node, 1, "hidden").await;
+    let running = node.wait_for_state(1, InstanceState::Running).await;
 
     let mut spy = inputs(&node, 7, 2, SPY);
     spy.env = [
@@ -113,7 +113,7 @@ async fn who_looks_for_other_applications_finds_nothing() {
     .into();
     node.pacemaker.assign_instances(vec![victim, spy]);
 
-    says(&node, 2, "has looked").await;
+    wait_for_output(&node, 2, "has looked").await;
     // Without root, the one user also owns the sandbox's private `/dev`.
     let expected = if isolation.has_users {
         "has looked\n"
@@ -162,21 +162,24 @@ async fn who_takes_more_than_allowed_is_stopped_and_told_so() {
         instances.push(instance);
     }
     node.pacemaker.assign_instances(instances);
-    let good = node.reaches(1, InstanceState::Running).await;
+    let good = node.wait_for_state(1, InstanceState::Running).await;
 
-    for (id, (_, words)) in (2..).zip(&greedy) {
+    for (id, (_, text)) in (2..).zip(&greedy) {
         let history = || node.pacemaker.history(InstanceId(id));
-        let is_told = |report: InstanceReport| {
+        let is_reported = |report: InstanceReport| {
             report
                 .failure
-                .is_some_and(|failure| failure.message.contains(words))
+                .is_some_and(|failure| failure.message.contains(text))
         };
-        let told = || history().into_iter().any(is_told).then_some(());
-        eventually(words, told, || format!("{:?}", history())).await;
+        let reported = || history().into_iter().any(is_reported).then_some(());
+        eventually(text, reported, || format!("{:?}", history())).await;
     }
 
-    assert!(lives(good.pid.unwrap()));
-    assert_eq!(node.reaches(1, InstanceState::Running).await.pid, good.pid);
+    assert!(is_alive(good.pid.unwrap()));
+    assert_eq!(
+        node.wait_for_state(1, InstanceState::Running).await.pid,
+        good.pid
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,8 +191,8 @@ async fn who_writes_faster_than_anybody_measures_meets_a_quota() {
     let unlimited = inputs(&node, 7, 2, fills);
     node.pacemaker.assign_instances(vec![instance, unlimited]);
 
-    says(&node, 1, "Disk quota exceeded").await;
-    says(&node, 2, "100000000").await;
+    wait_for_output(&node, 1, "Disk quota exceeded").await;
+    wait_for_output(&node, 2, "100000000").await;
 
     let written = || output(&node, 1).lines().find_map(|line| line.parse().ok());
     let written: u64 = eventually("all is written", written, || output(&node, 1)).await;
@@ -205,17 +208,17 @@ async fn instances_share_their_package_and_keep_what_they_change() {
     node.pacemaker.assign_instances(instances.to_vec());
 
     for id in [1, 2] {
-        says(&node, id, &format!("code{id}\n")).await;
-        let said = output(&node, id);
-        assert!(said.starts_with("/app /app\ncode\n"), "{said}");
+        wait_for_output(&node, id, &format!("code{id}\n")).await;
+        let text = output(&node, id);
+        assert!(text.starts_with("/app /app\ncode\n"), "{text}");
         let trees = |id| fs::canonicalize(node.instance_directory(id).join("tree")).ok();
         if isolation.files == Files::Layered {
             assert!(trees(id).is_some() && trees(1) == trees(id));
         }
     }
     node.pacemaker.assign_instances(Vec::new());
-    node.is_rid_of(1).await;
-    node.is_rid_of(2).await;
+    node.wait_removed(1).await;
+    node.wait_removed(2).await;
     let trees = || {
         // There never were any where instances have copies.
         let mut trees = fs::read_dir(node.data().join("trees"))
@@ -234,11 +237,11 @@ async fn stop_ends_with_the_last_process_and_not_with_its_grace() {
     let mut instance = inputs(&node, 6, 1, command);
     instance.stop.grace = common::time::Span::seconds(3600);
     node.pacemaker.assign_instances(vec![instance]);
-    says(&node, 1, "begun").await;
+    wait_for_output(&node, 1, "begun").await;
 
     node.pacemaker.assign_instances(Vec::new());
 
-    node.is_rid_of(1).await;
+    node.wait_removed(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,7 +252,7 @@ async fn directories_of_an_application_outlive_its_versions() {
         let mut instance = inputs(&node, 6, id, command);
         instance.directories = vec!["uploads".to_owned()];
         node.pacemaker.assign_instances(vec![instance]);
-        says(&node, id, "written").await;
+        wait_for_output(&node, id, "written").await;
     }
 
     assert_eq!(output(&node, 2), "kept\nwritten\n");
@@ -257,12 +260,12 @@ async fn directories_of_an_application_outlive_its_versions() {
         assignment.instances.clear();
         assignment.deleted_applications = vec![ApplicationId(6)];
     });
-    let gone = || (!node.data().join("data/6").exists()).then_some(());
-    eventually("its files are gone", gone, String::new).await;
+    let removed = || (!node.data().join("data/6").exists()).then_some(());
+    eventually("its files are gone", removed, String::new).await;
 }
 
 /// Every process that has the sandbox of an instance around it.
-fn residents(directory: &Path) -> BTreeSet<u32> {
+fn sandbox_pids(directory: &Path) -> BTreeSet<u32> {
     let temporary = std::env::temp_dir();
     let needle = directory.strip_prefix(temporary).unwrap().to_str().unwrap();
     let processes = fs::read_dir("/proc").unwrap().flatten();
@@ -276,10 +279,10 @@ fn residents(directory: &Path) -> BTreeSet<u32> {
 }
 
 /// The control groups of a heart's runs.
-fn groups(place: &Path, heart: &str) -> usize {
-    let entries = fs::read_dir(place).into_iter().flatten().flatten();
+fn groups(path: &Path, heart: &str) -> usize {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    let is_own = place.ends_with(Path::new("paasmaker").join(heart));
+    let is_own = path.ends_with(Path::new("paasmaker").join(heart));
     directories
         .map(|entry| usize::from(is_own) + groups(&entry.path(), heart))
         .sum()
@@ -289,14 +292,14 @@ fn groups(place: &Path, heart: &str) -> usize {
 async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step() {
     drop(sandboxed_node().await);
     for point in crash_point::ALL {
-        let is_of_the_end = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
+        let is_teardown = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
         let mut node = Node::new().await;
         let mut worker = inputs(&node, 6, 1, "exec sleep 1000");
         worker.startup = vec![script(&["echo startup"])];
-        if is_of_the_end {
+        if is_teardown {
             node.start_process(None);
             node.pacemaker.assign_instances(vec![worker.clone()]);
-            node.reaches(1, InstanceState::Running).await;
+            node.wait_for_state(1, InstanceState::Running).await;
             node.kill();
             node.pacemaker.assign_instances(Vec::new());
         } else {
@@ -304,17 +307,17 @@ async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step
         }
 
         node.start_process(Some(point));
-        while !node.has_died() {
+        while !node.has_exited() {
             tokio::task::yield_now().await;
         }
         node.pacemaker.memory().report = HeartReport::default();
         node.start_process(None);
         isolation(&node).await;
         let directory = node.instance_directory(1);
-        if !is_of_the_end {
-            let running = node.reaches(1, InstanceState::Running).await;
+        if !is_teardown {
+            let running = node.wait_for_state(1, InstanceState::Running).await;
             assert_eq!(
-                residents(&directory),
+                sandbox_pids(&directory),
                 BTreeSet::from([running.pid.unwrap()]),
                 "{point:?}"
             );
@@ -329,25 +332,25 @@ async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step
             };
             let again = eventually("it runs again", again, String::new).await;
             assert_eq!(
-                residents(&directory),
+                sandbox_pids(&directory),
                 BTreeSet::from([again.pid.unwrap()]),
                 "{point:?}"
             );
         }
 
         node.pacemaker.assign_instances(Vec::new());
-        node.is_rid_of(1).await;
+        node.wait_removed(1).await;
         let heart = fs::metadata(node.data()).unwrap();
         let heart = format!("{}-{}", heart.dev(), heart.ino());
-        let left = || {
+        let leftovers = || {
             (
-                residents(&directory).len(),
+                sandbox_pids(&directory).len(),
                 groups(Path::new("/sys/fs/cgroup"), &heart),
             )
         };
-        let clean = || (left() == (0, 0)).then_some(());
+        let clean = || (leftovers() == (0, 0)).then_some(());
         eventually(&format!("after {point:?} nothing is left"), clean, || {
-            format!("{:?}", left())
+            format!("{:?}", leftovers())
         })
         .await;
         node.kill();

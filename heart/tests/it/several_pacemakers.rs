@@ -6,17 +6,17 @@ use common::assignment::InstanceReport;
 use common::instance::InstanceState;
 use common::time::Span;
 
-use crate::node::{Node, eventually, lives};
+use crate::node::{Node, eventually, is_alive};
 
 /// The node's TTL unless told otherwise.
 const TTL: Span = Span::seconds(3);
 
 /// Three pacemakers and a heart with an exclusive instance 1 and an ordinary one 2 that run.
-async fn three() -> (Node, [InstanceReport; 2]) {
+async fn start_cluster() -> (Node, [InstanceReport; 2]) {
     let mut node = Node::new().await;
     (node.fence_exclusive, node.node_ttl) = (true, TTL);
     for _ in 0..2 {
-        let another = node.pacemaker.another().await;
+        let another = node.pacemaker.start_peer().await;
         node.others.push(another);
     }
     node.start().await;
@@ -24,30 +24,31 @@ async fn three() -> (Node, [InstanceReport; 2]) {
     exclusive.exclusive = true;
     node.pacemaker
         .assign_instances(vec![exclusive, node.server(2)]);
-    let first = node.reaches(1, InstanceState::Running).await;
-    let second = node.reaches(2, InstanceState::Running).await;
+    let first = node.wait_for_state(1, InstanceState::Running).await;
+    let second = node.wait_for_state(2, InstanceState::Running).await;
     (node, [first, second])
 }
 
 /// Waits for so many more reports.
-async fn reports_go_on(node: &Node, times: usize) {
+async fn wait_for_reports(node: &Node, times: usize) {
     let before = node.pacemaker.memory().reports;
     let reported = || (node.pacemaker.memory().reports >= before + times).then_some(());
     eventually("reports go on", reported, String::new).await;
 }
 
 /// What runs, ran on; a change gets through; nobody would have called the node down.
-async fn nothing_was_harmed(node: &Node, running: &[InstanceReport], fresh: u64) {
-    let begun = Instant::now();
+async fn assert_unaffected(node: &Node, running: &[InstanceReport], fresh: u64) {
+    let started = Instant::now();
     let server = node.server(fresh);
     node.pacemaker
         .assign(|assignment| assignment.instances.push(server));
-    node.reaches(fresh, InstanceState::Running).await;
+    node.wait_for_state(fresh, InstanceState::Running).await;
     // A watch waits for half a minute, and longer for one that hangs.
-    assert!(begun.elapsed() < Duration::from_secs(15));
+    assert!(started.elapsed() < Duration::from_secs(15));
     for running in running {
         assert_eq!(
-            node.reaches(running.id.0, InstanceState::Running).await,
+            node.wait_for_state(running.id.0, InstanceState::Running)
+                .await,
             *running
         );
     }
@@ -57,41 +58,44 @@ async fn nothing_was_harmed(node: &Node, running: &[InstanceReport], fresh: u64)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pacemaker_that_dies_is_passed_over() {
-    let (node, running) = three().await;
+    let (node, running) = start_cluster().await;
 
-    node.pacemaker.go_away();
-    reports_go_on(&node, 4).await;
-    nothing_was_harmed(&node, &running, 3).await;
+    node.pacemaker.stop();
+    wait_for_reports(&node, 4).await;
+    assert_unaffected(&node, &running, 3).await;
 
-    node.pacemaker.come_back().await;
-    node.others[0].go_away();
-    reports_go_on(&node, 4).await;
-    nothing_was_harmed(&node, &running, 4).await;
+    node.pacemaker.restart().await;
+    node.others[0].stop();
+    wait_for_reports(&node, 4).await;
+    assert_unaffected(&node, &running, 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pacemaker_that_hangs_costs_no_more_than_a_second() {
-    let (node, running) = three().await;
+    let (node, running) = start_cluster().await;
 
     node.pacemaker.hang();
-    reports_go_on(&node, 4).await;
-    nothing_was_harmed(&node, &running, 3).await;
+    wait_for_reports(&node, 4).await;
+    assert_unaffected(&node, &running, 3).await;
 
-    node.pacemaker.go_on();
+    node.pacemaker.resume();
     node.others[0].hang();
-    reports_go_on(&node, 4).await;
-    nothing_was_harmed(&node, &running, 4).await;
+    wait_for_reports(&node, 4).await;
+    assert_unaffected(&node, &running, 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_gets_to_the_last_pacemaker_when_all_others_hang() {
-    let (node, [_, ordinary]) = three().await;
+    let (node, [_, ordinary]) = start_cluster().await;
 
     node.pacemaker.hang();
     node.others[0].hang();
-    reports_go_on(&node, 4).await;
+    wait_for_reports(&node, 4).await;
 
-    assert_eq!(node.reaches(2, InstanceState::Running).await, ordinary);
+    assert_eq!(
+        node.wait_for_state(2, InstanceState::Running).await,
+        ordinary
+    );
     assert!(node.pacemaker.memory().longest_gap < 2 * TTL.duration());
 }
 
@@ -104,23 +108,23 @@ async fn when_all_pacemakers_return_nothing_moves() {
     node.pacemaker.assign_instances(instances);
     let mut running = Vec::new();
     for id in 1..=4 {
-        running.push(node.reaches(id, InstanceState::Running).await);
+        running.push(node.wait_for_state(id, InstanceState::Running).await);
     }
 
     // Away, and the heart is killed and begins again, twice.
-    node.pacemaker.go_away();
+    node.pacemaker.stop();
     for _ in 0..2 {
         node.kill();
         node.start_process(None);
-        let adopted = || node.kept_assignment().map(drop);
+        let adopted = || node.stored_assignment().map(drop);
         eventually("the assignment is kept", adopted, String::new).await;
     }
     node.pacemaker.memory().history.clear();
-    node.pacemaker.come_back().await;
-    reports_go_on(&node, 4).await;
+    node.pacemaker.restart().await;
+    wait_for_reports(&node, 4).await;
 
     for running in &running {
-        assert!(lives(running.pid.unwrap()));
+        assert!(is_alive(running.pid.unwrap()));
         assert_eq!(
             node.pacemaker.history(running.id),
             std::slice::from_ref(running),

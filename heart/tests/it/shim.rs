@@ -8,14 +8,14 @@ use common::id::InstanceId;
 use common::time::Span;
 use heart::machine::processes::ProcessIdentity;
 use heart::process::shim::{
-    Ending, ExitRecord, LogLimits, ProcessRecord, Spawner, Started, call_off, kill_tree,
+    Ending, ExitRecord, LogLimits, ProcessRecord, Spawner, Started, cancel, kill_tree,
     kill_tree_of, log, request_stop,
 };
 use testing::{SmallDisk, need, require};
 
 use world::{
-    Run, Stranger, descendants, descriptors, eventually, kill, server_of_this_process,
-    write_escape_artists,
+    Bystander, Run, descendants, descriptors, eventually, kill, server_of_this_process,
+    write_escape_scripts,
 };
 
 pub(crate) use world::shim_program;
@@ -158,28 +158,28 @@ fn what_cannot_be_executed_is_recorded() {
 
 #[test]
 fn a_stop_gives_grace_and_then_kills() {
-    let polite = Run::new();
-    polite.start(
-        &polite.shell("trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.02; done"),
+    let graceful = Run::new();
+    graceful.start(
+        &graceful.shell("trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.02; done"),
     );
-    polite.wait_output("up");
+    graceful.wait_output("up");
     let stubborn = Run::new();
     let mut specification = stubborn.shell("trap '' TERM; echo up; while :; do sleep 0.02; done");
     specification.grace = Span(300);
     stubborn.start(&specification);
     stubborn.wait_output("up");
 
-    polite.stop();
-    let begin = Instant::now();
+    graceful.stop();
+    let started = Instant::now();
     stubborn.stop();
 
-    let record = polite.wait_exit();
+    let record = graceful.wait_exit();
     assert_eq!(record.ending, Ending::Exited { code: 7 });
     assert!(record.stop_requested);
-    assert!(polite.output().ends_with("bye\n"));
+    assert!(graceful.output().ends_with("bye\n"));
     let record = stubborn.wait_exit();
     assert_eq!(record.ending, Ending::Signalled { signal: 9 });
-    assert!(begin.elapsed() >= Duration::from_millis(300));
+    assert!(started.elapsed() >= Duration::from_millis(300));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn children_of_a_script_get_the_grace_too() {
 #[test]
 fn nothing_escapes_a_stop() {
     let run = Run::new();
-    write_escape_artists(&run.directory());
+    write_escape_scripts(&run.directory());
     let mut specification = run.shell("./escape; exec sleep 1000");
     specification.grace = Span(100);
     run.start(&specification);
@@ -217,7 +217,7 @@ fn nothing_escapes_a_stop() {
 #[test]
 fn nothing_outlives_the_main_process() {
     let run = Run::new();
-    write_escape_artists(&run.directory());
+    write_escape_scripts(&run.directory());
     run.start(&run.shell("./escape; exit 3"));
 
     let record = run.wait_exit();
@@ -237,7 +237,7 @@ fn what_a_killed_shim_leaves_is_killed_and_strangers_are_not() {
     run.wait_output("up");
     let record = run.process();
     eventually("all have begun", || run.leftovers().len() >= 4);
-    let mut stranger = Stranger::new();
+    let mut bystander = Bystander::new();
 
     kill(record.shim.pid);
     eventually("the main process dies with its shim", || {
@@ -247,10 +247,10 @@ fn what_a_killed_shim_leaves_is_killed_and_strangers_are_not() {
     kill_tree(&run.records(), INSTANCE).unwrap();
 
     assert_eq!(run.leftovers(), Vec::<String>::new());
-    assert!(stranger.lives());
+    assert!(bystander.is_alive());
     assert!(kill_tree(&run.records(), InstanceId(1)).is_err());
     kill_tree(&run.records(), INSTANCE).unwrap();
-    assert!(stranger.lives());
+    assert!(bystander.is_alive());
 }
 
 #[test]
@@ -278,23 +278,23 @@ fn a_run_that_is_called_off_leaves_nothing() {
     run.wait_output("up");
     let shim = run.process().shim;
 
-    call_off(&run.records(), INSTANCE).unwrap();
+    cancel(&run.records(), INSTANCE).unwrap();
 
     assert_eq!(run.leftovers(), Vec::<String>::new());
     assert!(!run.records().join("specification.json").exists());
     eventually("the shim has ended", || !shim.is_alive());
     // Without the specification, the record says whom to kill.
-    call_off(&run.records(), INSTANCE).unwrap();
+    cancel(&run.records(), INSTANCE).unwrap();
 }
 
 #[test]
 fn a_shim_whose_specification_is_gone_when_it_leaves_its_record_ends_its_run() {
     let run = Run::new();
-    let order = run.shell("exec sleep 1002").write(&run.records()).unwrap();
+    let request = run.shell("exec sleep 1002").write(&run.records()).unwrap();
     // Keeps the record from being written.
     let obstacle = run.records().join("process.json.tmp");
     fs::create_dir(&obstacle).unwrap();
-    run.spawner.spawn(&order).unwrap();
+    run.spawner.spawn(&request).unwrap();
     assert_ne!(run.leftovers(), Vec::<String>::new());
 
     fs::remove_file(run.records().join("specification.json")).unwrap();
@@ -307,8 +307,8 @@ fn a_shim_whose_specification_is_gone_when_it_leaves_its_record_ends_its_run() {
 
 #[test]
 fn a_reused_pid_is_neither_adopted_nor_signalled() {
-    let mut stranger = Stranger::new();
-    let mut identity = ProcessIdentity::of(stranger.child.id()).unwrap();
+    let mut bystander = Bystander::new();
+    let mut identity = ProcessIdentity::of(bystander.child.id()).unwrap();
     assert!(identity.is_alive());
     identity.start_time_ticks -= 1;
     let run = Run::new();
@@ -329,7 +329,7 @@ fn a_reused_pid_is_neither_adopted_nor_signalled() {
     request_stop(&identity).unwrap();
     kill_tree(&run.records(), INSTANCE).unwrap();
 
-    assert!(stranger.lives());
+    assert!(bystander.is_alive());
 }
 
 #[test]
@@ -422,11 +422,11 @@ fn starts_may_overlap() {
 fn the_path_is_searched_as_always() {
     let run = Run::new();
     let mut specification = run.shell("");
-    for (place, mode) in [("first", 0o644), ("second", 0o755), ("third", 0o755)] {
-        let place = run.directory().join(place);
-        fs::create_dir(&place).unwrap();
-        fs::write(place.join("program"), "#!/bin/sh\necho $0\n").unwrap();
-        fs::set_permissions(place.join("program"), fs::Permissions::from_mode(mode)).unwrap();
+    for (directory, mode) in [("first", 0o644), ("second", 0o755), ("third", 0o755)] {
+        let directory = run.directory().join(directory);
+        fs::create_dir(&directory).unwrap();
+        fs::write(directory.join("program"), "#!/bin/sh\necho $0\n").unwrap();
+        fs::set_permissions(directory.join("program"), fs::Permissions::from_mode(mode)).unwrap();
     }
     fs::create_dir_all(run.directory().join("zeroth/program")).unwrap();
     specification.arguments = vec!["program".to_owned()];
@@ -459,9 +459,9 @@ fn an_order_that_the_kernel_cannot_take_is_refused_with_the_reason() {
     let run = Run::new();
     let mut specification = run.shell("");
     specification.arguments.push("a\0b".to_owned());
-    let order = specification.write(&run.records()).unwrap();
+    let request = specification.write(&run.records()).unwrap();
 
-    let started = run.spawner.spawn(&order).unwrap();
+    let started = run.spawner.spawn(&request).unwrap();
 
     let Started::Failed { message } = started else {
         panic!("it runs: {started:?}");
@@ -472,12 +472,12 @@ fn an_order_that_the_kernel_cannot_take_is_refused_with_the_reason() {
 
 #[test]
 fn a_program_that_was_replaced_on_disk_goes_on_starting_applications() {
-    let place = tempfile::tempdir().unwrap();
-    let program = place.path().join("pm");
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("pm");
     fs::copy(shim_program(), &program).unwrap();
     let spawner = Spawner::new(program.clone(), vec!["shim".into()]);
     // As an upgrade does it: beside, and renamed.
-    let newer = place.path().join("newer");
+    let newer = directory.path().join("newer");
     fs::copy("/bin/true", &newer).unwrap();
     fs::rename(newer, program).unwrap();
     let run = Run::with_spawner(spawner.into());
@@ -490,11 +490,11 @@ fn a_program_that_was_replaced_on_disk_goes_on_starting_applications() {
 #[test]
 fn a_program_that_is_no_shim_is_an_error() {
     let run = Run::new();
-    let order = run.shell("").write(&run.records()).unwrap();
+    let request = run.shell("").write(&run.records()).unwrap();
 
     for program in ["/absent/shim", "/bin/true"] {
         let spawner = Spawner::new(program.into(), Vec::new());
-        assert!(spawner.spawn(&order).is_err(), "{program}");
+        assert!(spawner.spawn(&request).is_err(), "{program}");
     }
 }
 

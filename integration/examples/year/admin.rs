@@ -12,14 +12,14 @@ use tokio::time::Instant;
 
 use crate::changes::Changes;
 use crate::event::Event;
-use crate::figures::Figures;
+use crate::figures::EventStats;
 
 /// Three pacemakers that do everything, and two machines that only serve.
-const ROLES: [&str; 5] = [ALL_ROLES, ALL_ROLES, ALL_ROLES, SERVING, SERVING];
+const ROLES: [&str; 5] = [ALL_ROLES, ALL_ROLES, ALL_ROLES, WORKER_ROLES, WORKER_ROLES];
 /// What the machines do that are no pacemakers.
-pub(crate) const SERVING: &str = "heart,router";
+pub(crate) const WORKER_ROLES: &str = "heart,router";
 /// Machines that join in the course of a year.
-const ROOM: u8 = 3;
+const SPARE_MACHINES: u8 = 3;
 /// Each machine's disk, with more than the 256 MiB free that a pacemaker should have.
 const MEBIBYTES: u64 = 512;
 /// The application that users ask for.
@@ -28,7 +28,7 @@ pub(crate) const APPLICATION: &str = "web";
 pub(crate) const INSTANCES: usize = 6;
 
 /// The duration of a fault after it was reported, until the administrator has fixed it.
-pub(crate) const FAULT: Duration = Duration::from_secs(10);
+pub(crate) const FAULT_DURATION: Duration = Duration::from_secs(10);
 
 /// A cluster with an application, its users, and somebody who changes something all the time.
 #[derive(Debug)]
@@ -38,14 +38,14 @@ pub(crate) struct Admin {
     application: TestApp,
     balancer: Balancer,
     changes: Changes,
-    well_after: Duration,
+    recovery_time: Duration,
 }
 
 impl Admin {
     /// Makes a cluster and deploys the application.
     pub(crate) async fn with_new_cluster() -> Result<Self> {
-        let began = Instant::now();
-        let cluster = NamespaceCluster::start_lifelike(&ROLES, ROOM, MEBIBYTES).await?;
+        let started = Instant::now();
+        let cluster = NamespaceCluster::start_realistic(&ROLES, SPARE_MACHINES, MEBIBYTES).await?;
         let mut application = TestApp::server(APPLICATION, "body")?;
         application.set("/instances/0/quantity", INSTANCES.into())?;
         cluster.deploy(&application).await?;
@@ -58,46 +58,46 @@ impl Admin {
             application,
             balancer,
             changes,
-            well_after: Duration::ZERO,
+            recovery_time: Duration::ZERO,
         };
         admin.configure_balancer();
-        admin.all_is_well().await?;
+        admin.wait_healthy().await?;
         println!(
             "{} machines serve after {:.1} s",
             ROLES.len(),
-            began.elapsed().as_secs_f64()
+            started.elapsed().as_secs_f64()
         );
         Ok(admin)
     }
 
     /// Lets an event happen, and says what it cost.
-    pub(crate) async fn live_through(&mut self, event: Event) -> Figures {
-        drop((self.balancer.take(), self.changes.take()));
-        self.well_after = Duration::ZERO;
+    pub(crate) async fn run_event(&mut self, event: Event) -> EventStats {
+        drop((self.balancer.take_requests(), self.changes.take_longest()));
+        self.recovery_time = Duration::ZERO;
         let crashes = self.crashes();
-        let happened = Box::pin(event.happen(self)).await;
+        let happened = Box::pin(event.run(self)).await;
         let outcome = match happened {
-            Ok(()) => self.is_as_wanted().await,
+            Ok(()) => self.wait_converged().await,
             Err(error) => Err(error),
         };
-        let requests = self.balancer.take();
+        let requests = self.balancer.take_requests();
         let outcome = outcome
-            .and_then(|()| self.no_agent_ended_since(&crashes, event))
+            .and_then(|()| self.check_no_crash_since(&crashes, event))
             .and_then(|()| {
                 let is_served = requests.failed == 0 || event.ends_everything();
                 ensure!(is_served, "{} requests failed", requests.failed);
                 Ok(())
             });
-        Figures {
+        EventStats {
             requests,
-            change: self.changes.take(),
-            well_after: self.well_after,
+            change: self.changes.take_longest(),
+            recovery_time: self.recovery_time,
             failure: outcome.err().map(|error| format!("{error:#}")),
         }
     }
 
     /// Undoes what an event that failed has left: cut cables, full disks, wrong clocks, agents that are off.
-    pub(crate) async fn tidy_up(&mut self) -> Result<()> {
+    pub(crate) async fn clean_up(&mut self) -> Result<()> {
         self.cluster.network.heal()?;
         let machines: Vec<u8> = self.cluster.machines().collect();
         for machine in machines {
@@ -105,19 +105,19 @@ impl Admin {
             self.cluster.set_clock(machine, 0)?;
             self.cluster.slow_down_flushes(machine, 0)?;
             let ballast = format!("{}/ballast", self.cluster.data(machine).display());
-            self.on(machine, "rm", &["-f", &ballast]).await?;
+            self.run_on(machine, "rm", &["-f", &ballast]).await?;
             if self.cluster.all_agents_run_of(&[machine]).is_err() {
                 self.cluster.start_agent(machine)?;
             }
         }
         self.configure_balancer();
-        self.is_as_wanted().await
+        self.wait_converged().await
     }
 
     /// Leaves the cluster behind: with its logs, where something was not as it should be.
-    pub(crate) fn leave(self, is_content: bool) -> Option<PathBuf> {
+    pub(crate) fn finish(self, is_content: bool) -> Option<PathBuf> {
         if is_content {
-            self.cluster.passed();
+            self.cluster.mark_passed();
             return None;
         }
         Some(self.cluster.keep())
@@ -129,7 +129,7 @@ impl Admin {
     }
 
     /// A service that has to start its agent again hides a fault.
-    fn no_agent_ended_since(&self, before: &BTreeMap<u8, usize>, event: Event) -> Result<()> {
+    fn check_no_crash_since(&self, before: &BTreeMap<u8, usize>, event: Event) -> Result<()> {
         let expected = usize::from(event == Event::Crash);
         let ended: Vec<String> = self
             .crashes()
@@ -164,8 +164,8 @@ impl Admin {
         let new = (1..=self.cluster.network.machines())
             .find(|machine| !known.contains(machine))
             .context("there is room for another machine")?;
-        self.add(new, SERVING).await?;
-        self.all_is_well().await?;
+        self.add(new, WORKER_ROLES).await?;
+        self.wait_healthy().await?;
         Ok(new)
     }
 
@@ -176,7 +176,7 @@ impl Admin {
         })
         .await?;
         self.cluster.join(machine, roles, &token)?;
-        self.cluster.all_nodes_are_active().await?;
+        self.cluster.wait_nodes_active().await?;
         self.configure_balancer();
         Ok(())
     }
@@ -188,10 +188,15 @@ impl Admin {
     }
 
     /// Types a command on a machine, which has to succeed.
-    pub(crate) async fn on(&self, machine: u8, program: &str, arguments: &[&str]) -> Result<()> {
-        let said = self.cluster.on(machine, program, arguments).await?;
+    pub(crate) async fn run_on(
+        &self,
+        machine: u8,
+        program: &str,
+        arguments: &[&str],
+    ) -> Result<()> {
+        let output = self.cluster.run_on(machine, program, arguments).await?;
         let what = || format!("{program} {} on machine {machine}", arguments.join(" "));
-        said.success().map(drop).with_context(what)
+        output.success().map(drop).with_context(what)
     }
 
     /// Deploys another version of the application.
@@ -204,42 +209,43 @@ impl Admin {
     /// Types `pm`, which has to succeed; gives its result.
     pub(crate) async fn pm(&self, arguments: &[&str]) -> Result<Value> {
         let all = [arguments, &["--format", "json"]].concat();
-        let said = self.cluster.pm(&all).await?.answered();
-        said.and_then(|said| said.json())
+        let output = self.cluster.pm(&all).await?.completed();
+        output
+            .and_then(|output| output.json())
             .with_context(|| format!("pm {}", arguments.join(" ")))
     }
 
     /// Waits until `pm cluster status` says that all is well; everything has been mended that was broken.
-    pub(crate) async fn all_is_well(&mut self) -> Result<()> {
+    pub(crate) async fn wait_healthy(&mut self) -> Result<()> {
         let mended = Instant::now();
         let status = async || self.cluster.pm(&["cluster", "status"]).await;
-        let well = eventually("`pm cluster status` says that all is well", || async {
+        let healthy = eventually("`pm cluster status` says that all is well", || async {
             (status().await.ok()?.code == Some(0)).then_some(())
         });
-        if let Err(error) = well.await {
-            let said = status().await?;
-            return Err(error.context(said.stdout + &said.stderr));
+        if let Err(error) = healthy.await {
+            let output = status().await?;
+            return Err(error.context(output.stdout + &output.stderr));
         }
-        self.well_after = self.well_after.max(mended.elapsed());
+        self.recovery_time = self.recovery_time.max(mended.elapsed());
         Ok(())
     }
 
     /// Waits until the application runs as often as is wanted, not on these machines.
-    pub(crate) async fn serves_without(&self, without: &[u8]) -> Result<()> {
+    pub(crate) async fn serves_without(&self, excluded: &[u8]) -> Result<()> {
         self.cluster
-            .runs_exactly(APPLICATION, INSTANCES, without)
+            .wait_for_exactly(APPLICATION, INSTANCES, excluded)
             .await
     }
 
     /// Waits until a machine is heard, and its router answers.
     pub(crate) async fn serves_through(&self, machine: u8) -> Result<()> {
-        self.cluster.is_heard(machine).await?;
+        self.cluster.wait_for_contact(machine).await?;
         self.cluster.answers_through(&[machine], APPLICATION).await
     }
 
     /// What runs and is known to the cluster is the same, and is what is wanted.
-    async fn is_as_wanted(&mut self) -> Result<()> {
-        self.all_is_well().await?;
+    async fn wait_converged(&mut self) -> Result<()> {
+        self.wait_healthy().await?;
         self.serves_without(&[]).await?;
         let machines: Vec<u8> = self.cluster.machines().collect();
         eventually("no process runs that the cluster does not know", || async {
@@ -257,18 +263,21 @@ impl Admin {
     }
 
     /// Waits until the instances are those that were there before.
-    pub(crate) async fn stayed(&self, before: &[(u64, Option<u32>)]) -> Result<()> {
+    pub(crate) async fn wait_unchanged(&self, before: &[(u64, Option<u32>)]) -> Result<()> {
         let stayed = eventually("the same processes serve as before", || async {
-            (self.places().await.ok()? == before).then_some(())
+            (self.placements().await.ok()? == before).then_some(())
         });
         if stayed.await.is_err() {
-            bail!("{before:?} ran before, and {:?} now", self.places().await?);
+            bail!(
+                "{before:?} ran before, and {:?} now",
+                self.placements().await?
+            );
         }
         Ok(())
     }
 
     /// The instances' numbers and processes.
-    pub(crate) async fn places(&self) -> Result<Vec<(u64, Option<u32>)>> {
+    pub(crate) async fn placements(&self) -> Result<Vec<(u64, Option<u32>)>> {
         let instances = self.cluster.instances(APPLICATION).await?;
         let mut found: Vec<_> = instances
             .iter()

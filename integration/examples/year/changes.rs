@@ -23,7 +23,7 @@ pub(crate) struct Changes {
 struct Waits {
     longest: Duration,
     /// When the change that is under way was tried first.
-    began: Option<Instant>,
+    started: Option<Instant>,
 }
 
 impl Changes {
@@ -36,17 +36,20 @@ impl Changes {
 
     /// The longest that a change took since this was asked last, from its first attempt until it was
     /// accepted; one that is under way counts.
-    pub(crate) fn take(&self) -> Duration {
+    pub(crate) fn take_longest(&self) -> Duration {
         let mut waits = locked(&self.waits);
-        let current = waits.began.map(|began| began.elapsed()).unwrap_or_default();
+        let current = waits
+            .started
+            .map(|started| started.elapsed())
+            .unwrap_or_default();
         std::mem::take(&mut waits.longest).max(current)
     }
 }
 
 impl Waits {
     fn end(&mut self) {
-        if let Some(began) = self.began.take() {
-            self.longest = self.longest.max(began.elapsed());
+        if let Some(started) = self.started.take() {
+            self.longest = self.longest.max(started.elapsed());
         }
     }
 }
@@ -61,7 +64,7 @@ async fn run(logins: PathBuf, waits: Arc<Mutex<Waits>>) {
     for number in 1_u64.. {
         let name = format!("change-{number}");
         for verb in ["create", "delete"] {
-            locked(&waits).began = Some(Instant::now());
+            locked(&waits).started = Some(Instant::now());
             while !is_accepted(PmOutput::of(&logins, &["workspace", verb, &name]).await) {
                 lasts(INTERVAL).await;
             }
@@ -72,12 +75,12 @@ async fn run(logins: PathBuf, waits: Arc<Mutex<Waits>>) {
 }
 
 /// True also when an attempt before was accepted whose answer was lost.
-fn is_accepted(said: Result<PmOutput>) -> bool {
-    said.is_ok_and(|said| {
+fn is_accepted(output: Result<PmOutput>) -> bool {
+    output.is_ok_and(|output| {
         let is_done = ["belongs to the workspace", "there is no workspace"]
             .iter()
-            .any(|word| said.stderr.contains(word));
-        said.code == Some(0) || is_done
+            .any(|word| output.stderr.contains(word));
+        output.code == Some(0) || is_done
     })
 }
 

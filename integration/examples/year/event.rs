@@ -81,17 +81,17 @@ impl Event {
     ];
 
     /// The events with these names; all of them when none is named.
-    pub(crate) fn chosen(names: impl Iterator<Item = String>) -> Result<Vec<Self>> {
+    pub(crate) fn select(names: impl Iterator<Item = String>) -> Result<Vec<Self>> {
         let find = |name: String| {
             let found = Self::ALL.into_iter().find(|event| event.name() == name);
             let all = Self::ALL.map(Self::name).join(", ");
             found.with_context(|| format!("there is no event {name}; there are {all}"))
         };
-        let chosen: Vec<Self> = names.map(find).collect::<Result<_>>()?;
-        Ok(if chosen.is_empty() {
+        let selected: Vec<Self> = names.map(find).collect::<Result<_>>()?;
+        Ok(if selected.is_empty() {
             Self::ALL.into()
         } else {
-            chosen
+            selected
         })
     }
 
@@ -123,7 +123,7 @@ impl Event {
     }
 
     /// What happens, for the table.
-    pub(crate) fn story(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Self::Join => "a machine joins",
             Self::Crash => "an agent is killed, and its service starts it again",
@@ -157,14 +157,14 @@ impl Event {
     }
 
     /// Lets it happen, and does what an admin does; fails when something is not as it should be.
-    pub(crate) async fn happen(self, admin: &mut Admin) -> Result<()> {
+    pub(crate) async fn run(self, admin: &mut Admin) -> Result<()> {
         match self {
             Self::Join => machines::join(admin).await,
             Self::Crash => machines::crash(admin).await,
-            Self::LeaderPower => machines::leader_power(admin).await,
-            Self::HeartPower => machines::heart_power(admin).await,
+            Self::LeaderPower => machines::leader_power_cut(admin).await,
+            Self::HeartPower => machines::heart_power_cut(admin).await,
             Self::Replace => machines::replace(admin).await,
-            Self::Cable => network::cable(admin).await,
+            Self::Cable => network::pull_cable(admin).await,
             Self::Partition => network::partition(admin).await,
             Self::Upgrade => machines::upgrade(admin).await,
             Self::FollowerDisk => storage::follower_disk(admin).await,

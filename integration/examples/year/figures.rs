@@ -9,18 +9,18 @@ use crate::event::Event;
 
 /// What became of an event.
 #[derive(Debug)]
-pub(crate) struct Figures {
+pub(crate) struct EventStats {
     /// What the load balancer saw.
     pub(crate) requests: Requests,
     /// The longest that a change took from its first attempt until it was accepted.
     pub(crate) change: Duration,
     /// The longest that `pm cluster status` named a problem after everything had been mended.
-    pub(crate) well_after: Duration,
+    pub(crate) recovery_time: Duration,
     /// What was not as it should be.
     pub(crate) failure: Option<String>,
 }
 
-impl Display for Figures {
+impl Display for EventStats {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Requests {
             sent,
@@ -33,7 +33,7 @@ impl Display for Figures {
             "{sent} requests, {failed} failed, the slowest took {}; a change took {} at most; all was well after {}",
             seconds(*slowest),
             seconds(self.change),
-            seconds(self.well_after),
+            seconds(self.recovery_time),
         )?;
         for failure in failures {
             write!(f, "\n  a request failed: {failure}")?;
@@ -46,31 +46,26 @@ impl Display for Figures {
 }
 
 /// All events as a table in Markdown.
-pub(crate) fn table(all: &[(Event, Figures)]) -> String {
+pub(crate) fn table(all: &[(Event, EventStats)]) -> String {
     let mut text = "| what happens | requests | failed | slowest | a change took at most | all well after | as it should be |
 | --- | ---: | ---: | ---: | ---: | ---: | --- |
 "
     .to_owned();
-    for (event, figures) in all {
+    for (event, stats) in all {
         let Requests {
             sent,
             failed,
             slowest,
             ..
-        } = &figures.requests;
+        } = &stats.requests;
         let row = [
-            event.story().to_owned(),
+            event.description().to_owned(),
             sent.to_string(),
             failed.to_string(),
             seconds(*slowest),
-            seconds(figures.change),
-            seconds(figures.well_after),
-            if figures.failure.is_none() {
-                "yes"
-            } else {
-                "NO"
-            }
-            .to_owned(),
+            seconds(stats.change),
+            seconds(stats.recovery_time),
+            if stats.failure.is_none() { "yes" } else { "NO" }.to_owned(),
         ];
         text.push_str(&format!("| {} |\n", row.join(" | ")));
     }

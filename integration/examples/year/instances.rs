@@ -42,7 +42,7 @@ pub(crate) async fn crowding(admin: &mut Admin) -> Result<()> {
     admin.cluster.network.unplug(last)?;
     admin.serves_without(&[last]).await?;
     admin.cluster.network.plug(last)?;
-    admin.all_is_well().await
+    admin.wait_healthy().await
 }
 
 /// A machine is empty after maintenance, and gets its share back.

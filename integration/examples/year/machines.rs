@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use integration::eventually;
 
-use crate::admin::{APPLICATION, Admin, INSTANCES, SERVING};
+use crate::admin::{APPLICATION, Admin, INSTANCES, WORKER_ROLES};
 
 /// A machine joins, and gets work.
 pub(crate) async fn join(admin: &mut Admin) -> Result<()> {
@@ -14,8 +14,8 @@ pub(crate) async fn join(admin: &mut Admin) -> Result<()> {
     admin.pm(&["scale", APPLICATION, &more]).await?;
     eventually("the new machine has an instance", || async {
         let instances = admin.cluster.instances(APPLICATION).await.ok()?;
-        let is_there = instances.iter().any(|instance| instance.node == node);
-        is_there.then_some(())
+        let has_instance = instances.iter().any(|instance| instance.node == node);
+        has_instance.then_some(())
     })
     .await?;
     let as_before = format!("web={INSTANCES}");
@@ -26,36 +26,36 @@ pub(crate) async fn join(admin: &mut Admin) -> Result<()> {
 /// An agent dies; its applications do not.
 pub(crate) async fn crash(admin: &mut Admin) -> Result<()> {
     let machine = admin.busy_machine().await?;
-    let places = admin.places().await?;
+    let placements = admin.placements().await?;
 
     admin.cluster.crash_agent(machine)?;
 
-    admin.all_is_well().await?;
-    admin.cluster.is_heard(machine).await?;
-    admin.stayed(&places).await
+    admin.wait_healthy().await?;
+    admin.cluster.wait_for_contact(machine).await?;
+    admin.wait_unchanged(&placements).await
 }
 
 /// The machine that leads loses its power.
-pub(crate) async fn leader_power(admin: &mut Admin) -> Result<()> {
+pub(crate) async fn leader_power_cut(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
-    power(admin, leader).await
+    power_cut(admin, leader).await
 }
 
 /// A machine that is no pacemaker loses its power.
-pub(crate) async fn heart_power(admin: &mut Admin) -> Result<()> {
+pub(crate) async fn heart_power_cut(admin: &mut Admin) -> Result<()> {
     let machine = admin.busy_machine().await?;
-    power(admin, machine).await
+    power_cut(admin, machine).await
 }
 
 /// What ran on the machine runs elsewhere until its power is back.
-async fn power(admin: &mut Admin, machine: u8) -> Result<()> {
+async fn power_cut(admin: &mut Admin, machine: u8) -> Result<()> {
     // A machine without power says nothing more; its processes would still close their connections.
     admin.cluster.network.unplug(machine)?;
     admin.cluster.lose_power(&[machine]).await?;
     admin.serves_without(&[machine]).await?;
     admin.cluster.network.plug(machine)?;
     admin.cluster.restore_power(machine)?;
-    admin.all_is_well().await
+    admin.wait_healthy().await
 }
 
 /// A machine is taken out by the manual, and a new one with the same address takes its place.
@@ -67,11 +67,11 @@ pub(crate) async fn replace(admin: &mut Admin) -> Result<()> {
     let drained = admin.pm(&["node", "drain", &number]).await?;
     ensure!(drained["instances"] == 0, "it is not empty: {drained}");
     admin.pm(&["node", "remove", &number]).await?;
-    admin.cluster.scrap(machine).await?;
-    admin.all_is_well().await?;
+    admin.cluster.destroy(machine).await?;
+    admin.wait_healthy().await?;
 
-    admin.add(machine, SERVING).await?;
-    admin.all_is_well().await?;
+    admin.add(machine, WORKER_ROLES).await?;
+    admin.wait_healthy().await?;
     ensure!(admin.cluster.node(machine)? != node, "a number came back");
     Ok(())
 }
@@ -79,15 +79,15 @@ pub(crate) async fn replace(admin: &mut Admin) -> Result<()> {
 /// Every machine gets a new `pm`: those that serve, then pacemakers, the one that leads last.
 pub(crate) async fn upgrade(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
-    let followers = admin.cluster.pacemakers_but(&[leader]);
+    let followers = admin.cluster.pacemakers_except(&[leader]);
     let mut order: Vec<u8> = admin.cluster.machines().collect();
     order.sort_by_key(|machine| (*machine == leader, followers.contains(machine)));
-    let places = admin.places().await?;
+    let placements = admin.placements().await?;
     for machine in order {
         admin.cluster.upgrade(machine)?;
         admin.restart_agent(machine).await?;
         let what = || format!("after the upgrade of machine {machine}");
-        admin.all_is_well().await.with_context(what)?;
+        admin.wait_healthy().await.with_context(what)?;
     }
-    admin.stayed(&places).await
+    admin.wait_unchanged(&placements).await
 }

@@ -30,30 +30,30 @@ use self::figures::table;
 
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
-    let events = Event::chosen(std::env::args().skip(1))?;
+    let events = Event::select(std::env::args().skip(1))?;
     let mut admin = Admin::with_new_cluster().await?;
     let mut all = Vec::new();
     let mut is_content = true;
     for event in events {
-        println!("\n{event}: {}", event.story());
-        let figures = admin.live_through(event).await;
-        println!("  {figures}");
-        let has_failed = figures.failure.is_some();
+        println!("\n{event}: {}", event.description());
+        let stats = admin.run_event(event).await;
+        println!("  {stats}");
+        let has_failed = stats.failure.is_some();
         is_content &= !has_failed;
-        all.push((event, figures));
-        if has_failed && let Err(error) = admin.tidy_up().await {
+        all.push((event, stats));
+        if has_failed && let Err(error) = admin.clean_up().await {
             println!("  it does not recover: {error:#}");
-            say_kept(admin.leave(false));
+            print_log_dir(admin.finish(false));
             let next = Admin::with_new_cluster().await;
             admin = next.context("making a new cluster after a failure")?;
             is_content = true;
         }
     }
     println!("\n{}", table(&all));
-    say_kept(admin.leave(is_content));
+    print_log_dir(admin.finish(is_content));
     let failed: Vec<String> = all
         .iter()
-        .filter(|(_, figures)| figures.failure.is_some())
+        .filter(|(_, stats)| stats.failure.is_some())
         .map(|(event, _)| event.to_string())
         .collect();
     if failed.is_empty() {
@@ -63,8 +63,8 @@ async fn main() -> Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-fn say_kept(place: Option<PathBuf>) {
-    if let Some(place) = place {
-        println!("the logs of all machines are in {}", place.display());
+fn print_log_dir(directory: Option<PathBuf>) {
+    if let Some(directory) = directory {
+        println!("the logs of all machines are in {}", directory.display());
     }
 }

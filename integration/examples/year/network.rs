@@ -3,42 +3,43 @@
 use anyhow::{Context as _, Result};
 use integration::lasts;
 
-use crate::admin::{Admin, FAULT};
+use crate::admin::{Admin, FAULT_DURATION};
 
 /// Added to the last number of a machine's address when it moves.
-const MOVED_BY: u8 = 100;
+const ADDRESS_OFFSET: u8 = 100;
 /// The machine that the cluster was made on.
 const FIRST: u8 = 1;
 
 /// Nobody reaches a machine, and it reaches nobody.
-pub(crate) async fn cable(admin: &mut Admin) -> Result<()> {
+pub(crate) async fn pull_cable(admin: &mut Admin) -> Result<()> {
     let machine = admin.busy_machine().await?;
     admin.cluster.network.unplug(machine)?;
     admin.serves_without(&[machine]).await?;
     admin.cluster.network.plug(machine)?;
-    admin.all_is_well().await
+    admin.wait_healthy().await
 }
 
 /// The machine that leads and another one see each other and nobody else; users reach all machines.
 pub(crate) async fn partition(admin: &mut Admin) -> Result<()> {
-    let few = [admin.cluster.leader().await?, admin.busy_machine().await?];
-    let many: Vec<u8> = admin
+    let minority = [admin.cluster.leader().await?, admin.busy_machine().await?];
+    let majority: Vec<u8> = admin
         .cluster
         .machines()
-        .filter(|machine| !few.contains(machine))
+        .filter(|machine| !minority.contains(machine))
         .collect();
-    let links: Vec<(u8, u8)> = few
+    let links: Vec<(u8, u8)> = minority
         .iter()
         .flat_map(|one| {
-            many.iter()
+            majority
+                .iter()
                 .flat_map(|other| [(*one, *other), (*other, *one)])
         })
         .collect();
 
-    admin.cluster.network.clog(&links)?;
-    admin.serves_without(&few).await?;
+    admin.cluster.network.block_links(&links)?;
+    admin.serves_without(&minority).await?;
     admin.cluster.network.heal()?;
-    admin.all_is_well().await
+    admin.wait_healthy().await
 }
 
 /// Machines have new addresses, as after a change of the router or the provider, and find out.
@@ -47,29 +48,29 @@ pub(crate) async fn new_addresses(admin: &mut Admin) -> Result<()> {
     // The first machine was told its address, and has to be told another.
     let follower = admin
         .cluster
-        .pacemakers_but(&[leader, FIRST])
+        .pacemakers_except(&[leader, FIRST])
         .first()
         .copied()
         .context("a pacemaker follows that was told no address")?;
     let busy = admin.busy_machine().await?;
     for machine in [busy, follower] {
-        let last = machine + MOVED_BY;
+        let last = machine + ADDRESS_OFFSET;
         admin.cluster.network.readdress(machine, last)?;
         admin.configure_balancer();
         admin.serves_through(machine).await?;
-        admin.all_is_well().await?;
+        admin.wait_healthy().await?;
     }
     Ok(())
 }
 
 /// A firewall is enabled on the leader's machine, without a rule for the API.
 pub(crate) async fn firewall(admin: &mut Admin) -> Result<()> {
-    let (old, places) = (admin.cluster.leader().await?, admin.places().await?);
-    admin.cluster.network.close_api(old)?;
-    hands_over(admin, old).await?;
+    let (old, placements) = (admin.cluster.leader().await?, admin.placements().await?);
+    admin.cluster.network.block_api(old)?;
+    check_handover(admin, old).await?;
     admin.cluster.network.heal()?;
-    admin.all_is_well().await?;
-    admin.stayed(&places).await
+    admin.wait_healthy().await?;
+    admin.wait_unchanged(&placements).await
 }
 
 /// The first machine leads, and gets a new address. It was given its old one, so it needs a restart with the new one.
@@ -79,22 +80,25 @@ pub(crate) async fn leader_address(admin: &mut Admin) -> Result<()> {
         let leader = admin.cluster.leader().await?;
         if leader != FIRST {
             admin.restart_agent(leader).await?;
-            admin.all_is_well().await?;
+            admin.wait_healthy().await?;
         }
     }
-    admin.cluster.network.readdress(FIRST, FIRST + MOVED_BY)?;
+    admin
+        .cluster
+        .network
+        .readdress(FIRST, FIRST + ADDRESS_OFFSET)?;
     admin.configure_balancer();
-    hands_over(admin, FIRST).await?;
-    admin.cluster.correct_advertise(FIRST)?;
+    check_handover(admin, FIRST).await?;
+    admin.cluster.update_advertise(FIRST)?;
     admin.restart_agent(FIRST).await?;
-    admin.all_is_well().await
+    admin.wait_healthy().await
 }
 
 /// Waits until another machine leads, and says what is wrong with the old leader.
-async fn hands_over(admin: &Admin, old: u8) -> Result<()> {
+async fn check_handover(admin: &Admin, old: u8) -> Result<()> {
     let cluster = &admin.cluster;
     let leader = cluster
-        .leader_among(&cluster.pacemakers_but(&[old]))
+        .leader_among(&cluster.pacemakers_except(&[old]))
         .await?;
     let api = format!("The API of node {} ", cluster.node(old)?);
     cluster.reports(leader, &[&api]).await.map(drop)
@@ -108,7 +112,7 @@ pub(crate) async fn bad_cable(admin: &mut Admin) -> Result<()> {
         .cluster
         .reports(admin.cluster.leader().await?, &["loses packets"])
         .await?;
-    lasts(FAULT).await;
+    lasts(FAULT_DURATION).await;
     admin.cluster.network.heal()?;
-    admin.all_is_well().await
+    admin.wait_healthy().await
 }

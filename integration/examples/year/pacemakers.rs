@@ -8,14 +8,14 @@ use integration::{ALL_ROLES, eventually, lasts};
 use crate::admin::Admin;
 
 /// How far ahead the clock is, in seconds, and for how long.
-const AHEAD: i64 = 3_600;
-const WRONG: Duration = Duration::from_secs(10);
+const SKEW_SECONDS: i64 = 3_600;
+const SKEW_DURATION: Duration = Duration::from_secs(10);
 
 /// The leader's clock is wrong for a moment; the token of the next machine is as good as any.
 pub(crate) async fn clock(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
-    admin.cluster.set_clock(leader, AHEAD)?;
-    lasts(WRONG).await;
+    admin.cluster.set_clock(leader, SKEW_SECONDS)?;
+    lasts(SKEW_DURATION).await;
     admin.cluster.set_clock(leader, 0)?;
     admin.add_machine().await.map(|_| ())
 }
@@ -23,60 +23,60 @@ pub(crate) async fn clock(admin: &mut Admin) -> Result<()> {
 /// The one that is left goes on alone, and gets new ones beside it.
 pub(crate) async fn lose_majority(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
-    let left = admin.cluster.pacemakers_but(&[leader])[0];
-    let lost = admin.cluster.pacemakers_but(&[left]);
-    lose(admin, &lost, left).await
+    let survivor = admin.cluster.pacemakers_except(&[leader])[0];
+    let lost = admin.cluster.pacemakers_except(&[survivor]);
+    lose_machines(admin, &lost, survivor).await
 }
 
 /// One machine gets the backup, and the others join it.
 pub(crate) async fn restore(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
-    let copied = admin.cluster.pacemakers_but(&[leader])[0];
+    let copied = admin.cluster.pacemakers_except(&[leader])[0];
     let data = admin.cluster.data(copied).display().to_string();
     let backup = admin.cluster.directory().join("paasmaker.tar.gz");
     let backup = backup.display().to_string();
     let what = ["node.json", "tls", "pacemaker"];
     admin.cluster.end_agent(copied).await?;
     let pack = [&["-C", &data, "-czf", &backup], what.as_slice()].concat();
-    admin.on(copied, "tar", &pack).await?;
+    admin.run_on(copied, "tar", &pack).await?;
     admin.cluster.start_agent(copied)?;
-    admin.all_is_well().await?;
+    admin.wait_healthy().await?;
 
     let all: Vec<u8> = admin.cluster.machines().collect();
     admin.cluster.cut_power(&all)?;
-    admin.cluster.scrap(copied).await?;
+    admin.cluster.destroy(copied).await?;
     admin.cluster.set_up(copied, ALL_ROLES)?;
     let unpack = ["-C", &data, "-xzf", &backup];
-    admin.on(copied, "tar", &unpack).await?;
+    admin.run_on(copied, "tar", &unpack).await?;
     let lost: Vec<u8> = all
         .into_iter()
         .filter(|machine| *machine != copied)
         .collect();
-    lose(admin, &lost, copied).await
+    lose_machines(admin, &lost, copied).await
 }
 
 /// These machines are gone for good; the pacemaker that is left goes on alone, and new machines join.
-async fn lose(admin: &mut Admin, lost: &[u8], left: u8) -> Result<()> {
-    let mut gone = Vec::new();
+async fn lose_machines(admin: &mut Admin, lost: &[u8], survivor: u8) -> Result<()> {
+    let mut lost_nodes = Vec::new();
     for machine in lost {
         let roles = admin.cluster.roles(*machine)?;
-        gone.push((*machine, roles, admin.cluster.node(*machine)?));
+        lost_nodes.push((*machine, roles, admin.cluster.node(*machine)?));
     }
     admin.cluster.network.cut_power(lost)?;
     for machine in lost {
-        admin.cluster.scrap(*machine).await?;
+        admin.cluster.destroy(*machine).await?;
     }
     admin.configure_balancer();
 
-    if admin.cluster.all_agents_run_of(&[left]).is_ok() {
-        admin.cluster.end_agent(left).await?;
+    if admin.cluster.all_agents_run_of(&[survivor]).is_ok() {
+        admin.cluster.end_agent(survivor).await?;
     }
     admin
-        .on(left, "pm", &["cluster", "recover", "--yes"])
+        .run_on(survivor, "pm", &["cluster", "recover", "--yes"])
         .await?;
-    admin.cluster.start_agent(left)?;
+    admin.cluster.start_agent(survivor)?;
 
-    for (machine, roles, node) in gone {
+    for (machine, roles, node) in lost_nodes {
         let number = node.to_string();
         // It has to be known as lost.
         eventually("the lost machine can be removed", || async {
@@ -85,6 +85,6 @@ async fn lose(admin: &mut Admin, lost: &[u8], left: u8) -> Result<()> {
         .await?;
         admin.add(machine, &roles).await?;
     }
-    admin.cluster.all_take_part().await?;
-    admin.all_is_well().await
+    admin.cluster.wait_all_joined().await?;
+    admin.wait_healthy().await
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use tokio::process::Command;
 
 use crate::pm::pm_program;
-use crate::preloaded::{Fault, Preloaded};
+use crate::preloaded::{Fault, FaultLibrary};
 
 /// The options; the defaults suit most tests.
 #[derive(Clone, Debug, Default)]
@@ -77,7 +77,7 @@ impl DevOptions {
                 .current_dir(&home);
         }
         if self.seconds_ahead != 0 {
-            let library = Preloaded::make(directory)?;
+            let library = FaultLibrary::build(directory)?;
             library.set(Fault::Clock, self.seconds_ahead)?;
             library.show_to(command.as_std_mut());
         }

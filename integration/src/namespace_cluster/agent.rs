@@ -132,15 +132,15 @@ impl NamespaceCluster {
     /// # Errors
     /// As [`start`](Self::start), and when there is no C compiler.
     pub async fn start_with_clocks(roles: &[&str]) -> Result<Self> {
-        Self::start_with_clocks_and_room(roles, 0).await
+        Self::start_with_clocks_and_spares(roles, 0).await
     }
 
     /// The same, with room for this many machines that [`join`](Self::join) later, whose clocks are right.
     ///
     /// # Errors
     /// As [`start_with_clocks`](Self::start_with_clocks).
-    pub async fn start_with_clocks_and_room(roles: &[&str], room: u8) -> Result<Self> {
-        Self::begin(roles, room, super::Hardware::Clock).await
+    pub async fn start_with_clocks_and_spares(roles: &[&str], spares: u8) -> Result<Self> {
+        Self::launch(roles, spares, super::Hardware::Clock).await
     }
 
     /// Sets a machine's clock this many seconds ahead of the real time.

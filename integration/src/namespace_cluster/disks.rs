@@ -20,7 +20,7 @@ impl NamespaceCluster {
             cluster.end_agent(machine).await?;
             cluster.machine_mut(machine)?.put_on_disk(mebibytes)?;
             cluster.start_agent(machine)?;
-            cluster.all_take_part().await?;
+            cluster.wait_all_joined().await?;
         }
         Ok(cluster)
     }
@@ -55,7 +55,7 @@ impl NamespaceCluster {
         }
         self.cut_power(machines)?;
         for machine in machines {
-            self.disk_is_free(*machine).await?;
+            self.wait_disk_released(*machine).await?;
         }
         Ok(())
     }
@@ -73,10 +73,10 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// When something does.
-    pub async fn disk_is_free(&self, machine: u8) -> Result<()> {
+    pub async fn wait_disk_released(&self, machine: u8) -> Result<()> {
         let found = self.machines.get(&machine);
         let found = found.with_context(|| format!("there is a machine {machine}"))?;
-        found.disk()?.is_free().await
+        found.disk()?.wait_released().await
     }
 
     /// Blocks all writes to a machine's disk until the result is dropped.
@@ -94,16 +94,16 @@ impl NamespaceCluster {
     /// If a tool fails.
     pub fn slow_disk(&self, machine: u8) -> Result<Stall> {
         let (disk, process) = self.disk(machine)?;
-        disk.crawl(process)
+        disk.slow_down(process)
     }
 
     /// Fills a machine's disk until at most this many mebibytes are free.
     ///
     /// # Errors
     /// When it has no disk.
-    pub fn fill_disk(&self, machine: u8, left: u64) -> Result<()> {
+    pub fn fill_disk(&self, machine: u8, free_bytes: u64) -> Result<()> {
         let (disk, process) = self.disk(machine)?;
-        disk.fill(process, left)
+        disk.fill(process, free_bytes)
     }
 
     /// Frees the space on a disk that was filled, even if the agent has exited.

@@ -14,7 +14,7 @@ use crate::network::{Disk, Network};
 use crate::pm::pm_program;
 use crate::receiver::shared_directory;
 
-use crate::preloaded::{Fault, Preloaded};
+use crate::preloaded::{Fault, FaultLibrary};
 
 /// Restarts the agent as `packaging/paasmaker.service` does. When stopped, it stops only the agent.
 const SERVICE: &str = r#"trap 'kill "$agent" 2>/dev/null; wait "$agent"; exit' TERM
@@ -35,13 +35,13 @@ pub(super) struct Machine {
     shared: PathBuf,
     roles: String,
     /// True if the machine is told its address.
-    is_told_address: bool,
+    has_fixed_address: bool,
     agent: Option<Child>,
     boots: u32,
     /// A disk for the pacemaker's directory or for all data, if the test needs one.
     disk: Option<Disk>,
     /// The library that fakes faults, if the test needs one.
-    preloaded: Option<Preloaded>,
+    preloaded: Option<FaultLibrary>,
     /// The machine's own `pm`, if it has one; its agent is then a service.
     program: Option<PathBuf>,
 }
@@ -94,7 +94,7 @@ impl Machine {
             directory,
             shared,
             roles: roles.to_owned(),
-            is_told_address: true,
+            has_fixed_address: true,
             agent: None,
             boots: 0,
             disk: None,
@@ -136,12 +136,12 @@ impl Machine {
 
     /// Lets the agent find out its address by itself.
     pub(super) fn find_address(&mut self) {
-        self.is_told_address = false;
+        self.has_fixed_address = false;
     }
 
     /// Starts the agent with `--advertise` from now on.
-    pub(super) fn tell_address(&mut self) {
-        self.is_told_address = true;
+    pub(super) fn configure_address(&mut self) {
+        self.has_fixed_address = true;
     }
 
     /// Starts the agent.
@@ -177,7 +177,7 @@ impl Machine {
             // No URL may have this port: URLs have those of the routers.
             command.env("PM_ROUTER_PORT", "1");
         }
-        if self.is_told_address {
+        if self.has_fixed_address {
             command.args(["--advertise", &advertise.to_string()]);
         }
         if let Some(library) = &self.preloaded {
@@ -202,11 +202,11 @@ impl Machine {
     /// A command that runs on this machine, and finds programs in its directory first.
     fn command(&self, network: &Network, program: &Path) -> Command {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut places = vec![self.directory.clone()];
-        places.extend(std::env::split_paths(&path));
+        let mut directories = vec![self.directory.clone()];
+        directories.extend(std::env::split_paths(&path));
         let mut command =
             network.command(self.number, &self.boot_id(), self.disk.as_ref(), program);
-        if let Ok(path) = std::env::join_paths(places) {
+        if let Ok(path) = std::env::join_paths(directories) {
             command.env("PATH", path);
         }
         command
@@ -256,7 +256,7 @@ impl Machine {
 
     /// Adds a disk for all data, a clock that can be set, and a service that restarts the agent. The machine has to
     /// find out its own address.
-    pub(super) fn furnish(&mut self, mebibytes: u64) -> Result<()> {
+    pub(super) fn make_realistic(&mut self, mebibytes: u64) -> Result<()> {
         self.find_address();
         let data = self.data();
         std::fs::create_dir_all(&data).context("making a data directory")?;
@@ -267,14 +267,14 @@ impl Machine {
 
     /// Replaces the machine's `pm`, as a package manager does.
     pub(super) fn install(&mut self, program: &Path) -> Result<()> {
-        let (new, place) = (self.directory.join("pm.new"), self.directory.join("pm"));
+        let (new, target) = (self.directory.join("pm.new"), self.directory.join("pm"));
         // A link saves writing hundreds of megabytes, but cannot cross file systems.
         host::remove_if_present(&new)?;
         std::fs::hard_link(program, &new)
             .or_else(|_| std::fs::copy(program, &new).map(drop))
             .context("copying pm to a machine")?;
-        std::fs::rename(&new, &place).context("installing pm on a machine")?;
-        self.program = Some(place);
+        std::fs::rename(&new, &target).context("installing pm on a machine")?;
+        self.program = Some(target);
         Ok(())
     }
 
@@ -282,7 +282,7 @@ impl Machine {
     pub(super) fn set_fault(&mut self, fault: Fault, seconds: i64) -> Result<()> {
         let library = match &self.preloaded {
             Some(library) => library,
-            None => self.preloaded.insert(Preloaded::make(&self.directory)?),
+            None => self.preloaded.insert(FaultLibrary::build(&self.directory)?),
         };
         library.set(fault, seconds)
     }
@@ -294,12 +294,12 @@ impl Machine {
     }
 
     /// Deletes the files of the machine. Its processes must have exited.
-    pub(super) async fn scrap(mut self) -> Result<()> {
+    pub(super) async fn destroy(mut self) -> Result<()> {
         if self.agent.is_some() {
             self.reap()?;
         }
         if let Some(disk) = &self.disk {
-            disk.is_free().await?;
+            disk.wait_released().await?;
         }
         std::fs::remove_dir_all(&self.directory).context("removing a machine's directory")
     }

@@ -69,7 +69,7 @@ impl PackagesDisk {
     ///
     /// # Errors
     /// If a tool fails.
-    pub fn mend(&self) -> Result<()> {
+    pub fn repair(&self) -> Result<()> {
         self.resize(BYTES)
     }
 
@@ -122,7 +122,7 @@ impl PackagesDisk {
 
 fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("{command:?}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {text}");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

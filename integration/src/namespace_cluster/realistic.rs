@@ -11,20 +11,20 @@ use tokio::process::Command;
 use super::NamespaceCluster;
 use super::machine::{self, Machine};
 use crate::pm::{PmOutput, pm_program};
-use crate::waiting::patience;
+use crate::waiting::default_timeout;
 
 /// The start of the lines in which a machine's service reports that the agent has exited unexpectedly.
-const ENDED: &str = "service: ";
+const CRASH_PREFIX: &str = "service: ";
 
 impl NamespaceCluster {
-    /// Like [`start_with_room`](Self::start_with_room), with machines whose data directory is a disk of this many
+    /// Like [`start_with_spares`](Self::start_with_spares), with machines whose data directory is a disk of this many
     /// mebibytes, whose clock can be set, and whose agent is restarted whenever it exits.
     ///
     /// # Errors
-    /// As [`start_with_room`](Self::start_with_room), and when a tool refuses.
-    pub async fn start_lifelike(roles: &[&str], room: u8, mebibytes: u64) -> Result<Self> {
+    /// As [`start_with_spares`](Self::start_with_spares), and when a tool refuses.
+    pub async fn start_realistic(roles: &[&str], spares: u8, mebibytes: u64) -> Result<Self> {
         require(&[need::ROOT, need::EXT4, need::LOOP_DEVICES]);
-        Self::begin(roles, room, super::Hardware::Lifelike { mebibytes }).await
+        Self::launch(roles, spares, super::Hardware::Lifelike { mebibytes }).await
     }
 
     /// Ends a test whose files are still needed, and returns their directory.
@@ -37,7 +37,7 @@ impl NamespaceCluster {
     /// Copies the logs from the disks, which are not accessible once the machines are off.
     pub(super) fn keep_logs(&self) {
         for machine in self.machines() {
-            let log = self.data_as_seen(machine).join("pm.log");
+            let log = self.agent_data_dir(machine).join("pm.log");
             if let Err(error) = std::fs::copy(log, machine::log(self.directory(), machine)) {
                 tracing::warn!(%error, machine, "the log of a machine stays on its disk");
             }
@@ -64,7 +64,7 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// When it cannot be run, or does not end within the patience.
-    pub async fn on(&self, machine: u8, program: &str, arguments: &[&str]) -> Result<PmOutput> {
+    pub async fn run_on(&self, machine: u8, program: &str, arguments: &[&str]) -> Result<PmOutput> {
         let found = self.machines.get(&machine);
         let found = found.with_context(|| format!("there is a machine {machine}"))?;
         let mut command = Command::from(found.typed(&self.network, program));
@@ -73,7 +73,7 @@ impl NamespaceCluster {
             .stdin(Stdio::null())
             .kill_on_drop(true);
         let what = || format!("{program} {} on machine {machine}", arguments.join(" "));
-        let output = tokio::time::timeout(patience(), command.output())
+        let output = tokio::time::timeout(default_timeout(), command.output())
             .await
             .with_context(what)?
             .with_context(what)?;
@@ -90,9 +90,9 @@ impl NamespaceCluster {
     /// If there is no such machine.
     pub fn crash_agent(&self, machine: u8) -> Result<()> {
         let program = machine::program(self.directory(), machine);
-        let begins = format!("{} agent ", program.display());
+        let prefix = format!("{} agent ", program.display());
         for process in self.network.processes(machine)? {
-            if process.command_line().starts_with(&begins) {
+            if process.command_line().starts_with(&prefix) {
                 process.kill();
             }
         }
@@ -108,7 +108,7 @@ impl NamespaceCluster {
         let output = std::fs::read_to_string(output).context("reading what an agent said")?;
         Ok(output
             .lines()
-            .filter(|line| line.starts_with(ENDED))
+            .filter(|line| line.starts_with(CRASH_PREFIX))
             .count())
     }
 
@@ -124,8 +124,8 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// If there is no such machine.
-    pub fn correct_advertise(&mut self, machine: u8) -> Result<()> {
-        self.machine_mut(machine).map(Machine::tell_address)
+    pub fn update_advertise(&mut self, machine: u8) -> Result<()> {
+        self.machine_mut(machine).map(Machine::configure_address)
     }
 
     /// Sets up a new machine with `pm` and its service, but does not start the agent.
@@ -143,11 +143,11 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// When a process does not end, or a file stays.
-    pub async fn scrap(&mut self, machine: u8) -> Result<()> {
+    pub async fn destroy(&mut self, machine: u8) -> Result<()> {
         self.network.cut_power(&[machine])?;
         let found = self.machines.remove(&machine);
         let found = found.with_context(|| format!("there is a machine {machine}"))?;
         self.nodes.remove(&machine);
-        found.scrap().await
+        found.destroy().await
     }
 }

@@ -17,7 +17,7 @@ use crate::views::{application, instances};
 use crate::waiting::{eventually, lasts};
 
 /// Nodes that reported within two report intervals are considered alive.
-const HEARD: Span = Span::seconds(1);
+const MAX_SILENCE: Span = Span::seconds(1);
 /// The timeout of a single request.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
@@ -45,8 +45,8 @@ impl NamespaceCluster {
             let mut seen = None;
             for client in &clients {
                 let view = client.cluster().await.ok()?;
-                let says = (view.leader?, view.term);
-                if *seen.get_or_insert(says) != says {
+                let reported = (view.leader?, view.term);
+                if *seen.get_or_insert(reported) != reported {
                     return None;
                 }
             }
@@ -70,9 +70,9 @@ impl NamespaceCluster {
 
     /// All pacemakers except these.
     #[must_use]
-    pub fn pacemakers_but(&self, without: &[u8]) -> Vec<u8> {
+    pub fn pacemakers_except(&self, excluded: &[u8]) -> Vec<u8> {
         let mut found = self.with_role("pacemaker");
-        found.retain(|machine| !without.contains(machine));
+        found.retain(|machine| !excluded.contains(machine));
         found
     }
 
@@ -117,13 +117,13 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// If that takes too long; the error describes the state.
-    pub async fn runs_exactly(&self, name: &str, count: usize, not_on: &[u8]) -> Result<()> {
+    pub async fn wait_for_exactly(&self, name: &str, count: usize, not_on: &[u8]) -> Result<()> {
         let avoided = not_on
             .iter()
             .map(|machine| self.node(*machine))
             .collect::<Result<Vec<_>>>()?;
         // Do not ask machines that are cut off: they would answer late or not at all.
-        let client = self.client_of_all(&self.pacemakers_but(not_on))?;
+        let client = self.client_of_all(&self.pacemakers_except(not_on))?;
         let running = eventually("exactly the wanted instances run", || async {
             let instances = tokio::time::timeout(ANSWER_LIMIT, instances(&client, name));
             let instances = instances.await.ok()?.ok()?;
@@ -198,9 +198,9 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// If that takes too long; the error has the problems.
-    pub async fn all_is_well(&self) -> Result<()> {
+    pub async fn wait_healthy(&self) -> Result<()> {
         let client = self.client()?;
-        let well = eventually("all is well", || async {
+        let healthy = eventually("all is well", || async {
             client
                 .cluster_status()
                 .await
@@ -209,7 +209,7 @@ impl NamespaceCluster {
                 .is_empty()
                 .then_some(())
         });
-        match well.await {
+        match healthy.await {
             Ok(()) => Ok(()),
             Err(error) => Err(error.context(client.cluster_status().await?.problems.join("\n"))),
         }
@@ -252,11 +252,11 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// If that takes too long.
-    pub async fn has_caught_up(&self, machine: u8) -> Result<()> {
-        let late = self.client_of(machine)?;
+    pub async fn wait_caught_up(&self, machine: u8) -> Result<()> {
+        let lagging = self.client_of(machine)?;
         let committed = self.client()?.cluster_status().await?.committed;
         eventually("the pacemaker has caught up", || async {
-            (late.cluster().await.ok()?.applied >= committed).then_some(())
+            (lagging.cluster().await.ok()?.applied >= committed).then_some(())
         })
         .await
     }
@@ -265,13 +265,13 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// If that takes too long.
-    pub async fn is_heard(&self, machine: u8) -> Result<()> {
+    pub async fn wait_for_contact(&self, machine: u8) -> Result<()> {
         let client = self.client()?;
         let node = self.node(machine)?;
         eventually("the machine is heard", || async {
             let view = client.node(node).await.ok()?;
-            let is_heard = view.silent_for.is_some_and(|silent| silent < HEARD);
-            (is_heard && view.node.state == NodeState::Active).then_some(())
+            let is_recent = view.silent_for.is_some_and(|silent| silent < MAX_SILENCE);
+            (is_recent && view.node.state == NodeState::Active).then_some(())
         })
         .await
     }

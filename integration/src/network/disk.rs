@@ -23,7 +23,7 @@ fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))"
 const STALL: &str =
     r#"fsfreeze --freeze "$0" && echo stalled && read -r; fsfreeze --unfreeze "$0""#;
 /// Freezes the disk repeatedly for half a second, with short breaks. It ends in the same way.
-const CRAWL: &str = r#"echo crawls
+const SLOW_DOWN: &str = r#"echo crawls
 while read -r -t 0.02; [ $? -gt 128 ]; do
     fsfreeze --freeze "$0"; sleep 0.5; fsfreeze --unfreeze "$0"
 done"#;
@@ -90,27 +90,27 @@ impl Disk {
     /// # Errors
     /// If the tool fails.
     pub fn stall(&self, process: u32) -> Result<Stall> {
-        Stall::begin(STALL, &self.seen_by(process))
+        Stall::spawn(STALL, &self.seen_by(process))
     }
 
     /// Delays each write or flush by half a second until the result is dropped.
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn crawl(&self, process: u32) -> Result<Stall> {
-        Stall::begin(CRAWL, &self.seen_by(process))
+    pub fn slow_down(&self, process: u32) -> Result<Stall> {
+        Stall::spawn(SLOW_DOWN, &self.seen_by(process))
     }
 
     /// Fills the disk until at most this many mebibytes are free.
     ///
     /// # Errors
     /// If there is no such disk.
-    pub fn fill(&self, process: u32, left: u64) -> Result<()> {
+    pub fn fill(&self, process: u32, free_bytes: u64) -> Result<()> {
         let directory = self.seen_by(process);
         let mut file = File::create(directory.join(BALLAST)).context("filling a disk")?;
         for size in [1 << 20, 4096, 512] {
             let block = vec![0xAA; size];
-            while room(&directory)? > left << 20 && file.write_all(&block).is_ok() {}
+            while free_space(&directory)? > free_bytes << 20 && file.write_all(&block).is_ok() {}
         }
         file.sync_all().context("filling a disk")
     }
@@ -134,7 +134,7 @@ impl Disk {
     ///
     /// # Errors
     /// When one has for longer than the patience.
-    pub async fn is_free(&self) -> Result<()> {
+    pub async fn wait_released(&self) -> Result<()> {
         eventually("the disk is unmounted", || async {
             (!self.is_attached()).then_some(())
         })
@@ -160,13 +160,13 @@ pub(crate) fn seen_by(process: u32, path: &Path) -> PathBuf {
 }
 
 /// The number of free bytes.
-fn room(directory: &Path) -> Result<u64> {
+fn free_space(directory: &Path) -> Result<u64> {
     let disk = rustix::fs::statvfs(directory).context("looking at a disk")?;
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 impl Stall {
-    fn begin(script: &str, path: &Path) -> Result<Self> {
+    fn spawn(script: &str, path: &Path) -> Result<Self> {
         let mut child = Command::new("bash")
             .args(["-c", script])
             .arg(path)
@@ -176,12 +176,12 @@ impl Stall {
             .context("stalling a disk")?;
         let output = child.stdout.take().context("the output is piped")?;
         let stall = Self(child);
-        let mut said = String::new();
+        let mut text = String::new();
         BufReader::new(output)
-            .read_line(&mut said)
+            .read_line(&mut text)
             .context("stalling a disk")?;
         ensure!(
-            !said.is_empty(),
+            !text.is_empty(),
             "the disk at {} does not stall",
             path.display()
         );

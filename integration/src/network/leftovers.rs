@@ -63,8 +63,8 @@ mod tests {
     fn only_namespaces_of_tests_are_ours() {
         assert_eq!(number_of("pmt17-s"), Some(17));
         assert_eq!(number_of("pmt0-3"), Some(0));
-        for stranger in ["pmt17", "pmt-1", "other-1", "pmt999-1", "pmtx-1", "xpmt1-1"] {
-            assert_eq!(number_of(stranger), None, "{stranger}");
+        for unrelated in ["pmt17", "pmt-1", "other-1", "pmt999-1", "pmtx-1", "xpmt1-1"] {
+            assert_eq!(number_of(unrelated), None, "{unrelated}");
         }
     }
 }

@@ -56,8 +56,8 @@ impl ProcessHandle {
 }
 
 /// The processes of a namespace, and of the networks that they have created.
-pub(super) fn of(namespace: &str) -> Result<Vec<ProcessHandle>> {
-    let own = inode(&Path::new(NAMESPACES).join(namespace))
+pub(super) fn in_namespace(namespace: &str) -> Result<Vec<ProcessHandle>> {
+    let target_inode = inode(&Path::new(NAMESPACES).join(namespace))
         .with_context(|| format!("looking at the namespace {namespace}"))?;
     let mut all = Vec::new();
     for entry in std::fs::read_dir("/proc").context("reading /proc")? {
@@ -65,14 +65,14 @@ pub(super) fn of(namespace: &str) -> Result<Vec<ProcessHandle>> {
         let id = name.to_str().and_then(|name| name.parse::<i32>().ok());
         all.extend(id.and_then(|id| Some((id, network_of(id)?))));
     }
-    let mark = format!(" - tmpfs {namespace} ");
+    let marker = format!(" - tmpfs {namespace} ");
     let is_marked = |id| {
         std::fs::read_to_string(format!("/proc/{id}/mountinfo"))
-            .is_ok_and(|mounts| mounts.contains(&mark))
+            .is_ok_and(|mounts| mounts.contains(&marker))
     };
     let wanted: BTreeSet<u64> = all
         .iter()
-        .filter(|(id, network)| *network == own || is_marked(*id))
+        .filter(|(id, network)| *network == target_inode || is_marked(*id))
         .map(|(_, network)| *network)
         .filter(|network| Some(*network) != inode(Path::new("/proc/self/ns/net")).ok())
         .collect();
@@ -101,7 +101,7 @@ pub(super) fn end_all(namespaces: &[String]) -> Result<()> {
     for _ in 0..ROUNDS_MAX {
         let mut found = Vec::new();
         for namespace in namespaces {
-            found.extend(of(namespace)?);
+            found.extend(in_namespace(namespace)?);
         }
         if found.is_empty() {
             return Ok(());

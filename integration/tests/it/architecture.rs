@@ -245,10 +245,10 @@ fn collect(path: &Path, files: &mut BTreeSet<PathBuf>) {
 }
 
 /// The paths of the files that break a rule.
-fn breaking(sources: &[Source], breaks: impl Fn(&Source) -> bool) -> Vec<&str> {
+fn violations(sources: &[Source], violates: impl Fn(&Source) -> bool) -> Vec<&str> {
     sources
         .iter()
-        .filter(|source| breaks(source))
+        .filter(|source| violates(source))
         .map(|source| source.path.as_str())
         .collect()
 }
@@ -343,13 +343,13 @@ fn imports(
         let code: String = lines
             .filter(|line| !line.trim_start().starts_with("//"))
             .collect();
-        let named = paths(&code, &here)
+        let imported = paths(&code, &here)
             .into_iter()
             .map(|path| module(path.into_iter(), folders));
         imports
             .entry(own.clone())
             .or_default()
-            .extend(named.filter(|name| *name != own));
+            .extend(imported.filter(|name| *name != own));
     }
     imports
 }
@@ -399,10 +399,10 @@ fn pure_crates_list_no_runtime_no_clock_and_no_randomness() {
 fn outside_crates_stay_where_they_belong() {
     for package in packages() {
         let listed = names(&package, |_| package.name != "workspace-features");
-        for (outside, homes) in CONFINED {
+        for (outside, allowed_in) in CONFINED {
             assert!(
-                !listed.contains(outside) || homes.contains(&package.name.as_str()),
-                "{} must not list {outside}, which belongs to {homes:?}",
+                !listed.contains(outside) || allowed_in.contains(&package.name.as_str()),
+                "{} must not list {outside}, which belongs to {allowed_in:?}",
                 package.name
             );
         }
@@ -414,7 +414,7 @@ fn openraft_is_named_only_by_the_raft_modules() {
     let sources = sources();
     assert!(found_in_pacemaker(&sources, "openraft"));
 
-    let breaking = breaking(&sources, |source| {
+    let breaking = violations(&sources, |source| {
         !source.path.starts_with("pacemaker/src/raft")
             && (source.uses("openraft") || source.uses("openraft_rt"))
     });
@@ -427,7 +427,7 @@ fn axum_is_named_only_by_http_modules() {
     let sources = sources();
     assert!(found_in_pacemaker(&sources, "axum"));
 
-    let breaking = breaking(&sources, |source| {
+    let breaking = violations(&sources, |source| {
         // The console is nothing but pages.
         let is_http = source.path.contains("http")
             || source.path.starts_with("pacemaker/console/")
@@ -449,23 +449,23 @@ fn modules_import_each_other_in_no_circle() {
         let directory = format!("{}/", directory.strip_prefix(root()).unwrap().display());
         let mut folders = folders(&sources, &directory);
         folders.extend(ROUTER_FOLDERS.iter().filter(|_| name == "router"));
-        let mut left = imports(&sources, &directory, &folders);
+        let mut remaining = imports(&sources, &directory, &folders);
         assert!(
-            !left.is_empty() || name == "workspace-features",
+            !remaining.is_empty() || name == "workspace-features",
             "{name} has no modules"
         );
         let mut before = 0;
-        while before != left.len() {
-            before = left.len();
-            let modules: BTreeSet<String> = left.keys().cloned().collect();
-            let imported: BTreeSet<String> = left.values().flatten().cloned().collect();
+        while before != remaining.len() {
+            before = remaining.len();
+            let modules: BTreeSet<String> = remaining.keys().cloned().collect();
+            let imported: BTreeSet<String> = remaining.values().flatten().cloned().collect();
             // What imports none of the others, or is imported by none, is in no circle.
-            left.retain(|module, imports| {
+            remaining.retain(|module, imports| {
                 imports.retain(|import| modules.contains(import));
                 imported.contains(module) && !imports.is_empty()
             });
         }
-        assert!(left.is_empty(), "a circle in {name}: {left:#?}");
+        assert!(remaining.is_empty(), "a circle in {name}: {remaining:#?}");
     }
 }
 
@@ -473,7 +473,7 @@ fn modules_import_each_other_in_no_circle() {
 fn every_file_says_what_it_is_for() {
     let sources = sources();
 
-    let breaking = breaking(&sources, |source| !source.text.starts_with("//! "));
+    let breaking = violations(&sources, |source| !source.text.starts_with("//! "));
 
     assert_eq!(breaking, NONE);
 }
@@ -483,7 +483,7 @@ fn no_module_is_named_mod_rs() {
     let sources = sources();
 
     assert_eq!(
-        breaking(&sources, |source| source.file_name() == "mod.rs"),
+        violations(&sources, |source| source.file_name() == "mod.rs"),
         NONE
     );
 }
@@ -510,13 +510,13 @@ fn pure_crates_repeat_the_settings_of_the_root() {
             .map(str::to_owned)
             .collect()
     };
-    let of_root = lines(&read("clippy.toml"));
-    let of_common = lines(&read("common/clippy.toml"));
+    let root_lines = lines(&read("clippy.toml"));
+    let common_lines = lines(&read("common/clippy.toml"));
 
-    let missing: Vec<&String> = of_root.difference(&of_common).collect();
+    let missing: Vec<&String> = root_lines.difference(&common_lines).collect();
 
     assert!(missing.is_empty(), "common/clippy.toml lacks {missing:?}");
-    assert_eq!(lines(&read("pacemaker/core/clippy.toml")), of_common);
+    assert_eq!(lines(&read("pacemaker/core/clippy.toml")), common_lines);
     for banned in [
         "std::collections::HashMap",
         "std::time::Instant",
@@ -524,7 +524,7 @@ fn pure_crates_repeat_the_settings_of_the_root() {
         "std::env::var",
     ] {
         assert!(
-            of_common
+            common_lines
                 .iter()
                 .any(|line| line.contains(&format!("\"{banned}\""))),
             "{banned}"
@@ -534,7 +534,7 @@ fn pure_crates_repeat_the_settings_of_the_root() {
 
 #[test]
 fn other_crates_have_no_clippy_file_of_their_own() {
-    let of_root = root().join("clippy.toml");
+    let root_lines = root().join("clippy.toml");
     let mut found = BTreeMap::new();
 
     for package in packages() {
@@ -542,7 +542,7 @@ fn other_crates_have_no_clippy_file_of_their_own() {
         found.insert(
             package.name,
             // Crates below `common` have a link to the root's, or that of `common` would apply.
-            file.exists() && file.canonicalize().unwrap() != of_root,
+            file.exists() && file.canonicalize().unwrap() != root_lines,
         );
     }
 

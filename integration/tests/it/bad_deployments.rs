@@ -95,9 +95,9 @@ fn version(fault: &str) -> Result<TestApp> {
     let mut application = TestApp::command("victim", &command)?;
     application.file("program.py", PROGRAM)?;
     // Disk space is measured every ten seconds.
-    let patience = if fault == "disk" { 30 } else { 5 };
+    let timeout = if fault == "disk" { 30 } else { 5 };
     let set: [(&str, Value); 4] = [
-        ("runtime/parameters/start_timeout", patience.into()),
+        ("runtime/parameters/start_timeout", timeout.into()),
         ("health", json!({"path": "/up", "timeout": "1s"})),
         (
             "limits",
@@ -121,21 +121,21 @@ async fn bad_versions_are_refused_with_their_cause_and_cost_no_request() -> Resu
     let dev = DevProcess::start().await?;
     deploy(&dev, &version("good")?).await?;
     let load = dev.load(&DevProcess::host("victim"), CONNECTIONS)?;
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
 
     for (fault, causes) in FAULTS {
-        let begin = Instant::now();
-        let said = dev.pm(&["deploy", version(fault)?.argument()?]).await?;
-        let screen = &said.stderr;
-        let is_told = causes.iter().all(|cause| screen.contains(cause));
+        let started = Instant::now();
+        let output = dev.pm(&["deploy", version(fault)?.argument()?]).await?;
+        let screen = &output.stderr;
+        let is_reported = causes.iter().all(|cause| screen.contains(cause));
         let is_short = screen.lines().count() <= SCREEN_LINES && screen.len() < 10_000;
-        if said.code == Some(0) || !is_told || !is_short {
-            wrong.push(format!("{fault} should say {causes:?}:\n{said:?}"));
+        if output.code == Some(0) || !is_reported || !is_short {
+            problems.push(format!("{fault} should say {causes:?}:\n{output:?}"));
         }
-        eprintln!("{fault}: {:.1?}", begin.elapsed());
+        eprintln!("{fault}: {:.1?}", started.elapsed());
         assert_eq!(body(&dev, "victim").await?, "good");
     }
-    ensure!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    ensure!(problems.is_empty(), "{}", problems.join("\n\n"));
 
     for oddity in ODDITIES {
         deploy(&dev, &version(oddity)?).await?;
@@ -143,7 +143,7 @@ async fn bad_versions_are_refused_with_their_cause_and_cost_no_request() -> Resu
     }
     load.wait_for(100).await?;
     load.stop().await.all_answered()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -170,6 +170,6 @@ async fn version_that_dies_after_its_deployment_is_gone_back_from() -> Result<()
         jobs.contains("rollback") && jobs.contains("paasmaker"),
         "{jobs}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -37,14 +37,14 @@ async fn changed_variable_reaches_the_build_with_a_rebuild_and_the_cache_with_a_
         .success()?;
     source.close()?;
 
-    let said = dev
+    let output = dev
         .pm(&["env", "set", "shop", "API=new"])
         .await?
         .success()?
         .stderr;
     assert!(
-        said.contains("read API") && said.contains("`pm deploy --rebuild shop`"),
-        "{said}"
+        output.contains("read API") && output.contains("`pm deploy --rebuild shop`"),
+        "{output}"
     );
     assert_eq!(body(&dev, "shop").await?, "old old");
 
@@ -55,7 +55,7 @@ async fn changed_variable_reaches_the_build_with_a_rebuild_and_the_cache_with_a_
         .await?
         .success()?;
     assert_eq!(body(&dev, "shop").await?, "new new");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -94,7 +94,7 @@ async fn soak_node_and_go_are_fetched_if_no_node_has_their_version() -> Result<(
         let page = body(&dev, "shop").await?;
         assert!(page.starts_with(version), "{page}");
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -107,16 +107,16 @@ async fn version_that_cannot_be_fetched_is_refused_before_the_upload() -> Result
         MANIFEST.replace("static, version: 1", "php, version: 6"),
     )?;
 
-    let said = dev
+    let output = dev
         .pm(&["deploy", &source.path().display().to_string()])
         .await?
         .failure()?
         .stderr;
 
     assert!(
-        said.contains("install it on a node") && !said.contains("uploading"),
-        "{said}"
+        output.contains("install it on a node") && !output.contains("uploading"),
+        "{output}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

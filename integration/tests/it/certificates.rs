@@ -67,8 +67,8 @@ async fn domains_get_certificates_that_browsers_take_and_new_ones_before_they_en
         added.success()?;
     }
     for name in [SHOP, ANY] {
-        let has_one = || async { until(&cluster, name).await.ok().flatten() };
-        eventually("a domain has a certificate", has_one).await?;
+        let is_issued = || async { until(&cluster, name).await.ok().flatten() };
+        eventually("a domain has a certificate", is_issued).await?;
     }
 
     let https = cluster.https()?;
@@ -86,10 +86,10 @@ async fn domains_get_certificates_that_browsers_take_and_new_ones_before_they_en
     };
     eventually("the certificate is renewed", is_renewed).await?;
     let so_far = load.answered();
-    let goes_on = || async { (load.answered() > so_far + 20).then_some(()) };
-    eventually("visitors are served with the new one", goes_on).await?;
+    let progresses = || async { (load.answered() > so_far + 20).then_some(()) };
+    eventually("visitors are served with the new one", progresses).await?;
     load.stop().await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -134,9 +134,9 @@ async fn authority_is_followed_through_redirects_and_decides_when_to_renew_and_t
             .find(|one| one.name == LIMITED && one.why.contains("too many"))?
             .again
     });
-    let pause = again.await?.since(pacemaker_client::tls::wall_clock());
-    assert!((500_000..=600_000).contains(&pause.0), "{pause:?}");
-    cluster.passed();
+    let delay = again.await?.since(pacemaker_client::tls::wall_clock());
+    assert!((500_000..=600_000).contains(&delay.0), "{delay:?}");
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -150,9 +150,9 @@ struct Visitors {
 impl Visitors {
     fn start(client: Client, url: Url) -> Self {
         let (answered, stop) = (Arc::new(AtomicU64::new(0)), CancellationToken::new());
-        let (count, is_over) = (Arc::clone(&answered), stop.clone());
+        let (count, is_done) = (Arc::clone(&answered), stop.clone());
         let visiting = tokio::spawn(async move {
-            while !is_over.is_cancelled() {
+            while !is_done.is_cancelled() {
                 let page = client.get(url.clone()).send().await?;
                 ensure!(page.status() == 200, "{page:?}");
                 count.fetch_add(1, Ordering::Relaxed);

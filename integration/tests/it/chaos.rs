@@ -50,7 +50,7 @@ async fn deployments_survive_kills_at_any_moment() -> Result<()> {
 
     for round in 1..=ROUNDS {
         application.file("site/index.html", &round.to_string())?;
-        let said = dev
+        let output = dev
             .pm(&[
                 "deploy",
                 application.argument()?,
@@ -60,7 +60,7 @@ async fn deployments_survive_kills_at_any_moment() -> Result<()> {
             ])
             .await?
             .success()?;
-        let job = said.json::<Value>()?["job"].to_string();
+        let job = output.json::<Value>()?["job"].to_string();
         let delay = Duration::from_millis(next(&mut random) % KILL_WITHIN_MS);
         // The moment is the test's input, not something that it waits for.
         tokio::time::timeout(delay, std::future::pending::<()>())
@@ -95,6 +95,6 @@ async fn deployments_survive_kills_at_any_moment() -> Result<()> {
         is_clean.then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -40,7 +40,7 @@ use integration::{NamespaceCluster, TestApp, eventually, lasts};
 /// Three machines that each do everything.
 const THREE: [&str; 3] = [integration::ALL_ROLES; 3];
 /// Three pacemakers, and two machines that serve.
-const PARTED: [&str; 5] = [
+const SPLIT_ROLES: [&str; 5] = [
     "pacemaker",
     "pacemaker",
     "pacemaker",
@@ -63,7 +63,7 @@ fn servers(quantity: u32) -> Result<TestApp> {
 
 /// Waits until a machine has flushed its packages. After a power cut, it does not trust the others.
 async fn package_is_on_disk(cluster: &NamespaceCluster, machine: u8) -> Result<()> {
-    let packages = cluster.data_as_seen(machine).join("heart/packages");
+    let packages = cluster.agent_data_dir(machine).join("heart/packages");
     eventually("the package is on disk", || async {
         let packages = std::fs::read_dir(&packages).ok()?.flatten();
         let records: Vec<_> = packages
@@ -76,7 +76,7 @@ async fn package_is_on_disk(cluster: &NamespaceCluster, machine: u8) -> Result<(
 }
 
 /// The instances' numbers and processes: the same as before when nothing moved.
-async fn places(cluster: &NamespaceCluster) -> Result<Vec<(u64, Option<u32>)>> {
+async fn placements(cluster: &NamespaceCluster) -> Result<Vec<(u64, Option<u32>)>> {
     let mut found: Vec<_> = cluster
         .instances("web")
         .await?

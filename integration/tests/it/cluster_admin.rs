@@ -15,7 +15,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Connection, PmOutput, PortRange, TestApp, eventually, patience, pm_program};
+use integration::{
+    Connection, PmOutput, PortRange, TestApp, default_timeout, eventually, pm_program,
+};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -58,7 +60,7 @@ impl Admin {
 
     /// The same, each with its own program; gives what `pm cluster init` said.
     async fn make_three(&mut self) -> Result<Value> {
-        let made = self.init().await?;
+        let created = self.init().await?;
         self.start(1)?;
         self.lists(1).await?;
         for machine in [2, 3] {
@@ -68,7 +70,7 @@ impl Admin {
             self.lists(machine.into()).await?;
         }
         self.has_voters(3).await?;
-        Ok(made)
+        Ok(created)
     }
 
     fn program(&self, machine: u16) -> Result<PathBuf> {
@@ -116,7 +118,7 @@ impl Admin {
 
     async fn json(&self, arguments: &[&str]) -> Result<Value> {
         let arguments = [arguments, &["--format", "json"]].concat();
-        self.pm(&arguments).await?.answered()?.json()
+        self.pm(&arguments).await?.completed()?.json()
     }
 
     /// `pm cluster init` on machine 1.
@@ -124,13 +126,13 @@ impl Admin {
         self.init_with(&[]).await
     }
 
-    async fn init_with(&self, more: &[&str]) -> Result<Value> {
+    async fn init_with(&self, extra: &[&str]) -> Result<Value> {
         let settings = self.settings(1);
         let mut arguments = vec!["cluster", "init", "--format", "json"];
         arguments.extend(settings.iter().map(String::as_str));
-        arguments.extend(more);
-        let made = PmOutput::by(&self.program(1)?, &self.config(), &arguments).await?;
-        made.success()?.json()
+        arguments.extend(extra);
+        let created = PmOutput::run_program(&self.program(1)?, &self.config(), &arguments).await?;
+        created.success()?.json()
     }
 
     /// Kills all agents, as a power cut would.
@@ -154,7 +156,7 @@ impl Admin {
         let (_, mut child) = self.agents.remove(agent.context("the agent runs")?);
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
         kill(Pid::from_raw(pid.context("it runs")?), Signal::SIGTERM)?;
-        let ended = tokio::time::timeout(patience(), child.wait()).await;
+        let ended = tokio::time::timeout(default_timeout(), child.wait()).await;
         ended.context("the agent does not end")??;
         Ok(())
     }
@@ -227,7 +229,7 @@ impl Admin {
         let words = printed.split_whitespace().skip(2);
         let arguments: Vec<&str> = words.chain(settings.iter().map(String::as_str)).collect();
         let mut child = self.agent(machine, &arguments)?.spawn()?;
-        let ended = tokio::time::timeout(patience(), child.wait())
+        let ended = tokio::time::timeout(default_timeout(), child.wait())
             .await
             .context("the agent ends")??;
         ensure!(ended.code() == Some(1), "the agent ended with {ended}");
@@ -258,9 +260,9 @@ impl Admin {
     }
 
     fn logs(&self) -> String {
-        let said = |machine| fs::read_to_string(self.log(machine)).unwrap_or_default();
+        let output = |machine| fs::read_to_string(self.log(machine)).unwrap_or_default();
         (1..=4)
-            .map(|machine| format!("--- machine {machine}\n{}", said(machine)))
+            .map(|machine| format!("--- machine {machine}\n{}", output(machine)))
             .collect()
     }
 }
@@ -305,18 +307,21 @@ fn text(value: &Value) -> Result<&str> {
 #[tokio::test]
 async fn machines_join_with_one_command_each() -> Result<()> {
     let mut admin = Admin::new()?;
-    let made = admin.init().await?;
-    let first_command = text(&made["join_command"])?.to_owned();
+    let created = admin.init().await?;
+    let first_command = text(&created["join_command"])?.to_owned();
     admin.start(1)?;
     admin.lists(1).await?;
 
     admin.join(2, &first_command)?;
     admin.lists(2).await?;
-    let said = admin.refused(3, &first_command).await?;
-    assert!(said.contains("could not join the cluster"), "{said}");
-    assert!(said.contains("pm cluster token"), "{said}");
-    let secret = text(&made["token"])?.rsplit('/').next().unwrap_or_default();
-    assert!(!said.contains(secret), "{said}");
+    let output = admin.refused(3, &first_command).await?;
+    assert!(output.contains("could not join the cluster"), "{output}");
+    assert!(output.contains("pm cluster token"), "{output}");
+    let secret = text(&created["token"])?
+        .rsplit('/')
+        .next()
+        .unwrap_or_default();
+    assert!(!output.contains(secret), "{output}");
 
     let token = admin.json(&["cluster", "token", "--roles", ALL]).await?;
     admin.join(3, text(&token["join_command"])?)?;
@@ -328,9 +333,9 @@ async fn machines_join_with_one_command_each() -> Result<()> {
     assert_eq!(names, ["machine-1", "machine-2", "machine-3"]);
 
     let status = admin.has_voters(3).await?;
-    assert_eq!(status["id"], made["cluster"]);
-    let said = admin.pm(&["cluster", "status"]).await?.success()?.stdout;
-    assert!(said.contains("All is well."), "{said}");
+    assert_eq!(status["id"], created["cluster"]);
+    let output = admin.pm(&["cluster", "status"]).await?.success()?.stdout;
+    assert!(output.contains("All is well."), "{output}");
 
     let site = TestApp::site("hello", "one")?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
@@ -345,11 +350,11 @@ async fn machines_join_with_one_command_each() -> Result<()> {
 #[tokio::test]
 async fn people_log_in_when_they_know_the_authority() -> Result<()> {
     let mut admin = Admin::new()?;
-    let made = admin.init().await?;
+    let created = admin.init().await?;
     admin.start(1)?;
     admin.lists(1).await?;
-    let url = text(&made["api"])?;
-    let token = text(&made["administrator_token"])?;
+    let url = text(&created["api"])?;
+    let token = text(&created["administrator_token"])?;
     let other = admin.directory.path().join("another-person");
     let login = |arguments: Vec<String>| {
         let mut command = Command::new(pm_program()?);
@@ -363,22 +368,22 @@ async fn people_log_in_when_they_know_the_authority() -> Result<()> {
 
     let unknown = login(Vec::new())?.output().await?;
     assert_eq!(unknown.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&unknown.stderr).into_owned();
-    assert!(said.contains("--ca"), "{said}");
+    let output = String::from_utf8_lossy(&unknown.stderr).into_owned();
+    assert!(output.contains("--ca"), "{output}");
     let wrong = login(vec![format!("--fingerprint={}", "0".repeat(64))])?;
     let wrong = { wrong }.output().await?;
     assert_eq!(wrong.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&wrong.stderr).into_owned();
-    assert!(said.contains("the token was not sent"), "{said}");
+    let output = String::from_utf8_lossy(&wrong.stderr).into_owned();
+    assert!(output.contains("the token was not sent"), "{output}");
 
     let authority = admin.data(1).join("tls/ca.pem");
     for known in [
         format!("--ca={}", authority.display()),
-        format!("--fingerprint={}", text(&made["fingerprint"])?),
+        format!("--fingerprint={}", text(&created["fingerprint"])?),
     ] {
-        let done = login(vec![known])?.output().await?;
-        let said = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert_eq!(done.status.code(), Some(0), "{said}");
+        let printed = login(vec![known])?.output().await?;
+        let output = String::from_utf8_lossy(&printed.stderr).into_owned();
+        assert_eq!(printed.status.code(), Some(0), "{output}");
         PmOutput::of(&other, &["node", "list"]).await?.success()?;
     }
     Ok(())
@@ -388,26 +393,26 @@ async fn people_log_in_when_they_know_the_authority() -> Result<()> {
 async fn an_agent_that_cannot_start_says_what_to_do() -> Result<()> {
     let admin = Admin::new()?;
     let data = format!("--data-dir={}", admin.data(1).display());
-    let said = admin.pm(&["agent", &data]).await?.failure()?.stderr;
-    assert!(said.contains("pm cluster init"), "{said}");
+    let output = admin.pm(&["agent", &data]).await?.failure()?.stderr;
+    assert!(output.contains("pm cluster init"), "{output}");
 
     let config = admin.directory.path().join("paasmaker.yml");
     fs::write(&config, "name: one\nrouter_prt: 80\n")?;
     let config = config.to_str().context("the name is UTF-8")?;
-    let said = admin.pm(&["agent", "--config", config]).await?.failure()?;
+    let output = admin.pm(&["agent", "--config", config]).await?.failure()?;
     assert!(
-        said.stderr.contains("paasmaker.yml:2:1: "),
+        output.stderr.contains("paasmaker.yml:2:1: "),
         "{}",
-        said.stderr
+        output.stderr
     );
 
-    let made = admin.init().await?;
-    let said = admin.init().await.unwrap_err().to_string();
-    assert!(said.contains("already belongs to a node"), "{said}");
-    let token = text(&made["token"])?;
-    let cut = format!("pm agent --join {}", &token[..token.len() - 40]);
-    let said = admin.refused(2, &cut).await?;
-    assert!(said.contains("copy the whole token"), "{said}");
+    let created = admin.init().await?;
+    let output = admin.init().await.unwrap_err().to_string();
+    assert!(output.contains("already belongs to a node"), "{output}");
+    let token = text(&created["token"])?;
+    let truncated = format!("pm agent --join {}", &token[..token.len() - 40]);
+    let output = admin.refused(2, &truncated).await?;
+    assert!(output.contains("copy the whole token"), "{output}");
     Ok(())
 }
 
@@ -465,12 +470,12 @@ async fn drain_of_the_only_machine_asks_on_a_terminal_and_warns_in_a_script() ->
     let terminal = nix::pty::openpty(None, None)?;
     nix::unistd::write(&terminal.master, b"no\n")?;
 
-    let asked = Command::new(pm_program()?)
+    let drain = Command::new(pm_program()?)
         .args(["node", "drain", "1"])
         .env("XDG_CONFIG_HOME", admin.config())
         .stdin(terminal.slave)
         .output();
-    let refused = PmOutput::from(asked.await?).failure()?.stderr;
+    let refused = PmOutput::from(drain.await?).failure()?.stderr;
     admin.lists(1).await?;
     let warned = admin.pm(&["node", "drain", "1"]).await?.success()?.stderr;
 
@@ -484,14 +489,14 @@ async fn nobody_is_told_to_drain_a_machine_that_is_dead() -> Result<()> {
     let mut admin = Admin::with_a_busy_heart().await?;
     admin.kill_one(2).await?;
 
-    let mut said = String::new();
+    let mut output = String::new();
     while let Err(refused) = admin.pm(&["node", "remove", "2"]).await?.success() {
-        said = refused.to_string();
+        output = refused.to_string();
     }
 
     // A machine that was heard of a moment ago may run; in the end it was known to be silent.
-    ensure!(said.contains("Node 2 has not reported"), "{said}");
-    ensure!(!said.contains("drain"), "{said}");
+    ensure!(output.contains("Node 2 has not reported"), "{output}");
+    ensure!(!output.contains("drain"), "{output}");
     Ok(())
 }
 
@@ -525,22 +530,30 @@ async fn an_empty_machine_leaves_and_is_forgotten() -> Result<()> {
 #[tokio::test]
 async fn a_pacemaker_that_died_is_taken_out_and_another_is_not() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
-    let said = admin.pm(&["cluster", "remove", "9"]).await?.failure()?;
-    assert!(said.stderr.contains("pm cluster status"), "{}", said.stderr);
-    // One that lives leaves the group by its own command.
-    let said = admin.pm(&["node", "remove", "2"]).await?.failure()?;
+    let output = admin.pm(&["cluster", "remove", "9"]).await?.failure()?;
     assert!(
-        said.stderr.contains("pm cluster remove 2"),
+        output.stderr.contains("pm cluster status"),
         "{}",
-        said.stderr
+        output.stderr
+    );
+    // One that lives leaves the group by its own command.
+    let output = admin.pm(&["node", "remove", "2"]).await?.failure()?;
+    assert!(
+        output.stderr.contains("pm cluster remove 2"),
+        "{}",
+        output.stderr
     );
     admin.kill_one(3).await?;
 
     let refused = admin.pm(&["cluster", "remove", "2"]).await?.failure()?;
     assert!(refused.stderr.contains("majority"), "{}", refused.stderr);
-    let done = admin.pm(&["cluster", "remove", "3"]).await?.success()?;
+    let printed = admin.pm(&["cluster", "remove", "3"]).await?.success()?;
 
-    assert!(done.stdout.contains("pm node remove 3"), "{}", done.stdout);
+    assert!(
+        printed.stdout.contains("pm node remove 3"),
+        "{}",
+        printed.stdout
+    );
     // Somebody who is not sure types it again.
     admin.pm(&["cluster", "remove", "3"]).await?.success()?;
     let status = eventually("the group is the two that remain", || async {
@@ -568,28 +581,32 @@ async fn a_pacemaker_that_died_is_taken_out_and_another_is_not() -> Result<()> {
     eventually("nobody is said to lead", || async {
         let status = admin.json(&["cluster", "status"]).await.ok()?;
         let problems = status["problems"].to_string();
-        let is_said = problems.contains("No pacemaker leads: 1 of 2 voters answer");
-        (is_said && status["leader"].is_null()).then_some(())
+        let is_reported = problems.contains("No pacemaker leads: 1 of 2 voters answer");
+        (is_reported && status["leader"].is_null()).then_some(())
     })
     .await
     .with_context(|| admin.logs())?;
-    let said = admin
+    let output = admin
         .pm(&["workspace", "create", "late"])
         .await?
         .failure()?;
     assert!(
-        said.stderr.contains("no pacemaker leads"),
+        output.stderr.contains("no pacemaker leads"),
         "{}",
-        said.stderr
+        output.stderr
     );
-    assert!(said.stderr.contains("pm cluster status"), "{}", said.stderr);
+    assert!(
+        output.stderr.contains("pm cluster status"),
+        "{}",
+        output.stderr
+    );
     Ok(())
 }
 
 #[tokio::test]
 async fn certificates_renew_by_themselves_and_after_a_night_without_power() -> Result<()> {
     /// So short that a test can outlive it, and long enough for two slow cores to renew in time.
-    const LIFE: Duration = Duration::from_secs(8);
+    const LIFETIME: Duration = Duration::from_secs(8);
     let mut admin = Admin::new()?;
     admin.init_with(&["--certificate-ttl", "8s"]).await?;
     admin.start(1)?;
@@ -607,7 +624,7 @@ async fn certificates_renew_by_themselves_and_after_a_night_without_power() -> R
     admin.kill().await?;
     let before = admin.certificate(2)?;
     // The fault: nobody runs until every certificate has ended.
-    tokio::time::timeout(LIFE, std::future::pending::<()>())
+    tokio::time::timeout(LIFETIME, std::future::pending::<()>())
         .await
         .ok();
     admin.start(2)?;

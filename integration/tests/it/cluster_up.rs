@@ -65,7 +65,7 @@ async fn status(servers: &Servers) -> Result<ClusterStatus> {
     servers
         .try_run("pm cluster status --format json")
         .await?
-        .answered()?
+        .completed()?
         .json()
 }
 
@@ -74,17 +74,17 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
     let servers = Servers::boot(1).await?;
     let generated = format!("web.hello.default.{}", servers.hostname(1));
 
-    let begun = Instant::now();
-    let said = servers.run("pm up one").await?;
+    let started = Instant::now();
+    let output = servers.run("pm up one").await?;
     servers.run(&format!("pm deploy {HELLO}")).await?;
     servers.serves(1, (&generated, "/"), "Hello").await?;
     println!(
-        "from nothing to the first response: {:?}\n{said}",
-        begun.elapsed()
+        "from nothing to the first response: {:?}\n{output}",
+        started.elapsed()
     );
     let console = format!("Console  https://paasmaker.{}/", servers.hostname(1));
     ensure_contains(
-        &said,
+        &output,
         &[
             &console,
             "package git on one",
@@ -155,17 +155,17 @@ async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() 
             .failure()?
             .stderr;
         ensure_contains(&error, &["A firewall", blocked])?;
-        let (_, from_there) = error
+        let (_, remainder) = error
             .split_once(&format!(" {blocked}. Open"))
             .context(error.clone())?;
         open_firewall(
             &servers,
             blocked,
-            from_there.split("A firewall").next().unwrap_or_default(),
+            remainder.split("A firewall").next().unwrap_or_default(),
         )
         .await?;
     }
-    let said = servers.run("pm up one two three").await?;
+    let output = servers.run("pm up one two three").await?;
 
     let members = status(&servers).await?.members;
     ensure!(
@@ -177,14 +177,14 @@ async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() 
         "{members:?}"
     );
     ensure_contains(
-        &said,
+        &output,
         &[
             "two is behind a firewall that blocks visitors",
             "three uses port 4253",
         ],
     )?;
-    open_firewall(&servers, "two", &said).await?;
-    let server = said.lines().skip_while(|line| line.trim() != "server {");
+    open_firewall(&servers, "two", &output).await?;
+    let server = output.lines().skip_while(|line| line.trim() != "server {");
     let server: Vec<&str> = server.take_while(|line| line.starts_with("    ")).collect();
     configure(&server.join("\n"))?;
     servers
@@ -201,12 +201,12 @@ async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() 
 async fn upgrade_under(servers: &Servers, load: fn(SocketAddr, &str) -> Load) -> Result<String> {
     let host = "web.hello.default.example.test";
     let loads = [1, 2, 3].map(|machine| load(servers.port(machine, 80), host));
-    let said = servers.run("pm cluster upgrade").await?;
+    let output = servers.run("pm cluster upgrade").await?;
     for load in loads {
         load.wait_for(100).await?;
         load.stop().await.all_answered()?;
     }
-    Ok(said)
+    Ok(output)
 }
 
 #[tokio::test]
@@ -251,9 +251,9 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
     let before = status(&servers).await?;
 
     // The released router closes kept connections without notice.
-    let said = upgrade_under(&servers, Load::start_without_keep_alive).await?;
+    let output = upgrade_under(&servers, Load::start_without_keep_alive).await?;
 
-    let last = said.lines().rfind(|line| line.contains("upgrading"));
+    let last = output.lines().rfind(|line| line.contains("upgrading"));
     let leader = before.leader.context("a leader")?;
     let expected = format!("node {leader} from 0.1.0 to 0.1.0+");
     ensure_contains(last.unwrap_or_default(), &[&expected])?;
@@ -306,12 +306,12 @@ async fn soak_an_upgrade_stops_at_a_machine_that_does_not_come_back_and_says_how
         servers.run(state).await? == before,
         "the leader was changed"
     );
-    let (_, back) = error
+    let (_, rollback) = error
         .split_once("on two, as root: ")
         .context(error.clone())?;
     fs::write(
         servers.directory().join("back"),
-        back.lines().next().unwrap_or_default(),
+        rollback.lines().next().unwrap_or_default(),
     )?;
     servers.run("ssh two sh <back").await?;
     servers
@@ -326,13 +326,13 @@ async fn soak_an_upgrade_stops_at_a_machine_that_does_not_come_back_and_says_how
 #[tokio::test]
 async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Result<()> {
     let servers = Servers::boot(3).await?;
-    let place = servers.directory();
-    fs::create_dir_all(place.join("notes/site"))?;
-    fs::write(place.join("notes/site/index.html"), "notes")?;
-    fs::write(place.join("notes/manifest.yml"), NOTES)?;
-    fs::create_dir_all(place.join("buckets/backups"))?;
-    let bucket = serve_at(&place.join("buckets"), servers.network.observer()).await?;
-    let said = servers
+    let directory = servers.directory();
+    fs::create_dir_all(directory.join("notes/site"))?;
+    fs::write(directory.join("notes/site/index.html"), "notes")?;
+    fs::write(directory.join("notes/manifest.yml"), NOTES)?;
+    fs::create_dir_all(directory.join("buckets/backups"))?;
+    let bucket = serve_at(&directory.join("buckets"), servers.network.observer()).await?;
+    let output = servers
         .run(&format!(
             r#"pm up one
             pm deploy notes
@@ -352,7 +352,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
         ))
         .await?;
     ensure_contains(
-        &said,
+        &output,
         &[
             "Wrote and checked cluster.tar",
             "All copies of `files` of `notes`",
@@ -361,7 +361,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
             "s3://backups/cluster/clusters/",
         ],
     )?;
-    for (line, why) in [
+    for (line, reason) in [
         ("pm up two --restore cluster.tar --yes", "still running"),
         (
             "pm up one --restore cluster.tar --yes",
@@ -376,15 +376,15 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
             "passphrase is wrong",
         ),
     ] {
-        ensure_contains(&servers.try_run(line).await?.failure()?.stderr, &[why])?;
+        ensure_contains(&servers.try_run(line).await?.failure()?.stderr, &[reason])?;
     }
     servers.network.cut_power(&[1])?;
 
     let restore = "echo 'a long passphrase' | pm up two three --restore locked.tar --yes";
-    let said = servers.run(restore).await?;
+    let output = servers.run(restore).await?;
 
     ensure_contains(
-        &said,
+        &output,
         &[
             "removing the lost node 1",
             "into `files` of `notes`. The data is from",

@@ -18,17 +18,17 @@ use tokio::process::Command;
 use crate::repositories::{Forge, PASSWORD};
 
 /// How long a day may take: a browser and some deployments without optimisation, beside other tests.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
-fn stories() -> PathBuf {
+fn scripts_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/console")
 }
 
 /// Runs a script in the browser.
-pub(crate) async fn tell(story: &str, dev: &DevProcess, arguments: &[&str]) -> Result<()> {
+pub(crate) async fn run_script(script: &str, dev: &DevProcess, arguments: &[&str]) -> Result<()> {
     let modules = need::PLAYWRIGHT.path();
-    let told = Command::new("node")
-        .arg(stories().join(story).with_extension("mjs"))
+    let output = Command::new("node")
+        .arg(scripts_dir().join(script).with_extension("mjs"))
         .arg(modules)
         .arg(dev.directory())
         .args(arguments)
@@ -36,9 +36,9 @@ pub(crate) async fn tell(story: &str, dev: &DevProcess, arguments: &[&str]) -> R
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let told = tokio::time::timeout(PATIENCE, told).await??;
-    let said = String::from_utf8_lossy(&told.stderr);
-    ensure!(told.status.success(), "{said}");
+    let output = tokio::time::timeout(TIMEOUT, output).await??;
+    let text = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{text}");
     Ok(())
 }
 
@@ -58,15 +58,15 @@ async fn a_day_with_the_console() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
     for file in ["app.py", "manifest.yml"] {
-        std::fs::copy(stories().join(file), forge.work().join(file))?;
+        std::fs::copy(scripts_dir().join(file), forge.work_tree().join(file))?;
     }
     forge.push("main", "Open the shop").await?;
     let invitation = invite(&dev, "grace").await?;
 
     // Through the router, as from any other machine.
     let base = format!("http://paasmaker.localhost:{}", dev.router()?.port());
-    tell("day", &dev, &[&base, &invitation, &forge.url]).await?;
-    dev.passed();
+    run_script("day", &dev, &[&base, &invitation, &forge.url]).await?;
+    dev.mark_passed();
     Ok(())
 }
 
@@ -124,6 +124,6 @@ async fn who_types_is_signed_in_once() -> Result<()> {
     let forged = browser.post(restart).header("cookie", session);
     let forged = forged.header("sec-fetch-site", "same-site").send().await?;
     ensure!(forged.status() == 403);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

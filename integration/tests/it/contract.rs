@@ -84,7 +84,7 @@ async fn a_process_is_given_what_the_contract_says_and_nothing_else() -> Result<
     ] {
         assert!(!environment.contains_key(inherited), "{inherited}");
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -109,7 +109,7 @@ async fn an_application_keeps_the_key_that_its_crons_are_signed_with() -> Result
     assert_eq!(key.len(), 64, "{key}");
     assert!(key.bytes().all(|digit| digit.is_ascii_hexdigit()), "{key}");
     assert_eq!(&second["PM_CRON_KEY"], key);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -136,7 +136,7 @@ async fn prepare_and_startup_see_their_part_of_the_contract() -> Result<()> {
             instance.id
         )
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -194,6 +194,6 @@ async fn no_string_of_a_user_becomes_a_command() -> Result<()> {
         let answer = dev.get(host, "/").await?;
         assert!(answer.status >= 400, "{host}: {answer:?}");
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -6,26 +6,29 @@ use integration::{DevProcess, TestApp, eventually};
 use crate::support::deploy;
 
 /// What `pm` answers to each of the verbs that people ask, both streams together.
-async fn asked(dev: &DevProcess, name: &str) -> Result<Vec<(String, String)>> {
+async fn diagnostics(dev: &DevProcess, name: &str) -> Result<Vec<(String, String)>> {
     let mut answers = Vec::new();
     for verb in ["why", "status", "logs"] {
-        let said = dev.pm(&[verb, name]).await?.success()?;
-        answers.push((verb.to_owned(), format!("{}{}", said.stdout, said.stderr)));
+        let output = dev.pm(&[verb, name]).await?.success()?;
+        answers.push((
+            verb.to_owned(),
+            format!("{}{}", output.stdout, output.stderr),
+        ));
     }
     Ok(answers)
 }
 
-fn all_have(answers: &[(String, String)], part: &str) {
+fn all_contain(answers: &[(String, String)], part: &str) {
     for (verb, text) in answers {
         assert!(text.contains(part), "pm {verb} lacks {part:?}:\n{text}");
     }
 }
 
 /// The command that stands in backquotes in a message, such as `pm logs APP --instance 3`.
-fn command<'a>(text: &'a str, beginning: &str) -> Result<Vec<&'a str>> {
+fn command<'a>(text: &'a str, prefix: &str) -> Result<Vec<&'a str>> {
     let mut quoted = text.split('`').skip(1).step_by(2);
-    let command = quoted.find(|quoted| quoted.starts_with(beginning));
-    let words = command.with_context(|| format!("{beginning} is in:\n{text}"))?;
+    let command = quoted.find(|quoted| quoted.starts_with(prefix));
+    let words = command.with_context(|| format!("{prefix} is in:\n{text}"))?;
     Ok(words.split(' ').skip(1).collect())
 }
 
@@ -39,30 +42,30 @@ async fn a_failed_deployment_can_be_asked_about_afterwards() -> Result<()> {
     );
     application.file("app.py", &code)?;
 
-    let said = dev.pm(&["deploy", application.argument()?]).await?;
+    let output = dev.pm(&["deploy", application.argument()?]).await?;
 
-    let said = said.failure()?.stderr;
+    let output = output.failure()?.stderr;
     for part in [
         "exited with code 1 after ",
         "connecting",
         "\"fatal\": \"no database\"",
     ] {
-        assert!(said.contains(part), "{part:?} is missing in:\n{said}");
+        assert!(output.contains(part), "{part:?} is missing in:\n{output}");
     }
     // Now, and when nothing but the log is left of the instance.
     for _ in 0..2 {
-        let whole = dev.pm(&command(&said, "pm logs")?).await?.success()?;
-        assert!(whole.stdout.contains(&stack), "{}", whole.stdout);
-        let answers = asked(&dev, "stillborn").await?;
-        all_have(&answers, "exited with code 1 after ");
-        all_have(&answers, "\"fatal\": \"no database\"");
+        let full_log = dev.pm(&command(&output, "pm logs")?).await?.success()?;
+        assert!(full_log.stdout.contains(&stack), "{}", full_log.stdout);
+        let answers = diagnostics(&dev, "stillborn").await?;
+        all_contain(&answers, "exited with code 1 after ");
+        all_contain(&answers, "\"fatal\": \"no database\"");
         eventually("its instance is gone", || async {
             let view = dev.application("stillborn").await.ok()?;
             (!view.gone.is_empty()).then_some(())
         })
         .await?;
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -84,21 +87,27 @@ http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_fore
 
     dev.pm(&["scale", "shop", "web=0"]).await?.success()?;
 
-    let answers = asked(&dev, "shop").await?;
-    all_have(&answers, "job 17 was not finished\n");
-    all_have(&answers, "exited with code 3 after ");
+    let answers = diagnostics(&dev, "shop").await?;
+    all_contain(&answers, "job 17 was not finished\n");
+    all_contain(&answers, "exited with code 3 after ");
     let instance = dev.application("shop").await?.gone[0].id;
-    let named = ["logs", "shop", "--instance", &instance.to_string()];
-    assert!(dev.pm(&named).await?.success()?.stdout.contains("job 17"));
+    let by_instance = ["logs", "shop", "--instance", &instance.to_string()];
+    assert!(
+        dev.pm(&by_instance)
+            .await?
+            .success()?
+            .stdout
+            .contains("job 17")
+    );
 
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    let kept = dev.data().join("heart/logs");
+    let log_dir = dev.data().join("heart/logs");
     eventually("the logs go with their application", || async {
-        let left = std::fs::read_dir(&kept).map(Iterator::count);
-        (left.unwrap_or_default() == 0).then_some(())
+        let remaining = std::fs::read_dir(&log_dir).map(Iterator::count);
+        (remaining.unwrap_or_default() == 0).then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -119,8 +128,8 @@ async fn one_that_crashed_and_runs_again_says_why() -> Result<()> {
     })
     .await?;
 
-    let answers = asked(&dev, "shop").await?;
-    all_have(&answers, "killed by SIGSEGV (signal 11) after ");
-    dev.passed();
+    let answers = diagnostics(&dev, "shop").await?;
+    all_contain(&answers, "killed by SIGSEGV (signal 11) after ");
+    dev.mark_passed();
     Ok(())
 }

@@ -13,9 +13,9 @@ use common::api::{CronRunState, CronRunView, CronView};
 use integration::{Call, DevOptions, DevProcess, PmOutput, Receiver, Slot, eventually};
 
 /// The application of all stories.
-const CHORES: &str = "chores";
+const APP: &str = "chores";
 /// Once a year: the story asks for it itself.
-const BY_HAND: &str = "59 23 31 12 *";
+const MANUAL: &str = "59 23 31 12 *";
 /// What a story does before its minute takes less, also on two busy cores.
 const PREPARATION: Duration = Duration::from_secs(20);
 
@@ -35,19 +35,19 @@ async fn json<T: serde::de::DeserializeOwned>(dev: &DevProcess, arguments: &[&st
 }
 
 async fn history(dev: &DevProcess, cron: &str) -> Result<Vec<CronRunView>> {
-    json(dev, &["cron", "history", CHORES, cron, "-n", "50"]).await
+    json(dev, &["cron", "history", APP, cron, "-n", "50"]).await
 }
 
 async fn list(dev: &DevProcess) -> Result<Vec<CronView>> {
-    json(dev, &["cron", "list", CHORES]).await
+    json(dev, &["cron", "list", APP]).await
 }
 
 async fn cron_run(dev: &DevProcess, cron: &str) -> Result<PmOutput> {
-    dev.pm(&["cron", "run", CHORES, cron]).await
+    dev.pm(&["cron", "run", APP, cron]).await
 }
 
 /// The newest record of a cron once it will not change any more.
-async fn settled(dev: &DevProcess, cron: &str) -> Result<CronRunView> {
+async fn finished_run(dev: &DevProcess, cron: &str) -> Result<CronRunView> {
     eventually(&format!("the newest run of {cron} has ended"), || async {
         let newest = history(dev, cron).await.ok()?.into_iter().next()?;
         newest.state.is_final().then_some(newest)
@@ -56,7 +56,7 @@ async fn settled(dev: &DevProcess, cron: &str) -> Result<CronRunView> {
 }
 
 /// Waits until a URI has been called so often.
-async fn called(receiver: &Receiver, uri: &str, times: usize) -> Result<Vec<Call>> {
+async fn wait_for_calls(receiver: &Receiver, uri: &str, times: usize) -> Result<Vec<Call>> {
     eventually(&format!("{uri} is called {times} times"), || async {
         let calls = receiver.calls_of(uri).ok()?;
         (calls.len() >= times).then_some(calls)
@@ -65,7 +65,7 @@ async fn called(receiver: &Receiver, uri: &str, times: usize) -> Result<Vec<Call
 }
 
 /// What the cluster has recorded of a run is what the application saw.
-fn agrees(run: &CronRunView, calls: &[Call]) -> Result<()> {
+fn check_matches(run: &CronRunView, calls: &[Call]) -> Result<()> {
     let calls: Vec<&Call> = calls.iter().filter(|call| call.run == run.id.0).collect();
     let attempts: Vec<u32> = calls.iter().map(|call| call.attempt).collect();
     let expected: Vec<u32> = (1..=run.attempts).collect();

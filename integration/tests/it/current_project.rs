@@ -71,7 +71,7 @@ async fn everyday_commands_work_below_a_manifest_without_a_name() -> Result<()> 
         unconfirmed.stderr.contains("pm app delete shop --yes"),
         "{unconfirmed:?}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -105,6 +105,6 @@ async fn directory_never_stands_for_the_application_of_another_project() -> Resu
             .stderr
             .contains("blog, news")
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -85,14 +85,14 @@ async fn piped(
     command
         .stdout(fs::File::create(dev.directory().join(output))?)
         .stderr(Stdio::piped());
-    let done = command.spawn()?.wait_with_output().await?;
-    let said = String::from_utf8_lossy(&done.stderr).into_owned();
-    anyhow::ensure!(done.status.success(), "pm {arguments:?}: {said}");
+    let printed = command.spawn()?.wait_with_output().await?;
+    let text = String::from_utf8_lossy(&printed.stderr).into_owned();
+    anyhow::ensure!(printed.status.success(), "pm {arguments:?}: {text}");
     Ok(())
 }
 
 /// What one application has, another can get only by a file.
-async fn data_moves_by_files(dev: &DevProcess, database: &Value) -> Result<()> {
+async fn check_export_import(dev: &DevProcess, database: &Value) -> Result<()> {
     let other = application("other", POSTGRES, "true")?;
     deploy(dev, &other).await?;
     let url = database["url"].as_str().context("it has a URL")?;
@@ -115,8 +115,11 @@ async fn data_moves_by_files(dev: &DevProcess, database: &Value) -> Result<()> {
     assert_eq!(dev.pm(&run).await?.success()?.stdout, "2\n");
 
     // Half of a dump changes nothing.
-    let whole = fs::read(dev.directory().join("dump.sql.gz"))?;
-    fs::write(dev.directory().join("half.gz"), &whole[..whole.len() - 9])?;
+    let full_dump = fs::read(dev.directory().join("dump.sql.gz"))?;
+    fs::write(
+        dev.directory().join("half.gz"),
+        &full_dump[..full_dump.len() - 9],
+    )?;
     let half = piped(dev, &import, Some("half.gz"), "said").await;
     assert!(
         format!("{half:?}").contains("could not read the input"),
@@ -140,8 +143,8 @@ async fn application_of_2013_has_its_postgres() -> Result<()> {
     let server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
-    let said = server.offer(&dev, POSTGRES, "admin").await?;
-    assert!(said.contains("PostgreSQL"), "{said}");
+    let output = server.offer(&dev, POSTGRES, "admin").await?;
+    assert!(output.contains("PostgreSQL"), "{output}");
 
     deploy(&dev, &shop).await?;
     assert_eq!(read(&dev, "shop", "/count").await?, "1");
@@ -163,7 +166,7 @@ async fn application_of_2013_has_its_postgres() -> Result<()> {
         .status();
     assert!(!found.await?.success());
 
-    data_moves_by_files(&dev, database).await?;
+    check_export_import(&dev, database).await?;
 
     let busy = dev
         .pm(&["offer", "remove", POSTGRES])
@@ -175,21 +178,21 @@ async fn application_of_2013_has_its_postgres() -> Result<()> {
         dev.pm(&["delete", name, "--yes"]).await?.success()?;
     }
     dev.pm(&["offer", "remove", POSTGRES]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 /// Deploys, until the job says that it waits, and for what.
-async fn deploy_until_it_waits(dev: &DevProcess, source: &TestApp, why: &str) -> Result<()> {
+async fn deploy_until_it_waits(dev: &DevProcess, source: &TestApp, reason: &str) -> Result<()> {
     let deploy = ["deploy", "--detach", source.argument()?, "--format", "json"];
-    let begun: Value = dev.pm(&deploy).await?.success()?.json()?;
-    let job = JobId(begun["job"].as_u64().context("it names the job")?);
+    let started: Value = dev.pm(&deploy).await?.success()?.json()?;
+    let job = JobId(started["job"].as_u64().context("it names the job")?);
     let client = dev.client()?;
     eventually("the job says what it waits for", || async {
         let log = client.job_log(job, 0, false).await.ok()?;
         let text = String::from_utf8_lossy(&log.bytes).into_owned();
         let mut lines = text.lines();
-        let waits = |line: &str| line.contains("waiting: service `db`") && line.contains(why);
+        let waits = |line: &str| line.contains("waiting: service `db`") && line.contains(reason);
         lines.any(waits).then_some(())
     })
     .await
@@ -210,7 +213,7 @@ async fn deployment_waits_for_a_server_that_is_away() -> Result<()> {
     })
     .await?;
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -230,14 +233,14 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
     })
     .await?;
 
-    let crowd = server.crowd().await?;
+    let connections = server.fill_connections().await?;
     deploy_until_it_waits(&dev, &full, "too many clients").await?;
-    drop(crowd);
+    drop(connections);
     eventually("it goes on", || async {
         (read(&dev, "full", "/count").await.ok()? == "1").then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -245,8 +248,8 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
 async fn application_of_2013_has_its_mysql() -> Result<()> {
     let server = servers::mariadb().await?;
     let dev = DevProcess::start().await?;
-    let said = server.offer(&dev, MYSQL, "admin").await?;
-    assert!(said.contains("MariaDB"), "{said}");
+    let output = server.offer(&dev, MYSQL, "admin").await?;
+    assert!(output.contains("MariaDB"), "{output}");
     let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;
 
     deploy(&dev, &shop).await?;
@@ -256,10 +259,10 @@ async fn application_of_2013_has_its_mysql() -> Result<()> {
     piped(&dev, &["service", "export", "shop", "db"], None, "dump.sql").await?;
     let dump = fs::read_to_string(dev.directory().join("dump.sql"))?;
     assert!(dump.contains("CREATE TABLE `starts`"), "{dump}");
-    mysql::code_comes_back(&dev).await?;
-    let asked = dev.pm(&["delete", "shop"]).await?.failure()?.stderr;
-    assert!(asked.contains("all data in `db` is deleted"), "{asked}");
+    mysql::code_is_restored(&dev).await?;
+    let refusal = dev.pm(&["delete", "shop"]).await?.failure()?.stderr;
+    assert!(refusal.contains("all data in `db` is deleted"), "{refusal}");
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

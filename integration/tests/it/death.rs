@@ -27,11 +27,12 @@ async fn pids(dev: &DevProcess, application: &str) -> Result<Vec<u32>> {
 
 /// The numbers of the `tick N` lines in order.
 async fn ticks(dev: &DevProcess, application: &str) -> Result<Vec<u64>> {
-    let said = dev
+    let output = dev
         .pm(&["logs", application, "-n", "1000000"])
         .await?
         .success()?;
-    said.stdout
+    output
+        .stdout
         .lines()
         .filter_map(|line| line.strip_prefix("tick "))
         .map(|number| number.parse().context("reading a tick"))
@@ -73,7 +74,7 @@ async fn a_killed_cluster_comes_back_and_its_applications_never_stopped() -> Res
         (instance.state, instance.restarts),
         (InstanceState::Running, 0)
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -98,7 +99,7 @@ async fn heart_and_router_serve_from_disk_with_no_pacemaker() -> Result<()> {
     assert_eq!((answer.status, answer.text().as_str()), (200, "one"));
     shutdown.cancel();
     running.finished.await??;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -122,7 +123,7 @@ async fn what_was_acknowledged_survives_a_kill() -> Result<()> {
             );
         }
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -133,7 +134,7 @@ async fn a_deployment_goes_on_after_a_kill() -> Result<()> {
     let gate = dev.shared().join("gate");
     let wait = format!("while [ ! -e {} ]; do sleep 0.05; done", gate.display());
     application.startup(&[&wait])?;
-    let said = dev
+    let output = dev
         .pm(&[
             "deploy",
             application.argument()?,
@@ -143,7 +144,7 @@ async fn a_deployment_goes_on_after_a_kill() -> Result<()> {
         ])
         .await?
         .success()?;
-    let job = said.json::<serde_json::Value>()?["job"].to_string();
+    let job = output.json::<serde_json::Value>()?["job"].to_string();
 
     dev.kill().await?;
     dev.spawn()?;
@@ -152,7 +153,7 @@ async fn a_deployment_goes_on_after_a_kill() -> Result<()> {
 
     dev.pm(&["job", "follow", &job]).await?.success()?;
     assert_eq!(body(&dev, "patient").await?, "body");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -179,7 +180,7 @@ async fn a_killed_instance_is_restarted_and_no_client_sees_it() -> Result<()> {
     load.wait_for(200).await?;
 
     load.stop().await.all_answered()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -203,8 +204,8 @@ async fn a_crash_loop_backs_off_beside_a_good_application() -> Result<()> {
         (instance.state == InstanceState::Failed && instance.restarts >= 2).then_some(())
     })
     .await?;
-    let why = dev.pm(&["why", "loop"]).await?.success()?;
-    assert!(why.stdout.contains("told to crash"), "{}", why.stdout);
+    let reason = dev.pm(&["why", "loop"]).await?.success()?;
+    assert!(reason.stdout.contains("told to crash"), "{}", reason.stdout);
     load.wait_for(500).await?;
 
     load.stop().await.all_answered()?;
@@ -213,7 +214,7 @@ async fn a_crash_loop_backs_off_beside_a_good_application() -> Result<()> {
         body(&dev, "loop").await.ok()
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -239,7 +240,7 @@ async fn a_signal_ends_the_cluster_and_only_ctrl_c_ends_the_applications() -> Re
         body(&dev, "hello").await.ok()
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -249,7 +250,7 @@ async fn a_second_dev_in_the_same_directory_is_refused() -> Result<()> {
     let data = dev.data();
     let data = data.to_str().context("the path is UTF-8")?;
 
-    let said = dev
+    let output = dev
         .pm(&[
             "dev",
             "--data-dir",
@@ -263,11 +264,11 @@ async fn a_second_dev_in_the_same_directory_is_refused() -> Result<()> {
         .failure()?;
 
     assert!(
-        said.stderr.contains(&dev.pid()?.to_string()),
+        output.stderr.contains(&dev.pid()?.to_string()),
         "{}",
-        said.stderr
+        output.stderr
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -278,7 +279,7 @@ async fn a_busy_port_is_named_with_its_flag() -> Result<()> {
     let data = dev.directory().join("other");
     let data = data.to_str().context("the path is UTF-8")?;
 
-    let said = dev
+    let output = dev
         .pm(&[
             "dev",
             "--data-dir",
@@ -291,9 +292,9 @@ async fn a_busy_port_is_named_with_its_flag() -> Result<()> {
         .await?
         .failure()?;
 
-    assert!(said.stderr.contains(&port), "{}", said.stderr);
-    assert!(said.stderr.contains("--router-port"), "{}", said.stderr);
-    dev.passed();
+    assert!(output.stderr.contains(&port), "{}", output.stderr);
+    assert!(output.stderr.contains("--router-port"), "{}", output.stderr);
+    dev.mark_passed();
     Ok(())
 }
 
@@ -304,29 +305,29 @@ async fn a_follower_that_is_interrupted_leaves_the_job_alone() -> Result<()> {
     let gate = dev.shared().join("gate");
     let wait = format!("while [ ! -e {} ]; do sleep 0.05; done", gate.display());
     application.startup(&[&wait])?;
-    let said = dev.directory().join("following");
-    let mut following = tokio::process::Command::new(integration::pm_program()?)
+    let output = dev.directory().join("following");
+    let mut follower = tokio::process::Command::new(integration::pm_program()?)
         .args(["deploy", application.argument()?])
         .env("XDG_CONFIG_HOME", dev.directory().join("config"))
         .stdout(std::process::Stdio::null())
-        .stderr(std::fs::File::create(&said)?)
+        .stderr(std::fs::File::create(&output)?)
         .spawn()?;
     eventually("pm deploy follows the job", || async {
-        let text = std::fs::read_to_string(&said).ok()?;
+        let text = std::fs::read_to_string(&output).ok()?;
         text.contains("  place ").then_some(())
     })
     .await?;
-    let pid = following.id().context("pm deploy runs")?;
+    let pid = follower.id().context("pm deploy runs")?;
 
     kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGINT)?;
-    let status = tokio::time::timeout(Duration::from_secs(10), following.wait()).await??;
+    let status = tokio::time::timeout(Duration::from_secs(10), follower.wait()).await??;
 
     ensure!(status.code() == Some(130), "{status}");
-    let text = std::fs::read_to_string(&said)?;
+    let text = std::fs::read_to_string(&output)?;
     ensure!(text.contains("pm job follow 1"), "{text}");
     std::fs::write(&gate, "")?;
     dev.pm(&["job", "follow", "1"]).await?.success()?;
     assert_eq!(body(&dev, "patient").await?, "body");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

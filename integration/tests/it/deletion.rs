@@ -31,10 +31,10 @@ ThreadingHTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
 #[tokio::test]
 async fn deleted_application_answers_what_it_has_begun_and_frees_its_name() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let (begun, release) = (dev.shared().join("begun"), dev.shared().join("release"));
+    let (started_at, release) = (dev.shared().join("begun"), dev.shared().join("release"));
     let command = format!(
         "python3 server.py %(port)d {} {}",
-        begun.display(),
+        started_at.display(),
         release.display()
     );
     let application = TestApp::command("shop", &command)?;
@@ -43,18 +43,18 @@ async fn deleted_application_answers_what_it_has_begun_and_frees_its_name() -> R
     deploy(&dev, &TestApp::site("other", "other")?).await?;
     let host = DevProcess::host("shop");
 
-    let unsure = dev.pm(&["delete", "shop"]).await?.failure()?;
+    let unconfirmed = dev.pm(&["delete", "shop"]).await?.failure()?;
     assert!(
-        unsure.stderr.contains("pm app delete shop --yes"),
+        unconfirmed.stderr.contains("pm app delete shop --yes"),
         "{}",
-        unsure.stderr
+        unconfirmed.stderr
     );
     assert_eq!(body(&dev, "shop").await?, "ok");
 
-    let held = dev.get(&host, "/held");
+    let pending = dev.get(&host, "/held");
     let deletion = async {
         eventually("the request has reached the application", || async {
-            begun.exists().then_some(())
+            started_at.exists().then_some(())
         })
         .await?;
         let arguments = ["delete", "shop", "--yes", "--detach", "--format", "json"];
@@ -69,19 +69,19 @@ async fn deleted_application_answers_what_it_has_begun_and_frees_its_name() -> R
         dev.pm(&["job", "follow", &job]).await?.success()?;
         anyhow::Ok(())
     };
-    let (held, deleted) = tokio::join!(held, deletion);
+    let (pending, deleted) = tokio::join!(pending, deletion);
     deleted?;
-    let held = held?;
-    assert_eq!((held.status, held.text().as_str()), (200, "ok"));
+    let pending = pending?;
+    assert_eq!((pending.status, pending.text().as_str()), (200, "ok"));
 
-    let gone = dev.pm(&["status", "shop"]).await?.failure()?;
-    assert!(gone.stderr.contains("shop"), "{}", gone.stderr);
+    let not_found = dev.pm(&["status", "shop"]).await?.failure()?;
+    assert!(not_found.stderr.contains("shop"), "{}", not_found.stderr);
     assert_eq!(body(&dev, "other").await?, "other");
 
     deploy(&dev, &application).await?;
     assert_eq!(body(&dev, "shop").await?, "ok");
     assert_eq!(dev.application("shop").await?.versions.len(), 1);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -90,8 +90,8 @@ async fn workspace_is_deleted_once_it_is_empty() -> Result<()> {
     let dev = DevProcess::start().await?;
     dev.pm(&["workspace", "create", "trial"]).await?.success()?;
     let site = TestApp::site("hello", "hello")?;
-    let there = ["--workspace", "trial"];
-    let pm = async |arguments: &[&str]| dev.pm(&[&there, arguments].concat()).await;
+    let in_workspace = ["--workspace", "trial"];
+    let pm = async |arguments: &[&str]| dev.pm(&[&in_workspace, arguments].concat()).await;
     pm(&["deploy", site.argument()?]).await?.success()?;
 
     let refused = dev.pm(&["workspace", "delete", "trial"]).await?.failure()?;
@@ -105,6 +105,6 @@ async fn workspace_is_deleted_once_it_is_empty() -> Result<()> {
 
     let listed = dev.pm(&["workspace", "list"]).await?.success()?;
     assert!(!listed.stdout.contains("trial"), "{}", listed.stdout);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

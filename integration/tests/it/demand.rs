@@ -24,7 +24,7 @@ time.sleep(2.5)
 ThreadingHTTPServer(("", int(os.environ["PORT"])), Request).serve_forever()
 "#;
 
-async fn falls_asleep(dev: &DevProcess) -> Result<()> {
+async fn wait_asleep(dev: &DevProcess) -> Result<()> {
     eventually("the instance sleeps", || async {
         dev.instances("old")
             .await
@@ -36,17 +36,21 @@ async fn falls_asleep(dev: &DevProcess) -> Result<()> {
     .await
 }
 
-async fn quantity_becomes(dev: &DevProcess, name: &str, wanted: u32) -> Result<()> {
+async fn wait_for_quantity(dev: &DevProcess, name: &str, wanted: u32) -> Result<()> {
     eventually(&format!("`{name}` has {wanted} instances"), || async {
         let view = dev.application("shop").await.ok()?;
-        let own = view
+        let type_view = view
             .versions
             .first()?
             .instance_types
             .iter()
             .find(|one| one.name.as_str() == name)?;
-        let running = own.instances.iter().filter(|one| one.pid.is_some()).count();
-        (own.quantity == wanted && running == wanted as usize).then_some(())
+        let running = type_view
+            .instances
+            .iter()
+            .filter(|one| one.pid.is_some())
+            .count();
+        (type_view.quantity == wanted && running == wanted as usize).then_some(())
     })
     .await
 }
@@ -64,7 +68,7 @@ async fn an_instance_sleeps_between_requests_and_crons_but_not_during_one() -> R
     )?;
     dev.pm(&["deploy", old.argument()?]).await?.success()?;
     let host = DevProcess::host("old");
-    falls_asleep(&dev).await?;
+    wait_asleep(&dev).await?;
     assert!(
         dev.pm(&["status", "old"])
             .await?
@@ -77,7 +81,7 @@ async fn an_instance_sleeps_between_requests_and_crons_but_not_during_one() -> R
     let response = Connection::open(dev.router()?).await?.send(&post).await?;
     assert_eq!(response.text(), "startup process process ");
 
-    falls_asleep(&dev).await?;
+    wait_asleep(&dev).await?;
     dev.pm(&["cron", "run", "old", "web/yearly"])
         .await?
         .success()?;
@@ -85,7 +89,7 @@ async fn an_instance_sleeps_between_requests_and_crons_but_not_during_one() -> R
         dev.get(&host, "/").await?.text(),
         "startup process process process "
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -116,18 +120,18 @@ async fn types_follow_their_requests_and_their_backlog_without_losing_a_request(
     let host = DevProcess::host("shop");
 
     let load = dev.load(&host, 1)?;
-    quantity_becomes(&dev, "web", 3).await?;
+    wait_for_quantity(&dev, "web", 3).await?;
     fs::write(&backlog, "700\n")?;
-    quantity_becomes(&dev, "worker", 2).await?;
+    wait_for_quantity(&dev, "worker", 2).await?;
     load.stop().await.all_answered()?;
-    let why = dev.pm(&["why", "shop"]).await?.success()?.stdout;
+    let reason = dev.pm(&["why", "shop"]).await?.success()?.stdout;
     assert!(
-        why.contains("requests per second, and its `max` allows no more"),
-        "{why}"
+        reason.contains("requests per second, and its `max` allows no more"),
+        "{reason}"
     );
     assert!(
-        why.contains("700 tasks were waiting, and its workspace allows no more"),
-        "{why}"
+        reason.contains("700 tasks were waiting, and its workspace allows no more"),
+        "{reason}"
     );
 
     fs::write(&backlog, "0")?;
@@ -140,10 +144,10 @@ async fn types_follow_their_requests_and_their_backlog_without_losing_a_request(
         }
     };
     tokio::select! {
-        shrunk = quantity_becomes(&dev, "web", 1) => shrunk?,
+        shrunk = wait_for_quantity(&dev, "web", 1) => shrunk?,
         failed = trickle => return failed,
     }
-    quantity_becomes(&dev, "worker", 0).await?;
-    dev.passed();
+    wait_for_quantity(&dev, "worker", 0).await?;
+    dev.mark_passed();
     Ok(())
 }

@@ -16,7 +16,7 @@ async fn first_deploy_answers_through_the_router() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
 
-    let said = dev
+    let output = dev
         .pm(&["deploy", application.argument()?])
         .await?
         .success()?;
@@ -28,11 +28,11 @@ async fn first_deploy_answers_through_the_router() -> Result<()> {
         dev.router()?.port()
     );
     assert!(
-        said.stdout.lines().any(|line| line == url),
+        output.stdout.lines().any(|line| line == url),
         "{}",
-        said.stdout
+        output.stdout
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -42,15 +42,15 @@ async fn a_package_that_nobody_has_any_more_is_uploaded_again() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
     deploy(&dev, &application).await?;
-    let kept = packages(&dev)?;
-    assert!(!kept.is_empty());
-    for package in &kept {
+    let stored = packages(&dev)?;
+    assert!(!stored.is_empty());
+    for package in &stored {
         fs::remove_file(package)?;
     }
 
     deploy(&dev, &application).await?;
 
-    assert_eq!(packages(&dev)?, kept);
+    assert_eq!(packages(&dev)?, stored);
     Ok(())
 }
 
@@ -74,19 +74,20 @@ async fn dev_deploys_a_directory_at_its_start() -> Result<()> {
     };
     let dev = DevProcess::start_with(options).await?;
 
-    let said = eventually("pm dev says where it answers", || async {
-        let said = fs::read_to_string(dev.directory().join("pm.err")).ok()?;
-        said.contains("http://web.hello.default.localhost:")
-            .then_some(said)
+    let output = eventually("pm dev says where it answers", || async {
+        let output = fs::read_to_string(dev.directory().join("pm.err")).ok()?;
+        output
+            .contains("http://web.hello.default.localhost:")
+            .then_some(output)
     })
     .await?;
 
     assert!(
-        said.contains("Release 1 of `hello` answers (status 200)"),
-        "{said}"
+        output.contains("Release 1 of `hello` answers (status 200)"),
+        "{output}"
     );
     assert!(body(&dev, "hello").await?.contains("Hello."));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -100,14 +101,16 @@ async fn dev_goes_on_when_its_first_deployment_fails() -> Result<()> {
     let dev = DevProcess::start_with(options).await?;
 
     eventually("pm dev says that it goes on", || async {
-        let said = fs::read_to_string(dev.directory().join("pm.err")).ok()?;
-        said.contains("The cluster is still running").then_some(())
+        let output = fs::read_to_string(dev.directory().join("pm.err")).ok()?;
+        output
+            .contains("The cluster is still running")
+            .then_some(())
     })
     .await?;
 
     deploy(&dev, &TestApp::site("stillborn", "mended")?).await?;
     assert_eq!(body(&dev, "stillborn").await?, "mended");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -123,13 +126,13 @@ async fn a_version_that_is_not_promoted_waits_beside_the_current_one() -> Result
         .success()?;
 
     assert_eq!(body(&dev, "hello").await?, "one");
-    let beside = dev.get("2.web.hello.default.localhost", "/").await?;
-    assert_eq!((beside.status, beside.text().as_str()), (200, "two"));
+    let versioned = dev.get("2.web.hello.default.localhost", "/").await?;
+    assert_eq!((versioned.status, versioned.text().as_str()), (200, "two"));
     dev.pm(&["version", "promote", "hello", "2"])
         .await?
         .success()?;
     assert_eq!(body(&dev, "hello").await?, "two");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -138,7 +141,7 @@ async fn a_detached_deployment_goes_on_in_the_cluster() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
 
-    let said = dev
+    let output = dev
         .pm(&[
             "deploy",
             application.argument()?,
@@ -148,11 +151,11 @@ async fn a_detached_deployment_goes_on_in_the_cluster() -> Result<()> {
         ])
         .await?
         .success()?;
-    let job = said.json::<Value>()?["job"].to_string();
+    let job = output.json::<Value>()?["job"].to_string();
     dev.pm(&["job", "follow", &job]).await?.success()?;
 
     assert_eq!(body(&dev, "hello").await?, "one");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -191,7 +194,7 @@ async fn every_listing_is_json_when_asked() -> Result<()> {
         .await?
         .json()?;
     assert_eq!(view.current.map(|version| version.0), Some(1));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -211,7 +214,7 @@ async fn workspaces_keep_equal_names_apart() -> Result<()> {
     assert_eq!(body(&dev, "hello").await?, "default");
     let answer = dev.get("web.hello.test.localhost", "/").await?;
     assert_eq!(answer.text(), "test");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -225,24 +228,28 @@ async fn a_hostname_belongs_to_one_application() -> Result<()> {
     second.set("/instances/0/hostnames", names)?;
     deploy(&dev, &first).await?;
 
-    let said = dev.pm(&["deploy", second.argument()?]).await?.failure()?;
+    let output = dev.pm(&["deploy", second.argument()?]).await?.failure()?;
 
-    assert!(said.stderr.contains("shop.example.com"), "{}", said.stderr);
+    assert!(
+        output.stderr.contains("shop.example.com"),
+        "{}",
+        output.stderr
+    );
     for host in ["shop.example.com", "a.b.shop.example.com"] {
         assert_eq!(dev.get(host, "/").await?.text(), "first");
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn what_is_typed_wrong_is_told_in_json_when_asked() -> Result<()> {
     let home = tempfile::tempdir()?;
-    let said = PmOutput::of(home.path(), &["scale", "--format", "json"]).await?;
-    assert_eq!(said.code, Some(2), "{said:?}");
-    let error: Value = serde_json::from_str(&said.stderr)?;
+    let output = PmOutput::of(home.path(), &["scale", "--format", "json"]).await?;
+    assert_eq!(output.code, Some(2), "{output:?}");
+    let error: Value = serde_json::from_str(&output.stderr)?;
     assert_eq!(error["error"]["code"], "usage");
-    let why = error["error"]["why"].as_str().unwrap_or_default();
-    assert!(why.contains("<APPLICATION>"), "{why}");
+    let reason = error["error"]["why"].as_str().unwrap_or_default();
+    assert!(reason.contains("<APPLICATION>"), "{reason}");
     Ok(())
 }

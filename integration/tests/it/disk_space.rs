@@ -61,8 +61,11 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
         before.applications[0].versions >= 8 * MEGABYTE,
         "{before:?}"
     );
-    let said = dev.pm(&["cluster", "disk"]).await?.success()?.stdout;
-    ensure!(said.contains("% full") && said.contains("shop"), "{said}");
+    let output = dev.pm(&["cluster", "disk"]).await?.success()?.stdout;
+    ensure!(
+        output.contains("% full") && output.contains("shop"),
+        "{output}"
+    );
     let entries = |directory: PathBuf| std::fs::read_dir(directory).into_iter().flatten().flatten();
     let stored = || {
         entries(dev.data().join("pacemaker/packages"))
@@ -95,7 +98,7 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
     ensure!(body(&dev, "shop").await? == "three");
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -111,12 +114,12 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
         anyhow::Ok(output.success()?.stdout)
     };
     shell("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 100000) a;").await?;
-    let status = dev.pm(&["cluster", "status"]).await?.answered()?.stdout;
+    let status = dev.pm(&["cluster", "status"]).await?.completed()?.stdout;
     ensure!(!status.contains("backup"), "{status}");
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
     eventually("the backup is proven", || async {
-        let shown = dev.pm(&["service", "show", "shop"]).await.ok()?;
-        shown.stdout.find(", proven")
+        let printed = dev.pm(&["service", "show", "shop"]).await.ok()?;
+        printed.stdout.find(", proven")
     })
     .await?;
     let before = measure(&dev).await?;
@@ -131,8 +134,8 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
 
     let refused = dev.pm(&["workspace", "create", "other"]).await?.failure()?;
     ensure!(refused.stderr.contains("disk"), "{}", refused.stderr);
-    let said = shell("DROP TABLE notes;").await?;
-    ensure!(said.contains("DROP TABLE"), "{said}");
+    let text = shell("DROP TABLE notes;").await?;
+    ensure!(text.contains("DROP TABLE"), "{text}");
     dev.pm(&["delete", "shop", "--yes", "--no-backup"])
         .await?
         .success()?;
@@ -146,6 +149,6 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
     .await?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

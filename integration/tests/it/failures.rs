@@ -12,14 +12,14 @@ use crate::support::{body, deploy, processes_of};
 const SCREEN_LINES: usize = 40;
 
 /// A cluster with a good release 1, before something bad is deployed over it.
-struct Scene {
+struct Fixture {
     dev: DevProcess,
     application: TestApp,
     processes: BTreeSet<u32>,
     instances: usize,
 }
 
-impl Scene {
+impl Fixture {
     async fn new(options: DevOptions) -> Result<Self> {
         let dev = DevProcess::start_with(options).await?;
         let application = TestApp::server("victim", "one")?;
@@ -33,18 +33,18 @@ impl Scene {
         })
     }
 
-    async fn deploy_badly(&self) -> Result<PmOutput> {
-        let said = self
+    async fn deploy_failing(&self) -> Result<PmOutput> {
+        let output = self
             .dev
             .pm(&["deploy", self.application.argument()?])
             .await?
             .failure()?;
         assert!(
-            said.stderr.lines().count() <= SCREEN_LINES,
+            output.stderr.lines().count() <= SCREEN_LINES,
             "{}",
-            said.stderr
+            output.stderr
         );
-        Ok(said)
+        Ok(output)
     }
 
     /// Release 1 serves, and nothing is left of what failed.
@@ -62,11 +62,11 @@ impl Scene {
         eventually("the cluster has forgotten its instances", || async {
             let view = self.dev.application("victim").await.ok()?;
             let others = view.versions.iter().filter(|version| !version.is_current);
-            let left: usize = others
+            let remaining: usize = others
                 .flat_map(|version| &version.instance_types)
                 .map(|instance_type| instance_type.instances.len())
                 .sum();
-            (left == 0 && view.current.map(|version| version.0) == Some(1)).then_some(())
+            (remaining == 0 && view.current.map(|version| version.0) == Some(1)).then_some(())
         })
         .await?;
 
@@ -74,7 +74,7 @@ impl Scene {
         let mended = TestApp::server("victim", "mended")?;
         deploy(&self.dev, &mended).await?;
         assert_eq!(body(&self.dev, "victim").await?, "mended");
-        self.dev.passed();
+        self.dev.mark_passed();
         Ok(())
     }
 }
@@ -85,152 +85,154 @@ fn instance_directories(dev: &DevProcess) -> usize {
         .unwrap_or_default()
 }
 
-fn shows(said: &PmOutput, parts: &[&str]) {
+fn shows(output: &PmOutput, parts: &[&str]) {
     for part in parts {
         assert!(
-            said.stderr.contains(part),
+            output.stderr.contains(part),
             "{part:?} is missing in:\n{}",
-            said.stderr
+            output.stderr
         );
     }
 }
 
 #[tokio::test]
 async fn a_broken_manifest_is_not_sent() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene.application.set("/instances/0/quantiti", 2.into())?;
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture.application.set("/instances/0/quantiti", 2.into())?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["manifest.yml:", "quantiti", "quantity"]);
-    assert_eq!(scene.dev.application("victim").await?.versions.len(), 1);
-    scene.ends_as_before().await
+    shows(&output, &["manifest.yml:", "quantiti", "quantity"]);
+    assert_eq!(fixture.dev.application("victim").await?.versions.len(), 1);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_runtime_that_no_node_offers_is_refused() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture
         .application
         .set("/instances/0/runtime/version", 9.into())?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["paasmaker.runtime.shell", "9", "1"]);
-    scene.ends_as_before().await
+    shows(&output, &["paasmaker.runtime.shell", "9", "1"]);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_failing_prepare_command_shows_its_output() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture
         .application
         .prepare(&["echo before", "ls /nowhere/at/all", "echo after"])?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
     shows(
-        &said,
+        &output,
         &["prepare", "before", "/nowhere/at/all", "pm why job:"],
     );
-    assert!(!said.stderr.contains("| after"), "{}", said.stderr);
+    assert!(!output.stderr.contains("| after"), "{}", output.stderr);
     assert_eq!(
-        said.stderr.matches("| before").count(),
+        output.stderr.matches("| before").count(),
         1,
         "{}",
-        said.stderr
+        output.stderr
     );
-    scene.ends_as_before().await
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_failing_startup_command_shows_its_output() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene.application.startup(&["echo warming up", "exit 7"])?;
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture
+        .application
+        .startup(&["echo warming up", "exit 7"])?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["startup", "7", "warming up"]);
-    scene.ends_as_before().await
+    shows(&output, &["startup", "7", "warming up"]);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_process_that_ends_shows_its_last_words() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture
         .application
         .file("server.py", "raise SystemExit('no database')")?;
-    scene.application.set("/instances/0/quantity", 2.into())?;
+    fixture.application.set("/instances/0/quantity", 2.into())?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["no database", "exit"]);
-    scene.ends_as_before().await
+    shows(&output, &["no database", "exit"]);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_program_that_does_not_exist_is_named() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene.application.set(
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture.application.set(
         "/instances/0/runtime/parameters/launch_command",
         "no-such-program %(port)d".into(),
     )?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["no-such-program"]);
-    scene.ends_as_before().await
+    shows(&output, &["no-such-program"]);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_process_that_never_listens_is_given_up() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
     let code = "import time\nprint('dreaming', flush=True)\ntime.sleep(600)";
-    scene.application.file("server.py", code)?;
-    scene
+    fixture.application.file("server.py", code)?;
+    fixture
         .application
         .set("/instances/0/runtime/parameters/start_timeout", 1.into())?;
-    scene.application.set(
+    fixture.application.set(
         "/instances/0/stop",
         json!({ "signal": "TERM", "grace": "1s" }),
     )?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["listen", "dreaming"]);
-    scene.ends_as_before().await
+    shows(&output, &["listen", "dreaming"]);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_server_that_listens_where_no_request_comes_does_not_replace_one_that_works() -> Result<()>
 {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene.application.set(
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture.application.set(
         "/instances/0/runtime/parameters/launch_command",
         "python3 -m http.server %(port)d --bind ::1".into(),
     )?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["[::1]:", "127.0.0.1:", "`--bind 0.0.0.0`"]);
-    scene.ends_as_before().await
+    shows(&output, &["[::1]:", "127.0.0.1:", "`--bind 0.0.0.0`"]);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_health_path_that_does_not_answer_is_named() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene.application.file("unhealthy", "")?;
-    scene
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture.application.file("unhealthy", "")?;
+    fixture
         .application
         .set("/instances/0/health", json!({ "path": "/up" }))?;
-    scene
+    fixture
         .application
         .set("/instances/0/runtime/parameters/start_timeout", 1.into())?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["/up", "503"]);
-    scene.ends_as_before().await
+    shows(&output, &["/up", "503"]);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
@@ -240,20 +242,20 @@ async fn a_node_without_a_free_port_says_so() -> Result<()> {
         instance_ports: Some(2),
         ..DevOptions::default()
     };
-    let scene = Scene::new(options).await?;
-    let taken = scene.dev.instances("victim").await?[0].port;
-    let ports = scene.dev.ports();
-    let stranger: Vec<std::net::TcpListener> = (*ports.start()..=*ports.start() + 1)
-        .filter(|port| Some(*port) != taken)
+    let fixture = Fixture::new(options).await?;
+    let used_port = fixture.dev.instances("victim").await?[0].port;
+    let ports = fixture.dev.ports();
+    let blockers: Vec<std::net::TcpListener> = (*ports.start()..=*ports.start() + 1)
+        .filter(|port| Some(*port) != used_port)
         .map(|port| std::net::TcpListener::bind(("127.0.0.1", port)))
         .collect::<std::io::Result<_>>()?;
-    scene.application.file("body.txt", "two")?;
+    fixture.application.file("body.txt", "two")?;
 
-    let said = scene.deploy_badly().await?;
+    let output = fixture.deploy_failing().await?;
 
-    shows(&said, &["port"]);
-    drop(stranger);
-    scene.ends_as_before().await
+    shows(&output, &["port"]);
+    drop(blockers);
+    fixture.ends_as_before().await
 }
 
 #[tokio::test]
@@ -261,12 +263,12 @@ async fn a_failed_first_deployment_leaves_nothing() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command("stillborn", "false %(port)d")?;
 
-    let said = dev
+    let output = dev
         .pm(&["deploy", application.argument()?])
         .await?
         .failure()?;
 
-    assert!(said.stderr.contains("exit"), "{}", said.stderr);
+    assert!(output.stderr.contains("exit"), "{}", output.stderr);
     let answer = dev.get(&DevProcess::host("stillborn"), "/").await?;
     assert!(answer.status >= 400, "{answer:?}");
     assert!(answer.header("x-pm-router-error").is_some(), "{answer:?}");
@@ -274,30 +276,30 @@ async fn a_failed_first_deployment_leaves_nothing() -> Result<()> {
         (processes_of(&dev.data()).is_empty() && instance_directories(&dev) == 0).then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn an_aborted_deployment_is_undone() -> Result<()> {
-    let mut scene = Scene::new(DevOptions::default()).await?;
-    scene.application.startup(&["sleep 600"])?;
-    let said = scene
+    let mut fixture = Fixture::new(DevOptions::default()).await?;
+    fixture.application.startup(&["sleep 600"])?;
+    let output = fixture
         .dev
         .pm(&[
             "deploy",
-            scene.application.argument()?,
+            fixture.application.argument()?,
             "--detach",
             "--format",
             "json",
         ])
         .await?
         .success()?;
-    let job = said.json::<serde_json::Value>()?["job"].to_string();
+    let job = output.json::<serde_json::Value>()?["job"].to_string();
 
-    scene.dev.pm(&["job", "abort", &job]).await?.success()?;
+    fixture.dev.pm(&["job", "abort", &job]).await?.success()?;
 
-    let followed = scene.dev.pm(&["job", "follow", &job]).await?.failure()?;
+    let followed = fixture.dev.pm(&["job", "follow", &job]).await?.failure()?;
     shows(&followed, &["aborted"]);
-    scene.ends_as_before().await
+    fixture.ends_as_before().await
 }

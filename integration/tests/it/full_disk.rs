@@ -13,7 +13,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use testing::{need, require};
 
-use crate::databases::backups::tested;
+use crate::databases::backups::wait_tested;
 use crate::databases::{POSTGRES, application};
 use crate::support::{body, deploy};
 
@@ -36,13 +36,13 @@ pub(crate) struct DataDisk(testing::SmallDisk);
 impl DataDisk {
     /// Moves what is in `path` to a small disk there.
     pub(crate) fn replace(path: &Path, size: usize) -> Result<Self> {
-        let aside = path.with_extension("aside");
-        std::fs::rename(path, &aside)?;
+        let moved_dir = path.with_extension("aside");
+        std::fs::rename(path, &moved_dir)?;
         std::fs::create_dir(path)?;
         let disk = Self(testing::SmallDisk::mount(path, size));
         let copied = std::process::Command::new("cp")
             .arg("-a")
-            .arg(aside.join("."))
+            .arg(moved_dir.join("."))
             .arg(path)
             .status()?;
         ensure!(copied.success(), "copying to the small disk");
@@ -96,11 +96,11 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
     disk.fill_most()?;
     let refused = workspace(ACKNOWLEDGED)?;
     let key = format!("key-{ACKNOWLEDGED}");
-    let said = eventually("a change is refused", || async {
+    let output = eventually("a change is refused", || async {
         client.create_workspace(&refused, &key).await.err()
     })
     .await?;
-    ensure!(said.status() == Some(507), "{said}");
+    ensure!(output.status() == Some(507), "{output}");
 
     // An upload is refused, and says why; what runs is served and shown.
     disk.fill()?;
@@ -109,8 +109,8 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
         .map(|number| number.wrapping_mul(2_654_435_761).to_string())
         .collect();
     large.file("site/noise.txt", &noise)?;
-    let said = dev.pm(&["deploy", large.argument()?]).await?.failure()?;
-    ensure!(said.stderr.contains("make room"), "{}", said.stderr);
+    let output = dev.pm(&["deploy", large.argument()?]).await?.failure()?;
+    ensure!(output.stderr.contains("make room"), "{}", output.stderr);
     body(&dev, "hello").await?;
     dev.pm(&["status", "hello"]).await?.success()?;
 
@@ -137,7 +137,7 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
     .await?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -166,9 +166,9 @@ async fn a_package_that_does_not_fit_beside_itself_leaves_room_for_changes() -> 
     // The deployment ends with the reason.
     let large = TestApp::site("large", "large")?;
     std::fs::write(large.path().join("site/noise"), noise(LARGE_BYTES))?;
-    let said = dev.pm(&["deploy", large.argument()?]).await?.failure()?;
+    let output = dev.pm(&["deploy", large.argument()?]).await?.failure()?;
     for part in ["the disk of", "MB are free", "make room"] {
-        ensure!(said.stderr.contains(part), "{}", said.stderr);
+        ensure!(output.stderr.contains(part), "{}", output.stderr);
     }
 
     // Nothing stands in the way of what comes next.
@@ -184,8 +184,8 @@ async fn a_package_that_does_not_fit_beside_itself_leaves_room_for_changes() -> 
     ensure!(body(&dev, "hello").await? == "two");
     let client = dev.client()?;
     let refused = workspace(0)?;
-    let said = client.create_workspace(&refused, "key").await.err();
-    ensure!(said.and_then(|error| error.status()) == Some(507));
+    let output = client.create_workspace(&refused, "key").await.err();
+    ensure!(output.and_then(|error| error.status()) == Some(507));
     std::fs::remove_file(disk.ballast())?;
     eventually("a change is taken", || async {
         client.create_workspace(&refused, "key").await.ok()
@@ -193,7 +193,7 @@ async fn a_package_that_does_not_fit_beside_itself_leaves_room_for_changes() -> 
     .await?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -215,7 +215,7 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
     };
     sql("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 500000) a").await?;
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
-    tested(&dev, "shop", 1).await?;
+    wait_tested(&dev, "shop", 1).await?;
     sql("INSERT INTO notes VALUES ('newer')").await?;
 
     // Changes of the cluster are still possible, but the data does not fit twice.
@@ -232,17 +232,17 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
         (nodes["load"]["disk_available"].as_u64()? < 50 << 20).then_some(())
     })
     .await?;
-    for (command, why) in [
+    for (command, reason) in [
         ("service restore shop --yes", "MB of disk space free"),
         ("service restore shop --into check", "MB of disk space free"),
         ("delete shop --yes", "could not make a final backup"),
     ] {
-        let said = dev
+        let text = dev
             .pm(&command.split(' ').collect::<Vec<_>>())
             .await?
             .failure()?
             .stderr;
-        ensure!(said.contains(why), "{command}: {said}");
+        ensure!(text.contains(reason), "{command}: {text}");
     }
 
     std::fs::remove_file(disk.ballast())?;
@@ -252,6 +252,6 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
         .success()?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

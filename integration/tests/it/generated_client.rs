@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{DevProcess, patience};
+use integration::{DevProcess, default_timeout};
 use testing::need;
 use tokio::process::Command;
 
@@ -22,9 +22,9 @@ async fn client_that_was_generated_from_the_document_deploys_and_deletes() -> Re
         .arg(&package)
         // It formats its output with a program of its own environment.
         .env("PATH", generator.with_file_name(""));
-    let said = output(generate).await?;
+    let text = output(generate).await?;
     // It leaves out what it does not understand, and succeeds.
-    ensure!(!said.contains("WARNING"), "{said}");
+    ensure!(!text.contains("WARNING"), "{text}");
 
     // It brings the libraries that its clients need.
     let python = generator.with_file_name("python3");
@@ -42,19 +42,19 @@ async fn client_that_was_generated_from_the_document_deploys_and_deletes() -> Re
         .arg(sources.join("../manifests/hello"))
         .env("PYTHONPATH", dev.directory().join("generated"));
     output(deploy).await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 /// Everything that a program says, which has to succeed.
 async fn output(mut command: Command) -> Result<String> {
     let running = command.kill_on_drop(true).output();
-    let output = tokio::time::timeout(patience(), running)
+    let output = tokio::time::timeout(default_timeout(), running)
         .await
         .with_context(|| format!("{command:?} does not end"))?
         .with_context(|| format!("running {command:?}"))?;
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    ensure!(output.status.success(), "{command:?}: {said}");
-    Ok(said)
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8_lossy(&text).into_owned();
+    ensure!(output.status.success(), "{command:?}: {text}");
+    Ok(text)
 }

@@ -38,7 +38,7 @@ async fn deployed(dev: &DevProcess, name: &str, health: serde_json::Value) -> Re
 }
 
 /// Who answers some requests in a row.
-async fn answering(dev: &DevProcess, name: &str) -> Result<BTreeSet<u64>> {
+async fn responders(dev: &DevProcess, name: &str) -> Result<BTreeSet<u64>> {
     let mut seen = BTreeSet::new();
     for _ in 0..20 {
         let answer = dev.get(&DevProcess::host(name), "/").await?;
@@ -48,13 +48,13 @@ async fn answering(dev: &DevProcess, name: &str) -> Result<BTreeSet<u64>> {
     Ok(seen)
 }
 
-async fn are_answered_by(dev: &DevProcess, name: &str, expected: &[u64]) -> Result<()> {
+async fn wait_served_by(dev: &DevProcess, name: &str, expected: &[u64]) -> Result<()> {
     let expected: BTreeSet<u64> = expected.iter().copied().collect();
-    let looks = || async {
-        let seen = answering(dev, name).await.ok()?;
+    let poll = || async {
+        let seen = responders(dev, name).await.ok()?;
         (seen == expected).then_some(())
     };
-    eventually(&format!("requests go to {expected:?}"), looks).await
+    eventually(&format!("requests go to {expected:?}"), poll).await
 }
 
 #[tokio::test]
@@ -62,36 +62,36 @@ async fn requests_go_to_who_is_healthy_and_to_all_when_nobody_is() -> Result<()>
     let dev = DevProcess::start().await?;
     let health = json!({"path": "/up", "interval": "100ms", "unhealthy_after": 2});
     let ids = deployed(&dev, "ward", health).await?;
-    are_answered_by(&dev, "ward", &ids).await?;
+    wait_served_by(&dev, "ward", &ids).await?;
 
     fs::write(dev.shared().join(format!("sick-{}", ids[0])), "")?;
-    are_answered_by(&dev, "ward", &ids[1..]).await?;
-    let why = dev.pm(&["why", "ward"]).await?.success()?.stdout;
-    let said = "the health path /up answered with status 503: <h1>No database</h1>; requests go to other instances";
-    assert!(why.contains(said), "{why}");
+    wait_served_by(&dev, "ward", &ids[1..]).await?;
+    let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
+    let output = "the health path /up answered with status 503: <h1>No database</h1>; requests go to other instances";
+    assert!(reason.contains(output), "{reason}");
     let status = dev.pm(&["status", "ward"]).await?.success()?.stdout;
     assert!(status.contains("running (unhealthy)"), "{status}");
 
     fs::write(dev.shared().join("sick"), "")?;
-    are_answered_by(&dev, "ward", &ids).await?;
-    let why = dev.pm(&["why", "ward"]).await?.success()?.stdout;
+    wait_served_by(&dev, "ward", &ids).await?;
+    let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
     assert!(
-        why.contains("no other instance of its type is healthy"),
-        "{why}"
+        reason.contains("no other instance of its type is healthy"),
+        "{reason}"
     );
 
     fs::remove_file(dev.shared().join("sick"))?;
     fs::remove_file(dev.shared().join(format!("sick-{}", ids[0])))?;
-    let is_well = || async {
+    let is_healthy = || async {
         let instances = dev.instances("ward").await.ok()?;
         instances
             .iter()
             .all(|one| one.unready.is_none())
             .then_some(instances)
     };
-    let instances = eventually("all are healthy", is_well).await?;
+    let instances = eventually("all are healthy", is_healthy).await?;
     assert!(instances.iter().all(|one| one.restarts == 0));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -107,18 +107,19 @@ async fn who_lacks_a_database_is_started_anew_once_and_not_in_circles() -> Resul
     let before = pids(&dev.instances("orphan").await?);
 
     fs::write(dev.shared().join("sick"), "")?;
-    let is_anew = || async {
+    let is_restarted = || async {
         let instances = dev.instances("orphan").await.ok()?;
-        let is_anew = |one: &common::api::InstanceView| one.restarts == 1 && one.unready.is_some();
-        instances.iter().all(is_anew).then_some(instances)
+        let is_restarted =
+            |one: &common::api::InstanceView| one.restarts == 1 && one.unready.is_some();
+        instances.iter().all(is_restarted).then_some(instances)
     };
-    let anew = pids(&eventually("each has been started anew", is_anew).await?);
-    assert!(before.iter().all(|pid| !anew.contains(pid)));
+    let new_pids = pids(&eventually("each has been started anew", is_restarted).await?);
+    assert!(before.iter().all(|pid| !new_pids.contains(pid)));
 
     // Many times `restart_after`: they stay, and serve what they can.
     integration::lasts(std::time::Duration::from_secs(2)).await;
-    assert_eq!(pids(&dev.instances("orphan").await?), anew);
-    are_answered_by(&dev, "orphan", &ids).await?;
-    dev.passed();
+    assert_eq!(pids(&dev.instances("orphan").await?), new_pids);
+    wait_served_by(&dev, "orphan", &ids).await?;
+    dev.mark_passed();
     Ok(())
 }

@@ -55,14 +55,14 @@ for kind, path in zip(sys.argv[3::2], sys.argv[4::2]):
 "#;
 
 /// A cluster with a good release 1, and a directory that packages try to get at.
-struct Scene {
+struct Fixture {
     dev: DevProcess,
     application: TestApp,
     outside: tempfile::TempDir,
     trees: BTreeSet<String>,
 }
 
-impl Scene {
+impl Fixture {
     async fn new() -> Result<Self> {
         let dev = DevProcess::start().await?;
         let application = TestApp::server("victim", "one")?;
@@ -127,7 +127,7 @@ impl Scene {
     }
 
     /// Release 1 serves, nothing outside was touched, and no tree or instance is left.
-    async fn is_as_before(&self) -> Result<()> {
+    async fn assert_unchanged(&self) -> Result<()> {
         assert_eq!(body(&self.dev, "victim").await?, "one");
         let outside = names(self.outside.path())?;
         assert_eq!(outside, BTreeSet::from(["canary".to_owned()]));
@@ -151,7 +151,7 @@ impl Scene {
 
 #[tokio::test]
 async fn an_archive_that_wants_out_or_blows_up_is_refused_and_leaves_nothing() -> Result<()> {
-    let scene = Scene::new().await?;
+    let fixture = Fixture::new().await?;
     let archives = tempfile::tempdir()?;
     let kinds = [
         ("dotdot", "refused"),
@@ -165,28 +165,28 @@ async fn an_archive_that_wants_out_or_blows_up_is_refused_and_leaves_nothing() -
     let mut python = Command::new("python3");
     python
         .args(["-c", ARCHIVES])
-        .arg(scene.outside.path())
-        .arg(scene.application.path().join("manifest.yml"));
+        .arg(fixture.outside.path())
+        .arg(fixture.application.path().join("manifest.yml"));
     for (kind, _) in kinds {
         python.arg(kind).arg(path(kind));
     }
     anyhow::ensure!(python.status()?.success(), "the archives were not made");
 
     for (kind, words) in kinds {
-        let job = scene.deploy_archive(&path(kind)).await?;
+        let job = fixture.deploy_archive(&path(kind)).await?;
 
         assert_eq!(job.state, JobState::Failed, "{kind}");
         let failure = job.failure.context("a failed job says why")?;
         assert_eq!(failure.code, "package_refused", "{kind}: {failure:?}");
         assert!(failure.message.contains(words), "{kind}: {failure:?}");
-        scene.is_as_before().await.context(kind)?;
-        let shown = scene
+        fixture.assert_unchanged().await.context(kind)?;
+        let output = fixture
             .dev
             .pm(&["job", "follow", &job.id.to_string()])
             .await?;
-        assert!(shown.stderr.contains(words), "{kind}: {}", shown.stderr);
+        assert!(output.stderr.contains(words), "{kind}: {}", output.stderr);
     }
-    scene.dev.passed();
+    fixture.dev.mark_passed();
     Ok(())
 }
 
@@ -213,13 +213,13 @@ async fn a_project_with_a_virtual_environment_and_a_socket_is_deployed_with_noti
         .context("the large directory is named")?;
     assert!(sent.contains("add `/.venv/` to .pmignore"), "{sent}");
     assert_eq!(body(&dev, "shop").await?, "one");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn a_package_that_is_damaged_on_the_pacemakers_disk_is_never_deployed() -> Result<()> {
-    let scene = Scene::new().await?;
+    let fixture = Fixture::new().await?;
     let archives = tempfile::tempdir()?;
     let two = TestApp::server("victim", "two")?;
     let archive = archives.path().join("two.tar");
@@ -231,28 +231,28 @@ async fn a_package_that_is_damaged_on_the_pacemakers_disk_is_never_deployed() ->
         .arg(".")
         .status()?;
     anyhow::ensure!(packed.success(), "tar failed");
-    let package = scene.upload(&archive).await?;
-    let stored = stored(&scene.dev, &package.digest);
+    let package = fixture.upload(&archive).await?;
+    let stored = stored(&fixture.dev, &package.digest);
     let mut bytes = fs::read(&stored)?;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&stored, bytes)?;
 
-    let job = scene.deploy_package(&package).await?;
+    let job = fixture.deploy_package(&package).await?;
 
     assert_eq!(job.state, JobState::Failed);
     let failure = job.failure.context("a failed job says why")?;
     assert!(failure.message.contains("Upload it again"), "{failure:?}");
     assert!(!stored.exists(), "the damaged file is gone");
-    assert_eq!(body(&scene.dev, "victim").await?, "one");
+    assert_eq!(body(&fixture.dev, "victim").await?, "one");
 
     // What the message says helps.
-    scene.upload(&archive).await?;
+    fixture.upload(&archive).await?;
     assert!(stored.exists());
-    let job = scene.deploy_package(&package).await?;
+    let job = fixture.deploy_package(&package).await?;
     assert_eq!(job.state, JobState::Succeeded, "{:?}", job.failure);
-    assert_eq!(body(&scene.dev, "victim").await?, "two");
-    scene.dev.passed();
+    assert_eq!(body(&fixture.dev, "victim").await?, "two");
+    fixture.dev.mark_passed();
     Ok(())
 }
 

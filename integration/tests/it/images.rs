@@ -72,7 +72,7 @@ async fn page(dev: &DevProcess, application: &str) -> Result<String> {
 }
 
 /// Runs a script in the first instance of an application.
-async fn inside(dev: &DevProcess, application: &str, script: &str) -> Result<String> {
+async fn run_inside(dev: &DevProcess, application: &str, script: &str) -> Result<String> {
     let id = dev
         .instances(application)
         .await?
@@ -103,7 +103,7 @@ async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() ->
     registry.push("acme/site:1", SITE).await?;
     pm(&dev, "deploy acme/site:1 --auto-update").await?;
     assert_eq!(page(&dev, "site").await?, "first\n");
-    inside(
+    run_inside(
         &dev,
         "site",
         "echo stored > /srv/index.html; touch /srv/own; chown 33:44 /srv/own; chmod 600 /srv/own",
@@ -121,7 +121,7 @@ async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() ->
         .await?;
     pm(&dev, "deploy site --pull").await?;
     assert_eq!(
-        inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?,
+        run_inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?,
         "2\n1\n"
     );
     registry
@@ -143,16 +143,16 @@ async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() ->
     drop(registry);
     pm(&dev, "rollback site").await?;
     assert_eq!(
-        inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?,
+        run_inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?,
         "2\nstored\n"
     );
 
     pm(&dev, "service restore site image-volumes --yes").await?;
     assert_eq!(
-        inside(&dev, "site", "stat -c '%g %a' /srv/own").await?,
+        run_inside(&dev, "site", "stat -c '%g %a' /srv/own").await?,
         "44 600\n"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -182,7 +182,7 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
     for attempt in attempts {
         let script = format!("({attempt}) > /dev/null 2>&1 && echo possible || echo refused");
         assert_eq!(
-            inside(&dev, "site", &script).await?,
+            run_inside(&dev, "site", &script).await?,
             "refused\n",
             "{attempt}"
         );
@@ -208,7 +208,7 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
         (dev.application("site").await.ok()?.current?.0 == 2).then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -236,7 +236,7 @@ CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
     deploy(&dev, "built", &files).await?.success()?;
 
     assert_eq!(page(&dev, "built").await?, "me 64 used\n");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -272,7 +272,7 @@ async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -
     .await?;
 
     assert_eq!(page(&dev, "divio").await?, "migrated\n");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -315,12 +315,12 @@ async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_n
         404
     );
     let script = r#"echo $GREETING $REDIS_PORT ${#REDIS_PASSWORD} | cut -c1-17; echo PING | nc -w 1 $REDIS_HOST 6379 | cut -c1-7"#;
-    let said = dev
+    let output = dev
         .pm(&["run", "stack", "--", "sh", "-c", script])
         .await?
         .success()?
         .stdout;
-    assert_eq!(said, "hello, world 6379\n-NOAUTH\n");
+    assert_eq!(output, "hello, world 6379\n-NOAUTH\n");
     let privileged = format!("{compose}  other:\n    image: busybox:1\n    privileged: true\n");
     let refused = deploy(&dev, "stack", &[("compose.yaml", &privileged)])
         .await?
@@ -330,7 +330,7 @@ async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_n
         "{}",
         refused.stderr
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -357,6 +357,6 @@ instances:
 
     assert_eq!(page(&dev, "fixed").await?, "installed\n");
     assert!(!Path::new("/usr/bin/figlet").exists());
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

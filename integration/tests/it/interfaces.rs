@@ -47,8 +47,8 @@ async fn every_released_key_of_a_manifest_is_still_there() -> Result<()> {
     let offered = keys(&now.success()?.json()?);
 
     assert!(released.len() > 60, "{released:#?}");
-    let gone: Vec<&String> = released.difference(&offered).collect();
-    assert!(gone.is_empty(), "{gone:#?}");
+    let missing: Vec<&String> = released.difference(&offered).collect();
+    assert!(missing.is_empty(), "{missing:#?}");
     Ok(())
 }
 
@@ -59,20 +59,20 @@ fn keys(schema: &Value) -> BTreeSet<String> {
     found
 }
 
-fn collect(place: &str, schema: &Value, found: &mut BTreeSet<String>) {
+fn collect(path: &str, schema: &Value, found: &mut BTreeSet<String>) {
     match schema {
         Value::Object(entries) => {
             for (name, value) in entries {
-                let place = format!("{place}/{name}");
-                collect(&place, value, found);
+                let path = format!("{path}/{name}");
+                collect(&path, value, found);
                 if let (true, Value::Object(keys)) = (name == "properties", value) {
-                    found.extend(keys.keys().map(|key| format!("{place}/{key}")));
+                    found.extend(keys.keys().map(|key| format!("{path}/{key}")));
                 }
             }
         }
         Value::Array(values) => {
             for (position, value) in values.iter().enumerate() {
-                collect(&format!("{place}/{position}"), value, found);
+                collect(&format!("{path}/{position}"), value, found);
             }
         }
         _ => {}

@@ -64,7 +64,7 @@ async fn written_files_are_reported_carried_over_and_restored() -> Result<()> {
 
     pm("service restore notes kept --yes").await?;
     assert_eq!(counts(&dev, "/").await?, "2 2 2");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -109,6 +109,6 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
         "ls /data/kept/.pm-not-carried-*",
     ];
     assert_eq!(dev.pm(&list).await?.success()?.stdout, "db.sqlite3\n");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

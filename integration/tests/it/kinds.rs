@@ -28,7 +28,7 @@ async fn a_standalone_type_runs_without_a_port_and_is_not_routed() -> Result<()>
     let logs = dev.pm(&["logs", "worker"]).await?.success()?;
     assert!(logs.stdout.contains("port None"), "{}", logs.stdout);
     assert_eq!(dev.get(&DevProcess::host("worker"), "/").await?.status, 404);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -38,10 +38,10 @@ async fn a_standalone_process_that_ends_at_once_fails_the_deployment() -> Result
     let mut worker = TestApp::command("worker", "python3 -c 'print(41 + 1)'")?;
     worker.set("/instances/0/standalone", true.into())?;
 
-    let said = dev.pm(&["deploy", worker.argument()?]).await?.failure()?;
+    let output = dev.pm(&["deploy", worker.argument()?]).await?.failure()?;
 
-    assert!(said.stderr.contains("| 42"), "{}", said.stderr);
-    dev.passed();
+    assert!(output.stderr.contains("| 42"), "{}", output.stderr);
+    dev.mark_passed();
     Ok(())
 }
 
@@ -59,7 +59,7 @@ async fn a_type_can_be_scaled_to_nothing_and_back() -> Result<()> {
         (dev.get(&host, "/").await.ok()?.status == 200).then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -68,7 +68,7 @@ async fn logs_follow_instances_that_start_later() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::server("talker", "body")?).await?;
     let path = dev.directory().join("followed");
-    let mut following = tokio::process::Command::new(integration::pm_program()?)
+    let mut follower = tokio::process::Command::new(integration::pm_program()?)
         .args(["logs", "talker", "--follow", "--format", "json"])
         .env("XDG_CONFIG_HOME", dev.directory().join("config"))
         .stdout(std::fs::File::create(&path)?)
@@ -78,17 +78,17 @@ async fn logs_follow_instances_that_start_later() -> Result<()> {
     dev.pm(&["scale", "talker", "web=2"]).await?.success()?;
 
     eventually("both instances have been heard", || async {
-        let said = std::fs::read_to_string(&path).ok()?;
-        let heard: std::collections::BTreeSet<u64> = said
+        let output = std::fs::read_to_string(&path).ok()?;
+        let seen_ids: std::collections::BTreeSet<u64> = output
             .lines()
             .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
             .filter(|line| line["line"] == json!("listening"))
             .filter_map(|line| line["instance"].as_u64())
             .collect();
-        (heard.len() == 2).then_some(())
+        (seen_ids.len() == 2).then_some(())
     })
     .await?;
-    following.kill().await?;
-    dev.passed();
+    follower.kill().await?;
+    dev.mark_passed();
     Ok(())
 }

@@ -28,7 +28,7 @@ async fn check(language: &str) -> Result<()> {
         logs.stdout.contains("nothing to send").then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -81,6 +81,6 @@ async fn virtual_environment_works_where_it_was_not_made() -> Result<()> {
 
     let page = body(&dev, "environment").await?;
     assert!(page.contains("from /home/shop/.venv/lib/"), "{page}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -18,7 +18,7 @@ fn count(pid: u32, what: &str) -> usize {
         .unwrap_or_default()
 }
 
-async fn settled(dev: &DevProcess) -> Result<(usize, usize)> {
+async fn settled_counts(dev: &DevProcess) -> Result<(usize, usize)> {
     eventually("only the current version runs", || async {
         let found = processes_of(&dev.data().join("heart/instances"));
         (found.len() == 1).then_some(())
@@ -39,14 +39,14 @@ async fn deployments_leave_nothing_open() -> Result<()> {
     for _ in 0..WARM_UP {
         deploy(&dev, &application).await?;
     }
-    let (descriptors, threads) = settled(&dev).await?;
+    let (descriptors, threads) = settled_counts(&dev).await?;
 
     for _ in 0..ROUNDS {
         deploy(&dev, &application).await?;
     }
 
     let after = eventually("descriptors and threads are as few as before", || async {
-        let after = settled(&dev).await.ok()?;
+        let after = settled_counts(&dev).await.ok()?;
         (after.0 <= descriptors + SLACK && after.1 <= threads + SLACK).then_some(after)
     })
     .await?;
@@ -54,6 +54,6 @@ async fn deployments_leave_nothing_open() -> Result<()> {
         "descriptors {descriptors} -> {}, threads {threads} -> {}",
         after.0, after.1
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

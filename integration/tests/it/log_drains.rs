@@ -87,7 +87,7 @@ impl Setup {
     async fn wait_for_all(
         &self,
         what: &str,
-        holds: impl Fn(&LogDrainView) -> bool,
+        condition: impl Fn(&LogDrainView) -> bool,
     ) -> Result<Vec<LogDrainView>> {
         eventually(&format!("the drains {what}"), || async {
             let listed = self
@@ -95,7 +95,7 @@ impl Setup {
                 .pm(&["log-drain", "list", "shop", "--format", "json"])
                 .await;
             let drains: Vec<LogDrainView> = listed.ok()?.json().ok()?;
-            drains.iter().all(&holds).then_some(drains)
+            drains.iter().all(&condition).then_some(drains)
         })
         .await
     }
@@ -168,13 +168,13 @@ async fn lines_arrive_once_across_an_outage_a_restart_and_the_removal_of_their_i
     setup.wait_for_line("/second").await?;
 
     check_received(&setup, data)?;
-    let is_well = |drain: &LogDrainView| {
+    let is_healthy = |drain: &LogDrainView| {
         let status = &drain.status;
         (status.failures, status.waiting_bytes, status.lost_bytes) == (0, 0, 0)
     };
-    setup.wait_for_all("have caught up", is_well).await?;
+    setup.wait_for_all("have caught up", is_healthy).await?;
     check_secret_is_hidden(&setup.dev).await?;
-    setup.dev.passed();
+    setup.dev.mark_passed();
     Ok(())
 }
 
@@ -205,10 +205,10 @@ fn check_received(setup: &Setup, data: &str) -> Result<()> {
 
 async fn check_secret_is_hidden(dev: &DevProcess) -> Result<()> {
     for arguments in [&["log-drain", "list", "shop"][..], &["audit"]] {
-        let shown = dev.pm(arguments).await?.success()?.stdout;
+        let output = dev.pm(arguments).await?.success()?.stdout;
         ensure!(
-            shown.contains("https://localhost:") && !shown.contains("s3cret"),
-            "{shown}"
+            output.contains("https://localhost:") && !output.contains("s3cret"),
+            "{output}"
         );
     }
     let mut search = Command::new("grep");
@@ -242,8 +242,11 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
         (format!("https://localhost:{http}/s3cret"), "paste it"),
     ] {
         let added = PmOutput::of(home.path(), &["log-drain", "add", "shop", &url]).await?;
-        let said = added.failure()?.stderr;
-        ensure!(said.contains(advice) && !said.contains("s3cret"), "{said}");
+        let output = added.failure()?.stderr;
+        ensure!(
+            output.contains(advice) && !output.contains("s3cret"),
+            "{output}"
+        );
     }
     let failing = [
         (format!("syslog+tls://127.0.0.1:{syslog}"), "certificate"),
@@ -269,6 +272,6 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
     let remove = ["log-drain", "remove", "shop", "1"];
     PmOutput::of(home.path(), &remove).await?.success()?;
     PmOutput::of(home.path(), &remove).await?.failure()?;
-    setup.dev.passed();
+    setup.dev.mark_passed();
     Ok(())
 }

@@ -7,11 +7,11 @@ use integration::{DevProcess, PmOutput, pm_program};
 use serde_json::Value;
 
 async fn log_in(home: &Path, url: &str, token: &str) -> Result<PmOutput> {
-    log_in_by(home, &[url, "--token-stdin"], token).await
+    log_in_with(home, &[url, "--token-stdin"], token).await
 }
 
 /// Logs in with secrets that standard input has.
-async fn log_in_by(home: &Path, arguments: &[&str], secrets: &str) -> Result<PmOutput> {
+async fn log_in_with(home: &Path, arguments: &[&str], secrets: &str) -> Result<PmOutput> {
     PmOutput::with_input(home, &[&["login"], arguments].concat(), secrets).await
 }
 
@@ -30,13 +30,13 @@ async fn another_user_logs_in_with_a_token() -> Result<()> {
     let home = tempfile::tempdir()?;
     let token = token(&dev, "administrator_token")?;
 
-    let said = log_in(home.path(), dev.api()?, &format!("{token}\n"))
+    let output = log_in(home.path(), dev.api()?, &format!("{token}\n"))
         .await?
         .success()?;
 
-    assert!(!said.stdout.contains(&token) && !said.stderr.contains(&token));
+    assert!(!output.stdout.contains(&token) && !output.stderr.contains(&token));
     PmOutput::of(home.path(), &["status"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -45,11 +45,11 @@ async fn a_wrong_token_is_refused_and_not_kept() -> Result<()> {
     let dev = DevProcess::start().await?;
     let home = tempfile::tempdir()?;
 
-    let said = log_in(home.path(), dev.api()?, "wrong").await?.failure()?;
+    let output = log_in(home.path(), dev.api()?, "wrong").await?.failure()?;
 
-    assert!(said.stderr.contains("pm login"), "{}", said.stderr);
+    assert!(output.stderr.contains("pm login"), "{}", output.stderr);
     assert!(!home.path().join("paasmaker/login.json").exists());
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -71,7 +71,7 @@ async fn the_token_of_a_node_opens_nothing_for_people() -> Result<()> {
     assert_eq!(output.status.code(), Some(1));
     let list = dev.pm(&["workspace", "list"]).await?.success()?;
     assert!(!list.stdout.contains("stolen"));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -91,39 +91,39 @@ async fn person_who_was_invited_chooses_a_password() -> Result<()> {
     let invitation = invited["invitation"].as_str().context("it is told")?;
 
     let short = format!("{invitation}\nshort\n");
-    let said = log_in_by(laptop, &[url, "--invitation"], &short).await?;
-    let said = said.failure()?.stderr;
-    assert!(said.contains("12 to 256 characters"), "{said}");
-    let chosen = format!("{invitation}\r\nfour gr\u{fc}ne words\r\n");
-    let said = log_in_by(laptop, &[url, "--invitation"], &chosen).await?;
-    said.success()?;
-    let again = log_in_by(desk, &[url, "--invitation"], &chosen).await?;
+    let output = log_in_with(laptop, &[url, "--invitation"], &short).await?;
+    let output = output.failure()?.stderr;
+    assert!(output.contains("12 to 256 characters"), "{output}");
+    let input = format!("{invitation}\r\nfour gr\u{fc}ne words\r\n");
+    let output = log_in_with(laptop, &[url, "--invitation"], &input).await?;
+    output.success()?;
+    let again = log_in_with(desk, &[url, "--invitation"], &input).await?;
     assert!(again.failure()?.stderr.contains("was already used"));
 
     // Her other keyboard writes the letter as two.
     let typed = "four gru\u{308}ne words\n";
-    let in_capitals = [url, "--user", "Ada"];
-    log_in_by(desk, &in_capitals, typed).await?.success()?;
-    let said = PmOutput::of(desk, &["user", "show"]).await?.success()?;
+    let uppercase = [url, "--user", "Ada"];
+    log_in_with(desk, &uppercase, typed).await?.success()?;
+    let output = PmOutput::of(desk, &["user", "show"]).await?.success()?;
     assert!(
-        said.stdout.contains("viewer of everything"),
+        output.stdout.contains("viewer of everything"),
         "{}",
-        said.stdout
+        output.stdout
     );
     let changed = format!("{typed}five more words are better\n");
-    let said = log_in_by(desk, &[url, "--user", "ada", "--new-password"], &changed).await?;
-    said.success()?;
+    let output = log_in_with(desk, &[url, "--user", "ada", "--new-password"], &changed).await?;
+    output.success()?;
     PmOutput::of(desk, &["status"]).await?.success()?;
     PmOutput::of(laptop, &["status"]).await?.failure()?;
 
     PmOutput::of(desk, &["logout"]).await?.success()?;
-    let said = PmOutput::of(desk, &["status"]).await?.failure()?;
+    let output = PmOutput::of(desk, &["status"]).await?.failure()?;
     assert!(
-        said.stderr.contains("you are not logged in"),
+        output.stderr.contains("you are not logged in"),
         "{}",
-        said.stderr
+        output.stderr
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -137,23 +137,23 @@ async fn guesses_tell_nothing_and_become_slow() -> Result<()> {
         .await?;
     let invited: Value = invited.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("it is told")?;
-    let chosen = format!("{invitation}\nfour green words\n");
-    let said = log_in_by(home.path(), &[url, "--invitation"], &chosen).await?;
-    assert!(said.failure()?.stderr.contains("has no role"));
+    let input = format!("{invitation}\nfour green words\n");
+    let output = log_in_with(home.path(), &[url, "--invitation"], &input).await?;
+    assert!(output.failure()?.stderr.contains("has no role"));
 
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     for name in ["ada", "nobody"] {
         let mut lines = Vec::new();
         for _ in 0..7 {
-            let refused = log_in_by(home.path(), &[url, "--user", name], "wrong\n").await?;
+            let refused = log_in_with(home.path(), &[url, "--user", name], "wrong\n").await?;
             lines.push(refused.failure()?.stderr.replace(char::is_numeric, ""));
         }
         assert!(lines[0].contains("the password is wrong"), "{}", lines[0]);
         assert!(lines[6].contains("too many failed logins"), "{}", lines[6]);
-        said.push(lines);
+        output.push(lines);
     }
-    assert_eq!(said[0], said[1], "nobody learns who there is");
-    dev.passed();
+    assert_eq!(output[0], output[1], "nobody learns who there is");
+    dev.mark_passed();
     Ok(())
 }
 
@@ -185,6 +185,6 @@ async fn only_workspace_needs_no_flag() -> Result<()> {
     }
 
     assert_eq!(dev.get("web.hello.live.localhost", "/").await?.status, 200);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

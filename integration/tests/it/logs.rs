@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use crate::support::deploy;
 
 /// Two servers that log the path of each request, and drop the connection for `/crash`.
-pub(crate) fn talker(name: &str) -> Result<TestApp> {
+pub(crate) fn logging_app(name: &str) -> Result<TestApp> {
     let mut application = TestApp::command(name, "python3 -u app.py")?;
     let code = "
 import http.server, os
@@ -59,7 +59,7 @@ async fn visit(dev: &DevProcess, path: &str) -> Result<()> {
 #[tokio::test]
 async fn a_search_merges_instances_and_versions_by_time() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut application = talker("shop")?;
+    let mut application = logging_app("shop")?;
     deploy(&dev, &application).await?;
     for path in ["/Page-1", "/page-2", "/other", "/page-3"] {
         visit(&dev, path).await?;
@@ -103,14 +103,14 @@ async fn a_search_merges_instances_and_versions_by_time() -> Result<()> {
         .data()
         .join(format!("heart/instances/{instance}/log/owner.json"));
     assert!(std::fs::read_to_string(owner)?.contains("\"bytes\":1073741824"));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()> {
     let dev = DevProcess::start().await?;
-    deploy(&dev, &talker("shop")?).await?;
+    deploy(&dev, &logging_app("shop")?).await?;
     deploy(&dev, &TestApp::site("blog", "text")?).await?;
     dev.get(&DevProcess::host("blog"), "/of-the-blog").await?;
     let mut followers = Vec::new();
@@ -162,6 +162,6 @@ async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()
             assert!(line.contains(part), "{line}");
         }
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

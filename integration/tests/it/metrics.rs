@@ -31,7 +31,7 @@ fn values<'a>(alerts: &'a str, key: &str) -> Vec<&'a str> {
 /// The series that alerts look at, each with its labels.
 fn selectors(alerts: &str) -> Vec<&str> {
     let is_part = |character: char| character.is_ascii_alphanumeric() || character == '_';
-    let begin = |(start, _): (usize, &str)| {
+    let selector_at = |(start, _): (usize, &str)| {
         let rest = alerts.get(start..)?;
         let is_word = !alerts.get(..start)?.ends_with(is_part);
         let name = rest.find(|character| !is_part(character))?;
@@ -42,17 +42,20 @@ fn selectors(alerts: &str) -> Vec<&str> {
         let end = labels.map_or(name, |labels| name + labels + 2);
         rest.get(..end).filter(|_| is_word)
     };
-    alerts.match_indices("pm_").filter_map(begin).collect()
+    alerts
+        .match_indices("pm_")
+        .filter_map(selector_at)
+        .collect()
 }
 
 #[test]
 fn every_alert_leads_to_a_section_of_the_manual() -> Result<()> {
     let alerts = shipped("packaging/prometheus/alerts.yml")?;
-    let places = values(&alerts, "manual");
+    let links = values(&alerts, "manual");
 
-    ensure!(places.len() == values(&alerts, "alert").len(), "{places:?}");
-    for place in places {
-        let (page, anchor) = place.split_once('#').context("a section")?;
+    ensure!(links.len() == values(&alerts, "alert").len(), "{links:?}");
+    for link in links {
+        let (page, anchor) = link.split_once('#').context("a section")?;
         let page = shipped(page)?;
         let headings = page.lines().filter_map(|line| line.strip_prefix("## "));
         let anchors: Vec<String> = headings
@@ -63,7 +66,7 @@ fn every_alert_leads_to_a_section_of_the_manual() -> Result<()> {
             .collect();
         ensure!(
             anchors.iter().any(|known| known == anchor),
-            "{place}: {anchors:?}"
+            "{link}: {anchors:?}"
         );
     }
     Ok(())
@@ -106,16 +109,16 @@ impl Prometheus {
     }
 
     /// The series that an expression gives; none while Prometheus does not answer.
-    async fn ask(&self, expression: &str) -> Option<Vec<Value>> {
+    async fn query(&self, expression: &str) -> Option<Vec<Value>> {
         let query = ["query", "instant", "--format=json", &self.url, expression];
-        let said = Command::new("promtool").args(query).output().await.ok()?;
-        serde_json::from_slice(&said.stdout).ok()
+        let output = Command::new("promtool").args(query).output().await.ok()?;
+        serde_json::from_slice(&output.stdout).ok()
     }
 
     /// Waits until an expression gives so many series, and gives them.
     async fn shows(&self, count: usize, expression: &str) -> Result<Vec<Value>> {
         eventually(&format!("{count} series of {expression}"), || async {
-            let found = self.ask(expression).await?;
+            let found = self.query(expression).await?;
             (found.len() == count).then_some(found)
         })
         .await
@@ -126,8 +129,8 @@ impl Prometheus {
 /// administrator's token.
 fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String> {
     let mut alerts = shipped("packaging/prometheus/alerts.yml")?;
-    for patience in ["1m", "2m", "5m", "10m", "15m"] {
-        alerts = alerts.replace(&format!("for: {patience}\n"), "for: 1s\n");
+    for timeout in ["1m", "2m", "5m", "10m", "15m"] {
+        alerts = alerts.replace(&format!("for: {timeout}\n"), "for: 1s\n");
     }
     let rules = directory.join("alerts.yml");
     fs::write(&rules, alerts).context("writing the alerts")?;
@@ -163,11 +166,11 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
     set("10.0.0.2:4250", &cluster.api(2).to_string())?;
     set("          - 10.0.0.3:4250\n", "")?;
     let (_, job) = text.split_once("scrape_configs:\n").context("a job")?;
-    let named = job
+    let names_job = job
         .replace("job_name: paasmaker", "job_name: names")
         .replace("# authorization:", "authorization:")
         .replace("#   credentials_file:", "  credentials_file:");
-    Ok(format!("{text}{named}"))
+    Ok(format!("{text}{names_job}"))
 }
 
 #[tokio::test]
@@ -214,7 +217,7 @@ async fn prometheus_watches_a_cluster_and_says_when_a_machine_is_lost() -> Resul
     prometheus.shows(0, firing).await?;
     cluster.kill_agent(2)?;
     prometheus.shows(2, firing).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -233,10 +236,10 @@ async fn only_administrators_read_names(prometheus: &Prometheus) -> Result<()> {
             ensure!(labels["workspace"].is_string() == is_named, "{one}");
         }
     }
-    let told = prometheus
-        .ask("{job=\"paasmaker\",__name__=~\"pm_.+\"}")
+    let exported = prometheus
+        .query("{job=\"paasmaker\",__name__=~\"pm_.+\"}")
         .await;
-    let told = serde_json::to_string(&told.context("Prometheus answers")?)?;
-    ensure!(!told.contains(APPLICATION), "{told}");
+    let exported = serde_json::to_string(&exported.context("Prometheus answers")?)?;
+    ensure!(!exported.contains(APPLICATION), "{exported}");
     Ok(())
 }

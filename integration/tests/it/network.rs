@@ -17,27 +17,27 @@ const PORT: u16 = 8000;
 const CONNECT_SECONDS: &str = "0.5";
 
 /// Machines that each serve files.
-struct Room {
+struct TestNetwork {
     network: Network,
     directory: TempDir,
 }
 
-impl Room {
+impl TestNetwork {
     async fn open(machines: u8) -> Result<Self> {
         let network = Network::build(machines)?;
         let directory = tempfile::tempdir()?;
-        let room = Self { network, directory };
-        std::fs::write(room.boot_id(), "7f3c2a5e-0000-4000-8000-000000000001\n")?;
+        let net = Self { network, directory };
+        std::fs::write(net.boot_id(), "7f3c2a5e-0000-4000-8000-000000000001\n")?;
         for machine in 1..=machines {
-            room.run(machine, &format!("python3 -m http.server {PORT}"))?;
+            net.run(machine, &format!("python3 -m http.server {PORT}"))?;
         }
         for machine in 1..=machines {
             eventually("the machine serves", || async {
-                room.answers(machine).await.then_some(())
+                net.answers(machine).await.then_some(())
             })
             .await?;
         }
-        Ok(room)
+        Ok(net)
     }
 
     fn boot_id(&self) -> PathBuf {
@@ -93,7 +93,7 @@ impl Room {
     }
 
     /// Who reaches whom, as `1>2` and so on.
-    async fn reached(&self) -> Result<Vec<String>> {
+    async fn reachable_pairs(&self) -> Result<Vec<String>> {
         let all = 1..=self.network.machines();
         let pairs: Vec<(u8, u8)> = all
             .clone()
@@ -115,45 +115,45 @@ impl Room {
 
 #[tokio::test]
 async fn faults_cut_what_they_say_and_no_more() -> Result<()> {
-    let room = Room::open(3).await?;
+    let net = TestNetwork::open(3).await?;
     let all = ["1>2", "1>3", "2>1", "2>3", "3>1", "3>2"];
-    ensure!(room.reached().await? == all);
+    ensure!(net.reachable_pairs().await? == all);
 
-    room.network.part(1, 2)?;
-    ensure!(room.reached().await? == ["1>3", "2>3", "3>1", "3>2"]);
-    room.network.heal()?;
-    for fault in [Network::isolate, Network::deafen, Network::mute] {
-        fault(&room.network, 1)?;
-        ensure!(room.reached().await? == ["2>3", "3>2"]);
-        ensure!(room.answers(1).await, "the test is cut off too");
-        room.network.heal()?;
+    net.network.part(1, 2)?;
+    ensure!(net.reachable_pairs().await? == ["1>3", "2>3", "3>1", "3>2"]);
+    net.network.heal()?;
+    for fault in [Network::isolate, Network::drop_inbound, Network::mute] {
+        fault(&net.network, 1)?;
+        ensure!(net.reachable_pairs().await? == ["2>3", "3>2"]);
+        ensure!(net.answers(1).await, "the test is cut off too");
+        net.network.heal()?;
     }
-    room.network.unplug(1)?;
-    ensure!(!room.answers(1).await && !room.reaches(2, 1).await?);
-    ensure!(room.answers(2).await);
-    room.network.plug(1)?;
+    net.network.unplug(1)?;
+    ensure!(!net.answers(1).await && !net.reaches(2, 1).await?);
+    ensure!(net.answers(2).await);
+    net.network.plug(1)?;
 
     eventually("all is as before", || async {
-        (room.reached().await.ok()? == all).then_some(())
+        (net.reachable_pairs().await.ok()? == all).then_some(())
     })
     .await
 }
 
 #[tokio::test]
 async fn a_narrow_cable_is_slow() -> Result<()> {
-    let room = Room::open(2).await?;
+    let net = TestNetwork::open(2).await?;
     // Two megabits through a cable of one megabit.
-    std::fs::write(room.directory.path().join("large"), vec![b'x'; 256 * 1024])?;
-    room.network.narrow(1, "1mbit")?;
+    std::fs::write(net.directory.path().join("large"), vec![b'x'; 256 * 1024])?;
+    net.network.throttle(1, "1mbit")?;
     let script = format!(
         "import urllib.request as r; r.urlopen('http://{}:{PORT}/large').read()",
-        room.network.address(2)
+        net.network.address(2)
     );
     let fetch = || async {
         let started = Instant::now();
-        let mut command = tokio::process::Command::from(room.network.command(
+        let mut command = tokio::process::Command::from(net.network.command(
             1,
-            &room.boot_id(),
+            &net.boot_id(),
             None,
             Path::new("python3"),
         ));
@@ -162,41 +162,41 @@ async fn a_narrow_cable_is_slow() -> Result<()> {
         anyhow::Ok(started.elapsed())
     };
 
-    let narrow = fetch().await?;
-    room.network.widen(1)?;
+    let throttled = fetch().await?;
+    net.network.unthrottle(1)?;
     fetch().await?;
 
     // All but a burst of 16 kB must wait. A busy machine only adds time, so only a lower bound is certain.
-    ensure!(narrow > Duration::from_millis(1800), "{narrow:?}");
+    ensure!(throttled > Duration::from_millis(1800), "{throttled:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_power_cut_ends_every_process_of_the_machine_and_no_other() -> Result<()> {
-    let room = Room::open(2).await?;
-    room.run(1, "setsid sh -c 'sleep 1000 & sleep 1000 & wait'")?;
+    let net = TestNetwork::open(2).await?;
+    net.run(1, "setsid sh -c 'sleep 1000 & sleep 1000 & wait'")?;
     eventually("the machine is busy", || async {
-        (room.network.processes(1).ok()?.len() >= 4).then_some(())
+        (net.network.processes(1).ok()?.len() >= 4).then_some(())
     })
     .await?;
 
-    room.network.cut_power(&[1])?;
+    net.network.cut_power(&[1])?;
 
-    ensure!(room.network.processes(1)?.is_empty());
-    ensure!(!room.answers(1).await && room.answers(2).await);
+    ensure!(net.network.processes(1)?.is_empty());
+    ensure!(!net.answers(1).await && net.answers(2).await);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_machine_has_a_boot_id_of_its_own() -> Result<()> {
-    let room = Room::open(1).await?;
-    let mut command = room
+    let net = TestNetwork::open(1).await?;
+    let mut command = net
         .network
-        .command(1, &room.boot_id(), None, Path::new("cat"));
+        .command(1, &net.boot_id(), None, Path::new("cat"));
 
     let output = command.arg("/proc/sys/kernel/random/boot_id").output()?;
 
-    ensure!(output.stdout == std::fs::read(room.boot_id())?);
+    ensure!(output.stdout == std::fs::read(net.boot_id())?);
     Ok(())
 }
 
@@ -208,10 +208,12 @@ async fn what_a_dead_test_left_is_removed_by_the_next() -> Result<()> {
     // Nobody removes what is half made: a test that builds its network holds the lock too.
     let owner = File::create(LOCK)?;
     owner.lock()?;
-    let left = format!("pmt250-{}", std::process::id());
-    let made = Command::new("ip").args(["netns", "add", &left]).status()?;
-    ensure!(made.success());
-    let mut process = stay_in(&left)?;
+    let leftover = format!("pmt250-{}", std::process::id());
+    let created = Command::new("ip")
+        .args(["netns", "add", &leftover])
+        .status()?;
+    ensure!(created.success());
+    let mut process = spawn_in(&leftover)?;
 
     drop(owner);
     let network = Network::build(1)?;
@@ -219,7 +221,7 @@ async fn what_a_dead_test_left_is_removed_by_the_next() -> Result<()> {
     drop(network);
     // A test beside this one may have been the next, and still be at it.
     eventually("what was left is gone", || async {
-        let is_gone = !Path::new("/run/netns").join(&left).exists();
+        let is_gone = !Path::new("/run/netns").join(&leftover).exists();
         is_gone.then_some(())
     })
     .await?;
@@ -229,7 +231,7 @@ async fn what_a_dead_test_left_is_removed_by_the_next() -> Result<()> {
 
 /// A process that is in a namespace when this returns. Unless it is killed, it ends well with its
 /// input, which a wait for it closes.
-fn stay_in(namespace: &str) -> Result<Child> {
+fn spawn_in(namespace: &str) -> Result<Child> {
     let mut process = Command::new("ip")
         .args(["netns", "exec", namespace, "cat"])
         .stdin(Stdio::piped())

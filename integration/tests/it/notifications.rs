@@ -70,12 +70,12 @@ impl Receivers {
     }
 
     /// The file whose presence makes the HTTP server refuse everything.
-    pub(crate) fn closed(&self) -> std::path::PathBuf {
+    pub(crate) fn outage_file(&self) -> std::path::PathBuf {
         self.directory.path().join("closed")
     }
 
     /// The messages that have arrived at a path or an email address.
-    pub(crate) fn at(&self, to: &str) -> Vec<Received> {
+    pub(crate) fn received_at(&self, to: &str) -> Vec<Received> {
         let text =
             std::fs::read_to_string(self.directory.path().join("received")).unwrap_or_default();
         let all = text
@@ -87,7 +87,7 @@ impl Receivers {
     /// Waits for a message with these words, and returns it.
     pub(crate) async fn wait_for(&self, to: &str, words: &str) -> Result<Received> {
         eventually(&format!("{to} gets `{words}`"), || async {
-            self.at(to)
+            self.received_at(to)
                 .into_iter()
                 .find(|one| one.body.contains(words) || one.to.contains(words))
         })
@@ -96,7 +96,7 @@ impl Receivers {
 }
 
 /// A site whose build prints something that chats could take for markup, and fails.
-pub(crate) fn broken(name: &str) -> Result<TestApp> {
+pub(crate) fn broken_app(name: &str) -> Result<TestApp> {
     let mut site = TestApp::site(name, "never")?;
     site.prepare(&["echo 'no module <!channel> ``` é'; exit 3"])?;
     Ok(site)
@@ -145,7 +145,7 @@ async fn add_channels(dev: &DevProcess, receivers: &Receivers) -> Result<()> {
     Ok(())
 }
 
-/// Checks the message about the deployment of [`broken`] at every receiver.
+/// Checks the message about the deployment of [`broken_app`] at every receiver.
 async fn check_formats(receivers: &Receivers) -> Result<()> {
     let title = "default/shop: the deployment of release 2 failed";
     for (to, pointer, expected) in [
@@ -192,7 +192,7 @@ async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> 
     }
     add_channels(&dev, &receivers).await?;
 
-    dev.pm(&["deploy", broken("shop")?.argument()?])
+    dev.pm(&["deploy", broken_app("shop")?.argument()?])
         .await?
         .failure()?;
 
@@ -200,16 +200,21 @@ async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> 
 
     deploy(&dev, &TestApp::site("shop", "two")?).await?;
 
-    let over: Notification =
+    let resolved: Notification =
         serde_json::from_str(&receivers.wait_for("/webhook", "Resolved").await?.body)?;
     ensure!(
-        over.is_over && receivers.at("/webhook")[0].body.contains(&over.cause),
-        "{over:?}"
+        resolved.is_over
+            && receivers.received_at("/webhook")[0]
+                .body
+                .contains(&resolved.cause),
+        "{resolved:?}"
     );
-    ensure!(receivers.at("/webhook").len() == 2 && receivers.at("/blog").is_empty());
+    ensure!(
+        receivers.received_at("/webhook").len() == 2 && receivers.received_at("/blog").is_empty()
+    );
     dev.pm(&["notify", "test", "9"]).await?.success()?;
-    ensure!(receivers.at("/blog").len() == 1);
-    std::fs::write(receivers.closed(), "")?;
+    ensure!(receivers.received_at("/blog").len() == 1);
+    std::fs::write(receivers.outage_file(), "")?;
     let refused = dev.pm(&["notify", "test", "9"]).await?.failure()?.stderr;
     ensure!(refused.contains("responded with 503"), "{refused}");
     let listed = dev
@@ -225,7 +230,7 @@ async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> 
     ] {
         ensure!(!text.contains("s3cret"), "{text}");
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -279,7 +284,7 @@ async fn email_is_sent_with_tls_and_a_login_and_the_replies_of_the_server_stay_p
         dev.pm(&["notify", "test", "1"]).await?.success()?;
     }
 
-    ensure!(receivers.at("ops@").len() == 2);
+    ensure!(receivers.received_at("ops@").len() == 2);
     let refused = refusal("2").await?;
     ensure!(
         refused.contains("550") && !refused.contains("ldap.internal"),
@@ -287,7 +292,7 @@ async fn email_is_sent_with_tls_and_a_login_and_the_replies_of_the_server_stay_p
     );
     let log = std::fs::read_to_string(dev.data().join("pm.log"))?;
     ensure!(log.contains("ldap.internal") && !log.contains("s3cret"));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -310,21 +315,21 @@ async fn the_end_of_a_deployment_counts_the_requests_during_the_switch() -> Resu
     })
     .await?;
 
-    let said = dev
+    let output = dev
         .pm(&["deploy", TestApp::site("shop", "two")?.argument()?])
         .await?
         .success()?
         .stderr;
 
     let tally = load.stop().await;
-    let line = said
+    let line = output
         .lines()
         .find_map(|line| line.strip_suffix(" requests during the switch, 0 failed"));
     let count = line.and_then(|count| count.replace(',', "").parse::<u64>().ok());
     ensure!(
         count.is_some_and(|count| (1..tally.answered).contains(&count)),
-        "{said}"
+        "{output}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use testing::{need, require};
 
 /// Stores an upload at its start, and serves its working directory.
-const THIRTY: [(&str, &str); 5] = [
+const THIRTY_LOOPS: [(&str, &str); 5] = [
     (
         "thirty.ini",
         "[environment]\nroot = src\ngunicorn = false\n[variables]\nDJANGO_SETTINGS_MODULE = settings\n[processes]\nweb = sh start.sh $PORT\n",
@@ -31,7 +31,7 @@ async fn a_30loops_project_has_its_static_files_its_uploads_and_its_root() -> Re
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("loops");
     fs::create_dir_all(project.join("src"))?;
-    for (path, text) in THIRTY {
+    for (path, text) in THIRTY_LOOPS {
         fs::write(project.join(path), text)?;
     }
     fs::set_permissions(
@@ -67,7 +67,7 @@ async fn a_30loops_project_has_its_static_files_its_uploads_and_its_root() -> Re
         .success()?
         .json()?;
     assert_eq!(crons.len(), 1);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -101,6 +101,6 @@ async fn the_node_serves_only_the_named_directories() -> Result<()> {
     ] {
         assert_eq!(dev.get(&host, path).await?.status, 404, "{path}");
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::console;
 /// Where the browser comes back to.
 const REDIRECT_URI: &str = "http://127.0.0.1:4259/";
 /// How long a browser and a provider may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/openid")
@@ -66,7 +66,7 @@ fn login(dev: &DevProcess, user: &str, device: bool) -> Result<Command> {
 
 /// Logs in with the browser of this machine.
 async fn with_browser(dev: &DevProcess, user: &str) -> Result<PmOutput> {
-    let output = tokio::time::timeout(PATIENCE, login(dev, user, false)?.output()).await??;
+    let output = tokio::time::timeout(TIMEOUT, login(dev, user, false)?.output()).await??;
     Ok(PmOutput {
         code: output.status.code(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -78,7 +78,7 @@ async fn with_browser(dev: &DevProcess, user: &str) -> Result<PmOutput> {
 async fn with_device(dev: &DevProcess, user: &str) -> Result<(bool, String)> {
     let mut pm = login(dev, user, true)?.spawn()?;
     let mut lines = BufReader::new(pm.stderr.take().context("stderr is a pipe")?).lines();
-    let mut said = String::new();
+    let mut output = String::new();
     let logging_in = async {
         while let Some(line) = lines.next_line().await? {
             if let Some((_, url)) = line.split_once("device: ") {
@@ -86,13 +86,13 @@ async fn with_device(dev: &DevProcess, user: &str) -> Result<(bool, String)> {
                 let browser = browser.arg(url).env("BROWSER_USER", user).output().await?;
                 ensure!(browser.status.success(), "{browser:?}");
             }
-            said.push_str(&line);
-            said.push('\n');
+            output.push_str(&line);
+            output.push('\n');
         }
         Ok(pm.wait().await?.success())
     };
-    let is_in = tokio::time::timeout(PATIENCE, logging_in).await??;
-    Ok((is_in, said))
+    let logged_in = tokio::time::timeout(TIMEOUT, logging_in).await??;
+    Ok((logged_in, output))
 }
 
 #[tokio::test]
@@ -122,27 +122,30 @@ async fn people_log_in_at_a_provider_whose_groups_have_roles() -> Result<()> {
     dev.pm(&["deploy", wiki.argument()?]).await?.success()?;
     dev.pm(&["access", "login", "wiki"]).await?.success()?;
     let wiki = format!("http://{}:{port}/?page=1", DevProcess::host("wiki"));
-    console::tell("company", &dev, &[&console, &wiki]).await?;
+    console::run_script("company", &dev, &[&console, &wiki]).await?;
     // Another device of hers, without a browser.
-    let (is_in, said) = with_device(&dev, "ada").await?;
-    assert!(is_in, "{said}");
+    let (logged_in, output) = with_device(&dev, "ada").await?;
+    assert!(logged_in, "{output}");
 
     // He is in no group that has a role, until he is invited.
-    let (is_in, said) = with_device(&dev, "omar").await?;
-    assert!(!is_in && said.contains("has no role here"), "{said}");
+    let (logged_in, output) = with_device(&dev, "omar").await?;
+    assert!(
+        !logged_in && output.contains("has no role here"),
+        "{output}"
+    );
     dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer"])
         .await?
         .success()?;
-    let (is_in, said) = with_device(&dev, "omar").await?;
-    assert!(is_in, "{said}");
+    let (logged_in, output) = with_device(&dev, "omar").await?;
+    assert!(logged_in, "{output}");
     assert!(seen("omar").await?.stdout.contains("viewer of everything"));
 
     // Somebody who only says that he has her address.
-    let said = with_browser(&dev, "mallory").await?.failure()?.stderr;
+    let output = with_browser(&dev, "mallory").await?.failure()?.stderr;
     assert!(
-        said.contains("has not verified the address `ada@example.com`")
-            || said.contains("`ada@example.com` already exists"),
-        "{said}"
+        output.contains("has not verified the address `ada@example.com`")
+            || output.contains("`ada@example.com` already exists"),
+        "{output}"
     );
 
     // What her group may not do any more, she may not.
@@ -150,8 +153,8 @@ async fn people_log_in_at_a_provider_whose_groups_have_roles() -> Result<()> {
         .await?
         .success()?;
     let home = dev.directory().join("ada");
-    let said = PmOutput::of(&home, &["status"]).await?.failure()?.stderr;
-    assert!(said.contains("has no role"), "{said}");
-    dev.passed();
+    let output = PmOutput::of(&home, &["status"]).await?.failure()?.stderr;
+    assert!(output.contains("has no role"), "{output}");
+    dev.mark_passed();
     Ok(())
 }

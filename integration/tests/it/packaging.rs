@@ -14,7 +14,7 @@ use crate::support::body;
 const MANUAL: &str = "usr/share/doc/paasmaker";
 
 /// What a command wrote, when it succeeded.
-fn said(command: &mut Command) -> Result<String> {
+fn output_of(command: &mut Command) -> Result<String> {
     let Output {
         status,
         stdout,
@@ -36,7 +36,7 @@ fn said(command: &mut Command) -> Result<String> {
 /// Makes a package of the `pm` under test. Compressing an unoptimized program takes a minute, so it is left out.
 fn package(directory: &Path) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
-    let path = said(
+    let path = output_of(
         Command::new(script)
             .arg(directory)
             .env("PM_PROGRAM", pm_program()?)
@@ -47,7 +47,7 @@ fn package(directory: &Path) -> Result<PathBuf> {
 
 /// Unpacks a package into a directory, as installing it does into `/`.
 fn unpack(package: &Path, root: &Path) -> Result<()> {
-    said(Command::new("dpkg-deb").arg("-x").args([package, root])).map(|_| ())
+    output_of(Command::new("dpkg-deb").arg("-x").args([package, root])).map(|_| ())
 }
 
 #[tokio::test]
@@ -70,7 +70,7 @@ async fn what_the_package_installs_serves_an_application() -> Result<()> {
     .await?;
     assert!(page.contains("<html"), "{page}");
     dev.pm(&["status", "hello"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -92,7 +92,7 @@ fn what_goes_with_the_program_is_in_its_place() -> Result<()> {
     }
 
     let pages = root.join("usr/share/man/man1");
-    let shown = said(
+    let rendered = output_of(
         Command::new("man")
             .args(["--warnings", "--local-file"])
             .args(["pm.1.gz", "pm-deploy.1.gz", "pm-cluster-init.1.gz"])
@@ -100,7 +100,7 @@ fn what_goes_with_the_program_is_in_its_place() -> Result<()> {
             .env("MANWIDTH", "120"),
     )?;
     for part in ["pm-rollback(1)", "--no-promote", "--watch-window"] {
-        assert!(shown.contains(part), "{part} is missing in {shown}");
+        assert!(rendered.contains(part), "{part} is missing in {rendered}");
     }
 
     for (path, part) in [
@@ -147,15 +147,15 @@ fn the_installer_replaces_pm_only_with_a_program_that_has_the_right_checksum() -
     fs::copy(pm_program()?, &program)?;
     fs::write(downloads.join("pm-linux-other"), "for another architecture")?;
     let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release");
-    said(Command::new(release).arg("--index").arg(&downloads))?;
+    output_of(Command::new(release).arg("--index").arg(&downloads))?;
     let mut install = Command::new(downloads.join("install.sh"));
     install.env("PM_INSTALL_DIR", &bin);
 
-    let installed = said(&mut install)?;
+    let installed = output_of(&mut install)?;
     fs::write(&program, "#!/bin/sh\necho pm 9\n")?;
-    let refused = said(&mut install).err().context("it is refused")?;
+    let refused = output_of(&mut install).err().context("it is refused")?;
 
-    let version = said(Command::new(bin.join("pm")).arg("--version"))?;
+    let version = output_of(Command::new(bin.join("pm")).arg("--version"))?;
     assert!(installed.contains(version.trim_end()), "{installed}");
     assert!(refused.to_string().contains("wrong checksum"), "{refused}");
     assert_eq!(fs::read_dir(&bin)?.count(), 1);

@@ -41,7 +41,7 @@ async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
     write(&project)?;
     let deploy = ["deploy", &project.display().to_string()];
 
-    let said = dev.pm(&deploy).await?.success()?.stderr;
+    let output = dev.pm(&deploy).await?.success()?.stderr;
 
     for part in [
         "no manifest.yml",
@@ -50,7 +50,7 @@ async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
         "pm scale shop worker=1",
         "released",
     ] {
-        assert!(said.contains(part), "{part} is missing in {said}");
+        assert!(output.contains(part), "{part} is missing in {output}");
     }
     assert_eq!(body(&dev, "shop").await?, "a page");
     let files = dev.get(&DevProcess::host("shop"), "/files").await?.text();
@@ -69,8 +69,8 @@ async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
         assert!(refused.contains(part), "{part} is missing in {refused}");
     }
     assert_eq!(body(&dev, "shop").await?, "a page");
-    let named = ["deploy", &other, "--name", "blog"];
-    dev.pm(&named).await?.success()?;
+    let with_name = ["deploy", &other, "--name", "blog"];
+    dev.pm(&with_name).await?.success()?;
     assert_eq!(body(&dev, "blog").await?, "another page");
 
     dev.pm(&["scale", "shop", "worker=1"]).await?.success()?;
@@ -84,7 +84,7 @@ async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
             .then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -102,14 +102,16 @@ async fn manifest_that_is_written_down_does_the_same() -> Result<()> {
     assert!(ignored.starts_with("*.log\n"), "{ignored}");
     let again = dev.pm(&["init", &path]).await?.failure()?.stderr;
     assert!(again.contains("the file already exists"), "{again}");
-    let said = dev.pm(&["deploy", &path]).await?.success()?.stderr;
-    assert!(!said.contains("no manifest.yml"), "{said}");
+    let output = dev.pm(&["deploy", &path]).await?.success()?.stderr;
+    assert!(!output.contains("no manifest.yml"), "{output}");
     assert_eq!(body(&dev, "shop").await?, "a page");
-    let nothing = dev.directory().join("nothing");
-    fs::create_dir(&nothing)?;
-    let refused = dev.pm(&["deploy", &nothing.display().to_string()]).await?;
+    let empty_dir = dev.directory().join("nothing");
+    fs::create_dir(&empty_dir)?;
+    let refused = dev
+        .pm(&["deploy", &empty_dir.display().to_string()])
+        .await?;
     assert!(refused.failure()?.stderr.contains("Procfile"));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -134,7 +136,7 @@ www:
   postinstall: ./after
 db: {type: postgresql}
 ";
-const THIRTY: &str = "\
+const THIRTY_LOOPS: &str = "\
 [environment]
 root = web
 gunicorn = False
@@ -169,7 +171,7 @@ async fn applications_of_old_platforms_find_their_directories_again() -> Result<
     write_server(&first, "web/after")?;
     fs::write(first.join("dotcloud.yml"), DOTCLOUD)?;
     write_server(&second, "postinstall_all")?;
-    fs::write(second.join("thirty.ini"), THIRTY)?;
+    fs::write(second.join("thirty.ini"), THIRTY_LOOPS)?;
     let setting = ["env", "set", "cloud", "DOTCLOUD_DB_SQL_URL=postgres://x"];
     dev.pm(&setting).await?.success()?;
 
@@ -188,7 +190,7 @@ async fn applications_of_old_platforms_find_their_directories_again() -> Result<
         page,
         "/app/current/web /app/current/web /app/current/web /app/.venv"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -233,7 +235,7 @@ services:
         services.contains("shop") && !services.contains("blog"),
         "{services}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -283,6 +285,6 @@ async fn gitignore_leaves_out_neither_tracked_files_nor_access_rules() -> Result
             "{path}"
         );
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

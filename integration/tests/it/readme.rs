@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, PmOutput, PortRange, eventually, patience, pm_program};
+use integration::{DevProcess, PmOutput, PortRange, default_timeout, eventually, pm_program};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
@@ -177,7 +177,7 @@ async fn the_tour_works_as_it_stands() -> Result<()> {
     }
 
     assert!(body(&dev, "guestbook").await?.contains("\"greeting\""));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -194,7 +194,7 @@ impl DevCluster {
         let directory = tempfile::tempdir().context("making a directory for a cluster")?;
         let ports = PortRange::take()?;
         let first = *ports.ports().start();
-        let said = std::fs::File::create(directory.path().join("said"))?;
+        let output = std::fs::File::create(directory.path().join("said"))?;
         let mut words = line.split_whitespace();
         let script = root().join(words.next().context("a script is typed")?);
         let child = Command::new(script)
@@ -204,8 +204,8 @@ impl DevCluster {
             .env("PM_CLUSTER_PORT", first.to_string())
             .env("PM_CLUSTER_ROUTER_PORT", (first + 40).to_string())
             .stdin(Stdio::null())
-            .stdout(said.try_clone()?)
-            .stderr(said)
+            .stdout(output.try_clone()?)
+            .stderr(output)
             .spawn()
             .context("starting the script")?;
         Ok(Self {
@@ -223,7 +223,7 @@ impl DevCluster {
     async fn end(&mut self) -> Result<Option<i32>> {
         let pid = self.child.id().context("the script runs")?;
         kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGINT)?;
-        let ended = tokio::time::timeout(patience(), self.child.wait()).await;
+        let ended = tokio::time::timeout(default_timeout(), self.child.wait()).await;
         Ok(ended.context("the script ends")??.code())
     }
 }
@@ -251,7 +251,7 @@ async fn the_part_about_clusters_works_as_it_stands() -> Result<()> {
     }
 
     assert_eq!(cluster.end().await?, Some(130));
-    let left = crate::support::processes_of(cluster.directory.path());
-    assert!(left.is_empty(), "{left:?}");
+    let leftovers = crate::support::processes_of(cluster.directory.path());
+    assert!(leftovers.is_empty(), "{leftovers:?}");
     Ok(())
 }

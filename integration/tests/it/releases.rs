@@ -8,13 +8,13 @@ use integration::{DevProcess, TestApp, eventually};
 use serde_json::{Value, json};
 
 /// An application whose release commands write to a file that this test reads.
-struct Migrated {
+struct MigratingApp {
     application: TestApp,
     /// What they have written.
     record: PathBuf,
 }
 
-impl Migrated {
+impl MigratingApp {
     fn new(dev: &DevProcess, name: &str) -> Result<Self> {
         Ok(Self {
             application: TestApp::command(name, "python3 -u -m http.server %(port)d")?,
@@ -47,11 +47,11 @@ impl Migrated {
 #[tokio::test]
 async fn migration_runs_once_for_each_release_and_one_that_fails_changes_nothing() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut shop = Migrated::new(&dev, "shop")?;
+    let mut shop = MigratingApp::new(&dev, "shop")?;
     let commands = ["echo \"migrated ${LEVEL:-none} in $PWD\" | tee -a $RECORD"];
 
-    let said = shop.deploy(&dev, &commands).await?.success()?;
-    assert!(said.stderr.contains("release"), "{}", said.stderr);
+    let output = shop.deploy(&dev, &commands).await?.success()?;
+    assert!(output.stderr.contains("release"), "{}", output.stderr);
     assert_eq!(shop.lines(), ["migrated none in /app"]);
     dev.pm(&["restart", "shop"]).await?.success()?;
     assert_eq!(shop.lines().len(), 1, "a restart is no release");
@@ -64,25 +64,25 @@ async fn migration_runs_once_for_each_release_and_one_that_fails_changes_nothing
 
     let before = dev.application("shop").await?.current;
     let failed = shop.deploy(&dev, &["echo half", "no-such-program"]).await?;
-    let said = failed.failure()?.stderr;
+    let output = failed.failure()?.stderr;
     for part in ["release", "no-such-program", "half"] {
-        assert!(said.contains(part), "{said}");
+        assert!(output.contains(part), "{output}");
     }
     assert_eq!(dev.application("shop").await?.current, before);
     assert_eq!(dev.get(&DevProcess::host("shop"), "/").await?.status, 200);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn migration_that_was_interrupted_is_told_and_not_run_again() -> Result<()> {
     let mut dev = DevProcess::start().await?;
-    let mut shop = Migrated::new(&dev, "slow")?;
+    let mut shop = MigratingApp::new(&dev, "slow")?;
     let commands = ["echo begun >> $RECORD", "sleep 600"];
     let record = shop.record.clone();
     let killed = async {
-        let begun = || async { record.exists().then_some(()) };
-        eventually("the commands run", begun).await
+        let started = || async { record.exists().then_some(()) };
+        eventually("the commands run", started).await
     };
     let deploying = shop.deploy(&dev, &commands);
     tokio::select! {
@@ -100,17 +100,17 @@ async fn migration_that_was_interrupted_is_told_and_not_run_again() -> Result<()
         (job["state"] == "failed").then_some(job)
     };
     let job = eventually("the job has failed", failed).await?;
-    let why = job["failure"]["message"].as_str().context("it says why")?;
-    ensure!(why.contains("not repeated"), "{why}");
+    let reason = job["failure"]["message"].as_str().context("it says why")?;
+    ensure!(reason.contains("not repeated"), "{reason}");
     assert_eq!(shop.lines(), ["begun"]);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn deployments_that_meet_follow_each_other() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut shop = Migrated::new(&dev, "meet")?;
+    let mut shop = MigratingApp::new(&dev, "meet")?;
     let gate = dev.shared().join("gate");
     let wait = format!("until [ -e {} ]; do sleep 0.02; done", gate.display());
     let commands = ["echo begun >> $RECORD", &wait];
@@ -143,6 +143,6 @@ async fn deployments_that_meet_follow_each_other() -> Result<()> {
         (shop.lines().len() == 2).then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

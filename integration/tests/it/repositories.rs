@@ -24,23 +24,27 @@ pub(crate) const PASSWORD: &str = "it's a $ecret";
 
 /// A forge with the repository `acme/shop`, to which somebody pushes from a directory of his.
 pub(crate) struct Forge {
-    place: PathBuf,
+    directory: PathBuf,
     pub(crate) url: String,
     _server: Child,
 }
 
 impl Forge {
     pub(crate) async fn start(dev: &DevProcess) -> Result<Self> {
-        let place = dev.directory().join("forge");
-        let shop = place.join("acme/shop.git");
+        let directory = dev.directory().join("forge");
+        let shop = directory.join("acme/shop.git");
         fs::create_dir_all(&shop)?;
         let init = ["init", "--quiet", "--bare", "--initial-branch", "main"];
         git(&shop, &init).await?;
-        let script = place.join("forge.py");
+        let script = directory.join("forge.py");
         fs::write(&script, include_str!("repositories/forge.py"))?;
         let mut server = Command::new("python3")
             .arg(&script)
-            .args([place.to_str().context("the name is UTF-8")?, USER, PASSWORD])
+            .args([
+                directory.to_str().context("the name is UTF-8")?,
+                USER,
+                PASSWORD,
+            ])
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
@@ -49,10 +53,10 @@ impl Forge {
         let port = port.context("the forge says its port")?;
         let forge = Self {
             url: format!("http://127.0.0.1:{port}/acme/shop.git"),
-            place,
+            directory,
             _server: server,
         };
-        let work = forge.work();
+        let work = forge.work_tree();
         fs::create_dir_all(work.join("site"))?;
         fs::write(work.join("manifest.yml"), MANIFEST)?;
         git(&work, &["init", "--quiet", "--initial-branch", "main"]).await?;
@@ -60,42 +64,42 @@ impl Forge {
         Ok(forge)
     }
 
-    pub(crate) fn work(&self) -> PathBuf {
-        self.place.join("work")
+    pub(crate) fn work_tree(&self) -> PathBuf {
+        self.directory.join("work")
     }
 
     /// Commits a page that says this, and pushes it.
     pub(crate) async fn push(&self, branch: &str, text: &str) -> Result<()> {
-        let work = self.work();
+        let work = self.work_tree();
         fs::write(work.join("site/index.html"), text)?;
         commit(&work, text).await?;
-        let shop = self.place.join("acme/shop.git");
+        let shop = self.directory.join("acme/shop.git");
         let shop = shop.to_str().context("the name is UTF-8")?;
         git(&work, &["push", "--quiet", shop, &format!("HEAD:{branch}")]).await
     }
 
     /// What it was told of commits.
     fn statuses(&self) -> Result<Vec<(String, String)>> {
-        let text = fs::read_to_string(self.place.join("statuses"))?;
+        let text = fs::read_to_string(self.directory.join("statuses"))?;
         let lines = text.lines().map(serde_json::from_str::<Value>);
-        let told = lines.map(|line| {
+        let statuses = lines.map(|line| {
             let line = line?;
             let text = |name: &str| line[name].as_str().unwrap_or_default().to_owned();
             Ok((text("context"), text("state")))
         });
-        told.collect()
+        statuses.collect()
     }
 }
 
 /// Connects `shop`, and gives where its hooks go and with what they are signed.
-async fn connect(dev: &DevProcess, forge: &Forge, more: &[&str]) -> Result<Hook> {
+async fn connect(dev: &DevProcess, forge: &Forge, extra: &[&str]) -> Result<Hook> {
     let first = ["repository", "connect", "shop", &forge.url, "--user", USER];
-    let arguments = [&first, more, &["--format", "json"]].concat();
+    let arguments = [&first, extra, &["--format", "json"]].concat();
     let config = dev.directory().join("config");
-    let said = PmOutput::with_input(&config, &arguments, PASSWORD).await?;
-    let said = said.success()?.stdout;
-    ensure!(!said.contains(PASSWORD), "{said}");
-    let mut documents = serde_json::Deserializer::from_str(&said).into_iter::<Value>();
+    let output = PmOutput::with_input(&config, &arguments, PASSWORD).await?;
+    let output = output.success()?.stdout;
+    ensure!(!output.contains(PASSWORD), "{output}");
+    let mut documents = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
     let connected = documents.next().context("it says what was connected")??;
     let text = |name: &str| connected[name].as_str().map(ToOwned::to_owned);
     Ok(Hook {
@@ -131,12 +135,12 @@ impl Hook {
         Ok((answer.status().as_u16(), answer.text().await?))
     }
 
-    async fn tell(&self, event: &str, payload: &Value) -> Result<(u16, String)> {
+    async fn deliver(&self, event: &str, payload: &Value) -> Result<(u16, String)> {
         self.send(event, payload, &self.secret).await
     }
 }
 
-fn pushed(repository: &str, branch: &str) -> Value {
+fn push_event(repository: &str, branch: &str) -> Value {
     json!({
         "ref": format!("refs/heads/{branch}"),
         "after": "1".repeat(40),
@@ -144,7 +148,7 @@ fn pushed(repository: &str, branch: &str) -> Value {
     })
 }
 
-async fn says(dev: &DevProcess, text: &str) -> Result<()> {
+async fn wait_for_body(dev: &DevProcess, text: &str) -> Result<()> {
     eventually(&format!("the shop says {text}"), || async {
         (body(dev, "shop").await.ok()? == text).then_some(())
     })
@@ -157,44 +161,54 @@ async fn push_to_a_forge_deploys_when_its_hook_is_genuine() -> Result<()> {
     let forge = Forge::start(&dev).await?;
 
     let hook = connect(&dev, &forge, &[]).await?;
-    says(&dev, "first").await?;
+    wait_for_body(&dev, "first").await?;
     forge.push("main", "second").await?;
     let forged = hook
-        .send("push", &pushed("acme/shop", "main"), "guess")
+        .send("push", &push_event("acme/shop", "main"), "guess")
         .await?;
     assert_eq!(forged.0, 403, "{}", forged.1);
-    let other = hook.tell("push", &pushed("acme/bakery", "main")).await?;
+    let other = hook
+        .deliver("push", &push_event("acme/bakery", "main"))
+        .await?;
     assert_eq!(other.0, 422, "{}", other.1);
-    let idea = hook.tell("push", &pushed("acme/shop", "idea")).await?;
+    let idea = hook
+        .deliver("push", &push_event("acme/shop", "idea"))
+        .await?;
     assert_eq!(idea, (200, "`idea` is not deployed.\n".to_owned()));
     assert_eq!(
-        hook.tell("ping", &pushed("acme/shop", "main")).await?.0,
+        hook.deliver("ping", &push_event("acme/shop", "main"))
+            .await?
+            .0,
         200
     );
     assert_eq!(body(&dev, "shop").await?, "first");
 
     assert_eq!(
-        hook.tell("push", &pushed("acme/shop", "main")).await?.0,
+        hook.deliver("push", &push_event("acme/shop", "main"))
+            .await?
+            .0,
         202
     );
-    says(&dev, "second").await?;
+    wait_for_body(&dev, "second").await?;
     eventually("the forge has heard of it", || async {
-        let told = forge.statuses().ok()?;
+        let statuses = forge.statuses().ok()?;
         let expected = ["pending", "success"]
             .map(|state| ("paasmaker: shop in default".to_owned(), state.to_owned()));
-        (told == expected).then_some(())
+        (statuses == expected).then_some(())
     })
     .await?;
 
     // Somebody sends once more what he has seen.
     assert_eq!(
-        hook.tell("push", &pushed("acme/shop", "main")).await?.0,
+        hook.deliver("push", &push_event("acme/shop", "main"))
+            .await?
+            .0,
         202
     );
     let fetched = dev.pm(&["repository", "fetch", "shop"]).await?.success()?;
     assert!(fetched.stdout.contains("release 2"), "{}", fetched.stdout);
-    let shown = dev.pm(&["repository", "show", "shop"]).await?.success()?;
-    assert!(!shown.stdout.contains("release 3"), "{}", shown.stdout);
+    let output = dev.pm(&["repository", "show", "shop"]).await?.success()?;
+    assert!(!output.stdout.contains("release 3"), "{}", output.stdout);
     let tokens = dev.pm(&["token", "list"]).await?.success()?.stdout;
     assert!(!tokens.contains("repository"), "{tokens}");
 
@@ -214,20 +228,24 @@ async fn push_to_a_forge_deploys_when_its_hook_is_genuine() -> Result<()> {
         again.stdout
     );
     assert_eq!(
-        hook.tell("push", &pushed("acme/shop", "main")).await?.0,
+        hook.deliver("push", &push_event("acme/shop", "main"))
+            .await?
+            .0,
         202
     );
     let disconnect = ["repository", "disconnect", "shop"];
     dev.pm(&disconnect).await?.success()?;
     assert_eq!(
-        hook.tell("push", &pushed("acme/shop", "main")).await?.0,
+        hook.deliver("push", &push_event("acme/shop", "main"))
+            .await?
+            .0,
         403,
         "strangers are not told whether there is a repository"
     );
     let none = dev.pm(&disconnect).await?.failure()?.stderr;
     assert!(none.contains("`shop` has no repository"), "{none}");
     assert_eq!(body(&dev, "shop").await?, "second");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -257,14 +275,14 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
         anyhow::Ok((answer.status, answer.text()))
     };
 
-    let strange = hook
-        .tell("pull_request", &request("opened", "eve/shop"))
+    let from_fork = hook
+        .deliver("pull_request", &request("opened", "eve/shop"))
         .await?;
-    assert!(strange.1.contains("are not deployed"), "{}", strange.1);
-    let own = hook
-        .tell("pull_request", &request("opened", "acme/shop"))
+    assert!(from_fork.1.contains("are not deployed"), "{}", from_fork.1);
+    let same_repo = hook
+        .deliver("pull_request", &request("opened", "acme/shop"))
         .await?;
-    assert_eq!(own, (202, "#7 will be deployed.\n".to_owned()));
+    assert_eq!(same_repo, (202, "#7 will be deployed.\n".to_owned()));
     eventually("the preview asks for a login", || async {
         (read("/").await.ok()?.0 == 401).then_some(())
     })
@@ -280,7 +298,7 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
     assert_eq!(body(&dev, "shop").await?, "first");
 
     let closed = hook
-        .tell("pull_request", &request("closed", "acme/shop"))
+        .deliver("pull_request", &request("closed", "acme/shop"))
         .await?;
     assert_eq!(closed.0, 202, "{}", closed.1);
     let is_gone = || async {
@@ -292,7 +310,7 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
     assert_eq!(body(&dev, "shop").await?, "first");
 
     // Nobody tells of its end when the repository is not connected any more.
-    hook.tell("pull_request", &request("reopened", "acme/shop"))
+    hook.deliver("pull_request", &request("reopened", "acme/shop"))
         .await?;
     eventually("it is there again", || async {
         (read("/").await.ok()?.0 == 401).then_some(())
@@ -302,7 +320,7 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
         .await?
         .success()?;
     eventually("the workspace is gone for good", is_gone).await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -316,11 +334,11 @@ async fn commit_is_one_package_whichever_way_it_comes() -> Result<()> {
             .success()?;
     }
 
-    let work = forge.work();
+    let work = forge.work_tree();
     let directory = work.to_str().context("the name is UTF-8")?;
     dev.pm(&["deploy", directory]).await?.success()?;
-    let (is_taken, said) = push(&dev, &work, &[&to(&dev, "pushed")?, "main"]).await?;
-    ensure!(is_taken, "{said}");
+    let (accepted, output) = push(&dev, &work, &[&to(&dev, "pushed")?, "main"]).await?;
+    ensure!(accepted, "{output}");
     connect(&dev, &forge, &["--workspace", "fetched"]).await?;
 
     let client = dev.client()?;
@@ -334,7 +352,7 @@ async fn commit_is_one_package_whichever_way_it_comes() -> Result<()> {
         packages.iter().all(|one| *one == packages[0]),
         "{packages:?}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -353,16 +371,16 @@ fn to(dev: &DevProcess, workspace: &str) -> Result<String> {
 async fn push_to_a_url_needs_no_pm() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
-    let (work, url) = (forge.work(), to(&dev, "default")?);
+    let (work, url) = (forge.work_tree(), to(&dev, "default")?);
 
-    let (is_taken, said) = push(&dev, &work, &[&url, "main"]).await?;
-    assert!(is_taken && said.contains("remote:   promote"), "{said}");
-    says(&dev, "first").await?;
+    let (accepted, output) = push(&dev, &work, &[&url, "main"]).await?;
+    assert!(accepted && output.contains("remote:   promote"), "{output}");
+    wait_for_body(&dev, "first").await?;
     let unknown = url.replace("me:", "me:not");
-    let (is_taken, said) = push(&dev, &work, &[&unknown, "main"]).await?;
+    let (accepted, output) = push(&dev, &work, &[&unknown, "main"]).await?;
     assert!(
-        !is_taken && said.contains("The token is not known"),
-        "{said}"
+        !accepted && output.contains("The token is not known"),
+        "{output}"
     );
 
     // Two at once: the second does not replace what it has not seen.
@@ -377,9 +395,12 @@ async fn push_to_a_url_needs_no_pm() -> Result<()> {
     )?;
     let taken = [both.0.0, both.1.0];
     assert!(taken[0] != taken[1], "{both:?}");
-    says(&dev, if taken[0] { "ada" } else { "bob" }).await?;
-    let late = if taken[0] { &both.1.1 } else { &both.0.1 };
-    assert!(late.contains("another commit was deployed"), "{late}");
+    wait_for_body(&dev, if taken[0] { "ada" } else { "bob" }).await?;
+    let rejected = if taken[0] { &both.1.1 } else { &both.0.1 };
+    assert!(
+        rejected.contains("another commit was deployed"),
+        "{rejected}"
+    );
 
     // What was kept of earlier pushes may go at any time.
     let cache = dev.data().join("heart/cache");
@@ -387,21 +408,21 @@ async fn push_to_a_url_needs_no_pm() -> Result<()> {
     let last = if taken[0] { &others[0] } else { &others[1] };
     fs::write(last.join("site/index.html"), "last")?;
     commit(last, "Say the last word").await?;
-    let (is_taken, said) = push(&dev, last, &arguments).await?;
-    assert!(is_taken, "{said}");
-    says(&dev, "last").await?;
-    dev.passed();
+    let (accepted, output) = push(&dev, last, &arguments).await?;
+    assert!(accepted, "{output}");
+    wait_for_body(&dev, "last").await?;
+    dev.mark_passed();
     Ok(())
 }
 
 /// A copy of a repository, with a commit of somebody's own.
 async fn other(dev: &DevProcess, from: &Path, name: &str) -> Result<PathBuf> {
-    let place = dev.directory().join(name);
+    let directory = dev.directory().join(name);
     let from = from.to_str().context("the name is UTF-8")?;
     git(dev.directory(), &["clone", "--quiet", from, name]).await?;
-    fs::write(place.join("site/index.html"), name)?;
-    commit(&place, name).await?;
-    Ok(place)
+    fs::write(directory.join("site/index.html"), name)?;
+    commit(&directory, name).await?;
+    Ok(directory)
 }
 
 /// What lets somebody in by ssh: a server of the user's own, with one key that it knows.
@@ -412,13 +433,15 @@ struct Ssh {
 }
 
 impl Ssh {
-    async fn start(place: &Path) -> Result<Self> {
-        fs::create_dir_all(place)?;
-        let (host, key) = (place.join("host"), place.join("key"));
+    async fn start(directory: &Path) -> Result<Self> {
+        fs::create_dir_all(directory)?;
+        let (host, key) = (directory.join("host"), directory.join("key"));
         for key in [&host, &key] {
-            let mut made = Command::new("ssh-keygen");
-            made.args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(key);
-            ensure!(made.status().await?.success(), "no key was made");
+            let mut keygen = Command::new("ssh-keygen");
+            keygen
+                .args(["-q", "-t", "ed25519", "-N", "", "-f"])
+                .arg(key);
+            ensure!(keygen.status().await?.success(), "no key was made");
         }
         // It separates its privileges there.
         fs::create_dir_all("/run/sshd").unwrap_or_default();
@@ -459,12 +482,12 @@ async fn repository_is_read_by_a_deploy_key() -> Result<()> {
     let ssh = Ssh::start(&dev.directory().join("ssh")).await?;
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?;
     let user = user.context("the user has a name")?.name;
-    let shop = forge.place.join("acme/shop.git");
+    let shop = forge.directory.join("acme/shop.git");
     let url = format!("ssh://{user}@127.0.0.1:{}{}", ssh.port, shop.display());
 
     let unknown = ["repository", "connect", "shop", &url];
-    let made = dev.pm(&unknown).await?.success()?.stdout;
-    assert!(made.contains("ssh-ed25519 "), "{made}");
+    let keygen = dev.pm(&unknown).await?.success()?.stdout;
+    assert!(keygen.contains("ssh-ed25519 "), "{keygen}");
     let refused = dev.pm(&["repository", "fetch", "shop"]).await?.failure()?;
     assert!(
         refused.stderr.contains("Permission denied"),
@@ -475,8 +498,8 @@ async fn repository_is_read_by_a_deploy_key() -> Result<()> {
     let key = ssh.key.to_str().context("the name is UTF-8")?;
     let known = [&unknown[..], &["--key", key]].concat();
     dev.pm(&known).await?.success()?;
-    says(&dev, "first").await?;
-    dev.passed();
+    wait_for_body(&dev, "first").await?;
+    dev.mark_passed();
     Ok(())
 }
 
@@ -484,7 +507,7 @@ async fn repository_is_read_by_a_deploy_key() -> Result<()> {
 async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
-    let work = forge.work();
+    let work = forge.work_tree();
     let write = |path: &str, text: &str| fs::write(work.join(path), text);
     fs::create_dir_all(work.join("back end/site"))?;
     write("back end/site/index.html", "one")?;
@@ -516,16 +539,22 @@ async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()>
     ensure!(remote.output().await?.status.success());
     write("back end/site/index.html", "two")?;
     commit(&work, "the folder").await?;
-    let (is_taken, said) = push(&dev, &work, &["-o", "dir=../..", "paasmaker", "main"]).await?;
-    assert!(!is_taken && said.contains("no directory `../..`"), "{said}");
-    let (is_taken, said) = push(&dev, &work, &["paasmaker", "main"]).await?;
-    assert!(is_taken, "{said}");
+    let (accepted, output) = push(&dev, &work, &["-o", "dir=../..", "paasmaker", "main"]).await?;
+    assert!(
+        !accepted && output.contains("no directory `../..`"),
+        "{output}"
+    );
+    let (accepted, output) = push(&dev, &work, &["paasmaker", "main"]).await?;
+    assert!(accepted, "{output}");
     assert_eq!(body(&dev, "shop").await?, "two");
 
     write("site/index.html", "again")?;
     commit(&work, "another folder").await?;
-    let (is_taken, said) = push(&dev, &work, &["paasmaker", "main"]).await?;
-    assert!(is_taken && said.contains("Nothing has changed"), "{said}");
-    dev.passed();
+    let (accepted, output) = push(&dev, &work, &["paasmaker", "main"]).await?;
+    assert!(
+        accepted && output.contains("Nothing has changed"),
+        "{output}"
+    );
+    dev.mark_passed();
     Ok(())
 }

@@ -30,7 +30,7 @@ async fn promote_and_rollback_lose_no_request() -> Result<()> {
     assert!(tally.answered >= 2_000, "{tally:?}");
     let seen: Vec<&str> = tally.bodies.keys().map(String::as_str).collect();
     assert_eq!(seen, ["one", "two"]);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -48,7 +48,7 @@ async fn slow_requests_to_the_old_version_are_finished() -> Result<()> {
     let slow = slow?;
     assert_eq!((slow.status, slow.text().as_str()), (200, "one"));
     assert_eq!(body(&dev, "slow").await?, "two");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -67,7 +67,7 @@ async fn scaling_up_and_down_loses_no_request() -> Result<()> {
     load.wait_for(500).await?;
 
     load.stop().await.all_answered()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -81,8 +81,8 @@ async fn restarting_runs_new_processes_and_loses_no_request() -> Result<()> {
     let load = Load::start_unpaced(dev.router()?, &DevProcess::host("stale"), CONNECTIONS);
     load.wait_for(500).await?;
 
-    let said = dev.pm(&["restart", "stale"]).await?.success()?;
-    assert!(said.stdout.contains("release 2"), "{}", said.stdout);
+    let output = dev.pm(&["restart", "stale"]).await?.success()?;
+    assert!(output.stdout.contains("release 2"), "{}", output.stdout);
     load.wait_for(1_000).await?;
 
     load.stop().await.all_answered()?;
@@ -90,7 +90,7 @@ async fn restarting_runs_new_processes_and_loses_no_request() -> Result<()> {
     assert_eq!(now.len(), 2, "it stays as it was scaled");
     let is_new = |pid| before.iter().all(|instance| instance.pid != pid);
     assert!(now.iter().all(|instance| is_new(instance.pid)), "{now:?}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -122,7 +122,7 @@ async fn an_exclusive_type_never_runs_in_two_versions_and_loses_no_request() -> 
     let tally = load.stop().await;
     tally.all_answered()?;
     assert_eq!(tally.bodies.len(), 2, "{tally:?}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -153,6 +153,6 @@ async fn the_version_before_is_stopped_when_its_watch_ends() -> Result<()> {
 
     dev.pm(&["rollback", "hello"]).await?.success()?;
     assert_eq!(body(&dev, "hello").await?, "one");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use tokio::process::Command;
 
 /// How long a command may take here.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn deployed(name: &str) -> Result<DevProcess> {
     let dev = DevProcess::start().await?;
@@ -48,16 +48,16 @@ async fn command_has_the_files_the_words_and_the_exit_code() -> Result<()> {
 
     let script = "cat greeting; echo \"|$1|$API_KEY|\"; echo oh $API_KEY >&2; exit 3";
     let words = ["run", "desk", "--", "sh", "-c", script, "sh", "a  b $HOME;"];
-    let said = dev.pm(&words).await?;
+    let output = dev.pm(&words).await?;
 
-    assert_eq!(said.code, Some(3), "{said:?}");
+    assert_eq!(output.code, Some(3), "{output:?}");
     // A file gets what the program writes, and people do not see secrets.
     let key = "open-sesame-4711";
     assert_eq!(
-        said.stdout,
+        output.stdout,
         format!("hello from the package|a  b $HOME;|{key}|\n")
     );
-    assert_eq!(said.stderr, "oh •••\n");
+    assert_eq!(output.stderr, "oh •••\n");
     let missing = dev.pm(&["run", "desk", "--", "no-such-program"]).await?;
     assert!(missing.failure()?.stderr.contains("no-such-program"));
     let audit = dev.pm(&["audit", "desk"]).await?.success()?.stdout;
@@ -65,27 +65,28 @@ async fn command_has_the_files_the_words_and_the_exit_code() -> Result<()> {
         audit.contains("ran `sh`") && !audit.contains("$HOME"),
         "{audit}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn hundred_megabytes_pass_whole() -> Result<()> {
     let dev = deployed("pipe").await?;
-    let (given, taken) = (dev.directory().join("given"), dev.directory().join("taken"));
-    let mut file = File::create(&given)?;
+    let (input_file, output_file) = (dev.directory().join("given"), dev.directory().join("taken"));
+    let mut file = File::create(&input_file)?;
     let mut block = vec![0_u8; 1 << 20];
     for number in 0..100_u32 {
-        for (place, byte) in (0_u32..).zip(&mut block) {
-            *byte = u8::try_from(place.wrapping_mul(2_654_435_761).wrapping_add(number) >> 24)?;
+        for (index, byte) in (0_u32..).zip(&mut block) {
+            *byte = u8::try_from(index.wrapping_mul(2_654_435_761).wrapping_add(number) >> 24)?;
         }
         file.write_all(&block)?;
     }
     drop(file);
 
     let mut run = command(&dev, &["run", "pipe", "--", "cat"])?;
-    run.stdin(File::open(&given)?).stdout(File::create(&taken)?);
-    let status = tokio::time::timeout(PATIENCE, run.status()).await??;
+    run.stdin(File::open(&input_file)?)
+        .stdout(File::create(&output_file)?);
+    let status = tokio::time::timeout(TIMEOUT, run.status()).await??;
 
     ensure!(status.success(), "{status}");
     let digest = |path| -> Result<_> {
@@ -93,9 +94,9 @@ async fn hundred_megabytes_pass_whole() -> Result<()> {
         hasher.update(&fs::read(path)?);
         Ok(hasher.finish())
     };
-    assert_eq!(fs::metadata(&taken)?.len(), 100 << 20);
-    assert_eq!(digest(&given)?, digest(&taken)?);
-    dev.passed();
+    assert_eq!(fs::metadata(&output_file)?.len(), 100 << 20);
+    assert_eq!(digest(&input_file)?, digest(&output_file)?);
+    dev.mark_passed();
     Ok(())
 }
 
@@ -135,7 +136,7 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
         .env("TERM", "xterm")
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = tokio::time::timeout(PATIENCE, run.output()).await??;
+    let output = tokio::time::timeout(TIMEOUT, run.output()).await??;
 
     let seen = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(7), "{seen}");
@@ -143,7 +144,7 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
         seen.contains("33 111") && seen.contains("interrupted"),
         "{seen}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -156,21 +157,21 @@ async fn command_ends_with_who_runs_it() -> Result<()> {
         record.display()
     );
     let mut run = command(&dev, &["run", "left", "--", "sh", "-c", &script])?.spawn()?;
-    let says = |word: &'static str| {
+    let has_written = |word: &'static str| {
         let record = record.clone();
         move || {
             let text = fs::read_to_string(&record).unwrap_or_default();
             async move { (text.trim() == word).then_some(()) }
         }
     };
-    eventually("it runs", says("begun")).await?;
+    eventually("it runs", has_written("begun")).await?;
 
     let pid = i32::try_from(run.id().context("it runs")?)?;
     kill(Pid::from_raw(pid), Signal::SIGKILL)?;
     run.wait().await?;
 
-    eventually("it has ended", says("ended")).await?;
-    dev.passed();
+    eventually("it has ended", has_written("ended")).await?;
+    dev.mark_passed();
     Ok(())
 }
 
@@ -195,7 +196,7 @@ async fn detached_command_goes_on_as_a_job() -> Result<()> {
         .success()?;
 
     let script = "cat greeting; echo \"|$1|$API_KEY|$PM_INSTANCE_TYPE|\"; exit $2";
-    let begin = [
+    let start_args = [
         "run",
         "night",
         "--detach",
@@ -206,8 +207,11 @@ async fn detached_command_goes_on_as_a_job() -> Result<()> {
         "sh",
         "a  b $HOME;",
     ];
-    let said = dev.pm(&[&begin[..], &["0"]].concat()).await?.success()?;
-    assert!(said.stdout.contains("pm job follow"), "{said:?}");
+    let output = dev
+        .pm(&[&start_args[..], &["0"]].concat())
+        .await?
+        .success()?;
+    assert!(output.stdout.contains("pm job follow"), "{output:?}");
     let ended = || async { runs(&dev, "succeeded").await.ok()?.pop() };
     let job = eventually("it has succeeded", ended).await?;
     let log = dev.pm(&["job", "follow", &job]).await?.success()?;
@@ -217,11 +221,13 @@ async fn detached_command_goes_on_as_a_job() -> Result<()> {
         "{all}"
     );
 
-    dev.pm(&[&begin[..], &["3"]].concat()).await?.success()?;
+    dev.pm(&[&start_args[..], &["3"]].concat())
+        .await?
+        .success()?;
     let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
     let job = eventually("it has failed", ended).await?;
-    let shown = dev.pm(&["job", "show", &job]).await?.success()?.stdout;
-    assert!(shown.contains("exited with code 3"), "{shown}");
+    let printed = dev.pm(&["job", "show", &job]).await?.success()?.stdout;
+    assert!(printed.contains("exited with code 3"), "{printed}");
 
     // A deployment does not wait for one, nor end it.
     let endless = ["run", "night", "--detach", "--", "sleep", "1000"];
@@ -232,14 +238,14 @@ async fn detached_command_goes_on_as_a_job() -> Result<()> {
     dev.pm(&["job", "abort", &running[0]]).await?.success()?;
     assert_eq!(runs(&dev, "aborted").await?, running);
     let needle = b"sleep\x001000\x00".to_vec();
-    let is_gone = || async { (!runs_somewhere(&needle)).then_some(()) };
+    let is_gone = || async { (!is_running(&needle)).then_some(()) };
     eventually("its process is gone", is_gone).await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 /// Whether any process of this machine has this command line.
-fn runs_somewhere(command: &[u8]) -> bool {
+fn is_running(command: &[u8]) -> bool {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut commands = entries.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
     commands.any(|found| found == command)
@@ -254,15 +260,15 @@ async fn command_that_somebody_waits_for_is_listed_and_ended_by_others() -> Resu
 
     dev.pm(&["job", "abort", &job]).await?.success()?;
 
-    let output = tokio::time::timeout(PATIENCE, run.wait_with_output()).await??;
+    let output = tokio::time::timeout(TIMEOUT, run.wait_with_output()).await??;
     assert_eq!(output.status.code(), Some(143), "{output:?}");
-    let said = dev
+    let text = dev
         .pm(&["run", "watched", "--", "sh", "-c", "exit 4"])
         .await?;
-    assert_eq!(said.code, Some(4));
+    assert_eq!(text.code, Some(4));
     let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
     eventually("its end is known", ended).await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -278,19 +284,19 @@ async fn command_beside_an_instance_sees_what_it_does() -> Result<()> {
     let instance = dev.instances("room").await?[0].id.to_string();
 
     let script = "cat greeting /tmp/own; id -un; cat /proc/1/comm; tr '\\0' ' ' < /proc/2/cmdline; echo; echo $PM_INSTANCE $PORT; echo left > /tmp/left; exit 5";
-    let said = dev
+    let text = dev
         .pm(&["exec", &instance, "--", "sh", "-c", script])
         .await?;
 
     let port = dev.instances("room").await?[0].port.context("a port")?;
-    assert_eq!(said.code, Some(5), "{said:?}");
-    let lines: Vec<&str> = said.stdout.lines().collect();
+    assert_eq!(text.code, Some(5), "{text:?}");
+    let lines: Vec<&str> = text.stdout.lines().collect();
     assert_eq!(
         lines[..4],
         ["changed", "mine", "app", "pm-keeper"],
-        "{said:?}"
+        "{text:?}"
     );
-    assert!(lines[4].contains("http.server"), "{said:?}");
+    assert!(lines[4].contains("http.server"), "{text:?}");
     assert_eq!(lines[5], format!("{instance} {port}"));
     let again = dev
         .pm(&["exec", &instance, "--", "cat", "/tmp/left"])
@@ -302,13 +308,13 @@ async fn command_beside_an_instance_sees_what_it_does() -> Result<()> {
     let listed = || async { runs(&dev, "running").await.ok()?.pop() };
     eventually("it is listed", listed).await?;
     dev.pm(&["delete", "room", "--yes"]).await?.success()?;
-    let output = tokio::time::timeout(PATIENCE, run.wait_with_output()).await??;
+    let output = tokio::time::timeout(TIMEOUT, run.wait_with_output()).await??;
     assert!(!output.status.success());
     let gone = dev
         .pm(&["exec", &instance, "--", "true"])
         .await?
         .failure()?;
     assert!(gone.stderr.contains("no such instance"), "{gone:?}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

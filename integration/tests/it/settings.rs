@@ -29,11 +29,11 @@ http.server.ThreadingHTTPServer(("0.0.0.0", int(sys.argv[1])), Handler).serve_fo
 fn files_with(directory: &Path, text: &str, found: &mut Vec<String>) -> Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
-        let about = std::fs::symlink_metadata(&path)?;
+        let metadata = std::fs::symlink_metadata(&path)?;
         // Only root may enter the work directory of an overlay.
-        if about.is_dir() && !path.ends_with("work/work") {
+        if metadata.is_dir() && !path.ends_with("work/work") {
             files_with(&path, text, found)?;
-        } else if about.is_file() {
+        } else if metadata.is_file() {
             let bytes = std::fs::read(&path).unwrap_or_default();
             let mut parts = bytes.windows(text.len());
             if parts.any(|part| part == text.as_bytes()) {
@@ -49,8 +49,12 @@ async fn secret_reaches_the_application_and_no_file_and_no_log() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     let home = dev.directory().join("config");
     let set = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
-    let said = set.await?.success()?;
-    assert!(said.stdout.contains("next deployment"), "{}", said.stdout);
+    let output = set.await?.success()?;
+    assert!(
+        output.stdout.contains("next deployment"),
+        "{}",
+        output.stdout
+    );
     let mut application = TestApp::command("keys", "python3 -u server.py %(port)d")?;
     application.file("server.py", SERVER)?;
     let commands = json!({ "commands": ["echo built with $API_KEY"] });
@@ -70,8 +74,8 @@ async fn secret_reaches_the_application_and_no_file_and_no_log() -> Result<()> {
     let logs = dev.pm(&["logs", "keys"]).await?.success()?.stdout;
     assert!(logs.contains("told ••• no level"), "{logs}");
     let build = dev.pm(&["job", "show", "1"]).await?.success()?.stdout;
-    for said in [&logs, &deployed.stderr, &build] {
-        assert!(!said.contains(SECRET), "{said}");
+    for output in [&logs, &deployed.stderr, &build] {
+        assert!(!output.contains(SECRET), "{output}");
     }
     let listed = dev.pm(&["env", "list", "keys"]).await?.success()?.stdout;
     assert!(
@@ -82,8 +86,8 @@ async fn secret_reaches_the_application_and_no_file_and_no_log() -> Result<()> {
     // The same is no change, and a heart that begins anew knows it still.
     let again = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
     assert!(again.await?.success()?.stdout.contains("Nothing changed"));
-    let asked = ["run", "keys", "--", "printenv", "PM_CRON_KEY"];
-    let cron_key = dev.pm(&asked).await?.success()?.stdout;
+    let arguments = ["run", "keys", "--", "printenv", "PM_CRON_KEY"];
+    let cron_key = dev.pm(&arguments).await?.success()?.stdout;
     assert_eq!(cron_key.trim().len(), 64);
     dev.kill().await?;
     let mut found = Vec::new();
@@ -97,7 +101,7 @@ async fn secret_reaches_the_application_and_no_file_and_no_log() -> Result<()> {
         dev.get(&host, "/").await?.text(),
         format!("{SECRET} no level")
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -145,6 +149,6 @@ async fn settings_change_without_a_lost_request_and_come_back_with_their_release
     let last = last.context("there is the third change")?;
     assert_eq!(last["change"], "set `LEVEL`");
     assert_eq!(last["repeats"], 1);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -34,8 +34,8 @@ pub(crate) async fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
     ]);
     command.arg("-C").arg(directory).args(arguments);
     let output = command.output().await?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    anyhow::ensure!(output.status.success(), "git {arguments:?}: {said}");
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    anyhow::ensure!(output.status.success(), "git {arguments:?}: {text}");
     Ok(())
 }
 
@@ -84,7 +84,7 @@ async fn repository_is_deployed_by_its_address() -> Result<()> {
     let absent = format!("{address}-absent");
     let refused = dev.pm(&["deploy", &absent]).await?.failure()?.stderr;
     assert!(refused.contains("could not fetch"), "{refused}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -98,8 +98,8 @@ pub(crate) async fn push(
     command.arg("-C").arg(directory).arg("push").args(arguments);
     command.env("XDG_CONFIG_HOME", dev.directory().join("config"));
     let output = command.output().await?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    Ok((output.status.success(), said))
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    Ok((output.status.success(), text))
 }
 
 #[tokio::test]
@@ -111,16 +111,16 @@ async fn push_deploys_and_is_refused_with_its_build() -> Result<()> {
     add.args(["git", "remote", "shop"]).current_dir(&directory);
     anyhow::ensure!(add.status().await?.success(), "no remote was added");
 
-    let (is_taken, said) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(is_taken && said.contains("remote:   promote"), "{said}");
+    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+    assert!(accepted && output.contains("remote:   promote"), "{output}");
     assert_eq!(body(&dev, "shop").await?, "first");
 
     let broken = MANIFEST.replace("date +%s%N > site/built", "echo no luck; false");
     fs::write(directory.join("manifest.yml"), broken)?;
     fs::write(directory.join("site/index.html"), "second")?;
     commit(&directory, "Break the build").await?;
-    let (is_taken, said) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(!is_taken && said.contains("no luck"), "{said}");
+    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+    assert!(!accepted && output.contains("no luck"), "{output}");
     assert_eq!(body(&dev, "shop").await?, "first");
 
     // Another history in its place, which git only pushes by force.
@@ -137,16 +137,19 @@ async fn push_deploys_and_is_refused_with_its_build() -> Result<()> {
         &["commit", "--quiet", "--amend", "--message", "Begin anew"],
     )
     .await?;
-    let (is_taken, said) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(!is_taken && said.contains("rejected"), "{said}");
-    let (is_taken, said) = push(&dev, &directory, &["--force", "paasmaker", "main"]).await?;
-    assert!(is_taken, "{said}");
+    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+    assert!(!accepted && output.contains("rejected"), "{output}");
+    let (accepted, output) = push(&dev, &directory, &["--force", "paasmaker", "main"]).await?;
+    assert!(accepted, "{output}");
     assert_eq!(body(&dev, "shop").await?, "second");
     git(&directory, &["tag", "--annotate", "v1", "--message", "One"]).await?;
     let both = ["--follow-tags", "paasmaker", "main", "main:idea"];
-    let (_, said) = push(&dev, &directory, &both).await?;
-    assert!(said.contains("does not deploy the branch `idea`"), "{said}");
-    assert!(said.contains("* [new tag]"), "{said}");
+    let (_, output) = push(&dev, &directory, &both).await?;
+    assert!(
+        output.contains("does not deploy the branch `idea`"),
+        "{output}"
+    );
+    assert!(output.contains("* [new tag]"), "{output}");
 
     // A colleague has deployed something that this repository does not know.
     let other = dev.directory().join("other");
@@ -159,13 +162,16 @@ async fn push_deploys_and_is_refused_with_its_build() -> Result<()> {
         .success()?;
     fs::write(directory.join("site/index.html"), "fourth")?;
     commit(&directory, "Sweep it").await?;
-    let (is_taken, said) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(!is_taken && said.contains("Paint it (by Clerk)"), "{said}");
+    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+    assert!(
+        !accepted && output.contains("Paint it (by Clerk)"),
+        "{output}"
+    );
     let replace = ["--push-option=replace", "paasmaker", "main"];
-    let (is_taken, said) = push(&dev, &directory, &replace).await?;
-    assert!(is_taken, "{said}");
+    let (accepted, output) = push(&dev, &directory, &replace).await?;
+    assert!(accepted, "{output}");
     assert_eq!(body(&dev, "shop").await?, "fourth");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -184,7 +190,7 @@ async fn archive_is_deployed_as_what_is_in_it() -> Result<()> {
     dev.pm(&["deploy", &path]).await?.success()?;
 
     assert_eq!(body(&dev, "shop").await?, "first");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -225,7 +231,7 @@ async fn the_very_package_goes_to_the_next_stage() -> Result<()> {
         "{}",
         refused.stderr
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -258,7 +264,7 @@ async fn repository_of_mercurial_is_deployed_by_its_address() -> Result<()> {
     assert!(listed.contains("Open the shop"), "{listed}");
     let again = dev.pm(&["deploy", &address]).await?.success()?.stdout;
     assert!(again.contains("Nothing has changed"), "{again}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -290,11 +296,11 @@ async fn large_files_of_a_pushed_commit_come_along() -> Result<()> {
         .env("GIT_CONFIG_GLOBAL", &settings)
         .env("XDG_CONFIG_HOME", dev.directory().join("config"));
     let pushed = push.output().await?;
-    let said = String::from_utf8_lossy(&pushed.stderr);
-    assert!(pushed.status.success(), "{said}");
+    let output = String::from_utf8_lossy(&pushed.stderr);
+    assert!(pushed.status.success(), "{output}");
 
     let answer = dev.get(&DevProcess::host("shop"), "/large.bin").await?;
     assert_eq!(answer.text(), "large");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

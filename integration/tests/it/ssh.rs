@@ -46,12 +46,12 @@ const VERBS: &[&str] = &[
 ];
 
 /// A cluster with two users who have keys: `ada` may do everything, and `laura` nothing yet.
-struct Office {
+struct SshCluster {
     dev: DevProcess,
     ports: PortRange,
 }
 
-impl Office {
+impl SshCluster {
     async fn open() -> Result<Self> {
         let ports = PortRange::take()?;
         let port = *ports.ports().start();
@@ -66,17 +66,17 @@ impl Office {
             dev.directory().display()
         );
         fs::write(dev.directory().join("ssh_config"), config)?;
-        let office = Self { dev, ports };
+        let cluster = Self { dev, ports };
         let users = "ssh-keygen -qt ed25519 -N '' -f ada; ssh-keygen -qt rsa -b 2048 -N '' -f laura
             pm user invite ada --role admin; pm user key add ada.pub --user ada";
-        office.run(users).await?;
-        Ok(office)
+        cluster.run(users).await?;
+        Ok(cluster)
     }
 
     /// Runs a command line, in which `ssh ada` uses the key of that user.
     async fn try_run(&self, line: &str) -> Result<PmOutput> {
-        let (place, mut command) = (self.dev.directory(), Command::new("bash"));
-        let ssh = format!("ssh -F {}/ssh_config", place.display());
+        let (directory, mut command) = (self.dev.directory(), Command::new("bash"));
+        let ssh = format!("ssh -F {}/ssh_config", directory.display());
         command
             .env("XDG_CONFIG_HOME", self.dev.config_home())
             .env("GIT_SSH_COMMAND", &ssh);
@@ -85,7 +85,7 @@ impl Office {
             r#"pm() {{ '{}' "$@"; }}; ssh() {{ command {ssh} "$@"; }}"#,
             program.display()
         );
-        typed(command, place, &format!("{prelude}\n{line}")).await
+        typed(command, directory, &format!("{prelude}\n{line}")).await
     }
 
     async fn run(&self, line: &str) -> Result<String> {
@@ -99,10 +99,10 @@ impl Office {
         Ok(())
     }
 
-    async fn refuses(&self, line: &str, why: &str) -> Result<()> {
+    async fn assert_refused(&self, line: &str, reason: &str) -> Result<()> {
         let output = self.try_run(line).await?;
         ensure!(
-            output.code != Some(0) && output.stderr.contains(why),
+            output.code != Some(0) && output.stderr.contains(reason),
             "{line}: {output:?}"
         );
         Ok(())
@@ -123,53 +123,53 @@ impl Office {
 #[tokio::test]
 async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
     require(&[need::SSH]);
-    let office = Office::open().await?;
+    let cluster = SshCluster::open().await?;
     let site = TestApp::site("site", "first")?;
     let git = format!(
         "git -C '{}' -c user.name=Ada -c user.email=ada@example.test",
         site.argument()?
     );
 
-    office.run(&format!("{git} init -qb main; {git} add .; {git} commit -qm one; {git} archive HEAD | ssh ada deploy site")).await?;
-    ensure!(body(&office.dev, "site").await? == "first");
+    cluster.run(&format!("{git} init -qb main; {git} add .; {git} commit -qm one; {git} archive HEAD | ssh ada deploy site")).await?;
+    ensure!(body(&cluster.dev, "site").await? == "first");
     site.file("site/index.html", "second")?;
-    office
+    cluster
         .run(&format!("{git} commit -qam two; {git} push ada:site main"))
         .await?;
-    ensure!(body(&office.dev, "site").await? == "second");
+    ensure!(body(&cluster.dev, "site").await? == "second");
 
     let bytes = "head -c 20M /dev/urandom >noise; ssh ada run site -- cat <noise | cmp - noise";
-    office.run(bytes).await?;
-    let failed = office
+    cluster.run(bytes).await?;
+    let failed = cluster
         .try_run(r#"ssh ada "run site -- sh -c 'echo \$0 >&2; exit 7' 'a b;c'""#)
         .await?;
     ensure!(
         (failed.code, failed.stderr.trim()) == (Some(7), "a b;c"),
         "{failed:?}"
     );
-    let terminal = office
+    let terminal = cluster
         .run("echo 'echo $((6 * 7)); exit' | ssh -tt ada run site -- sh")
         .await?;
     ensure!(terminal.contains("42"), "{terminal}");
-    office
+    cluster
         .run("ssh -tt ada run site -- test -t 0 -a -t 1")
         .await?;
-    office
+    cluster
         .run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster")
         .await?;
-    office
+    cluster
         .run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2")
         .await?;
-    office.prints("ssh ada pm env list site", "COLOR").await?;
-    office.prints("ssh ada", "Usage: pm").await?;
+    cluster.prints("ssh ada pm env list site", "COLOR").await?;
+    cluster.prints("ssh ada", "Usage: pm").await?;
     for verb in VERBS {
-        office.run(&format!("ssh ada {verb}")).await?;
+        cluster.run(&format!("ssh ada {verb}")).await?;
     }
 
-    input_that_is_cut_changes_nothing(&office).await?;
+    truncated_input_changes_nothing(&cluster).await?;
 
-    let data = office.dev.data().join("secrets.json");
-    for (line, why) in [
+    let data = cluster.dev.data().join("secrets.json");
+    for (line, reason) in [
         (
             format!("ssh ada env import site {}", data.display()),
             "could not read",
@@ -183,49 +183,54 @@ async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
         ("ssh ada deploy site".to_owned(), "there is none"),
         ("ssh ada delete site".to_owned(), "not a terminal"),
     ] {
-        office.refuses(&line, why).await?;
+        cluster.assert_refused(&line, reason).await?;
     }
-    office.run("echo site | ssh -tt ada delete site").await?;
-    office.dev.passed();
+    cluster.run("echo site | ssh -tt ada delete site").await?;
+    cluster.dev.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn a_key_opens_only_what_its_user_may_see() -> Result<()> {
     require(&[need::SSH]);
-    let office = Office::open().await?;
+    let cluster = SshCluster::open().await?;
     for name in ["shop", "payroll"] {
-        deploy(&office.dev, &application(name, POSTGRES, "true")?).await?;
+        deploy(&cluster.dev, &application(name, POSTGRES, "true")?).await?;
     }
-    office
-        .refuses("ssh laura status", "Permission denied")
+    cluster
+        .assert_refused("ssh laura status", "Permission denied")
         .await?;
-    office
-        .refuses("pm user key add laura --user ada", "private key")
+    cluster
+        .assert_refused("pm user key add laura --user ada", "private key")
         .await?;
-    office
+    cluster
         .run("pm user invite laura --app shop; ssh ada user key add - --user laura <laura.pub")
         .await?;
 
-    office.run("echo 'create table t (a text); insert into t values ($$kept$$);' | ssh laura service import shop").await?;
-    office
+    cluster.run("echo 'create table t (a text); insert into t values ($$kept$$);' | ssh laura service import shop").await?;
+    cluster
         .prints("ssh laura service export shop", "kept")
         .await?;
-    office
+    cluster
         .prints("echo 'table t;' | ssh laura service shell shop", "kept")
         .await?;
-    let query = office.query("laura", "shop", "table t");
-    office.prints(&query, "kept").await?;
+    let query = cluster.query("laura", "shop", "table t");
+    cluster.prints(&query, "kept").await?;
 
     ensure!(
-        !office
+        !cluster
             .run("ssh laura status; ssh laura service list")
             .await?
             .contains("payroll")
     );
-    ensure!(!office.run("ssh laura user key list").await?.contains("ada"));
-    let api = office.dev.api()?.trim_start_matches("http://");
-    for (line, why) in [
+    ensure!(
+        !cluster
+            .run("ssh laura user key list")
+            .await?
+            .contains("ada")
+    );
+    let api = cluster.dev.api()?.trim_start_matches("http://");
+    for (line, reason) in [
         (
             "ssh laura service export payroll".to_owned(),
             "no application",
@@ -236,7 +241,7 @@ async fn a_key_opens_only_what_its_user_may_see() -> Result<()> {
             "ask an administrator",
         ),
         (
-            office.query("laura", "payroll", "select 1"),
+            cluster.query("laura", "payroll", "select 1"),
             "administratively prohibited",
         ),
         (
@@ -249,23 +254,23 @@ async fn a_key_opens_only_what_its_user_may_see() -> Result<()> {
         ),
         ("ssh laura -s sftp".to_owned(), "subsystem request failed"),
     ] {
-        office.refuses(&line, why).await?;
+        cluster.assert_refused(&line, reason).await?;
     }
-    rights_are_taken_away(&office).await?;
-    office.dev.passed();
+    access_is_revoked(&cluster).await?;
+    cluster.dev.mark_passed();
     Ok(())
 }
 
-async fn rights_are_taken_away(office: &Office) -> Result<()> {
-    office.run("pm user role laura viewer --app shop").await?;
-    office
-        .refuses(
-            &office.query("laura", "shop", "select 1"),
+async fn access_is_revoked(cluster: &SshCluster) -> Result<()> {
+    cluster.run("pm user role laura viewer --app shop").await?;
+    cluster
+        .assert_refused(
+            &cluster.query("laura", "shop", "select 1"),
             "administratively prohibited",
         )
         .await?;
-    office
-        .refuses(
+    cluster
+        .assert_refused(
             "echo x | ssh laura deploy shop",
             "needs the role `developer`",
         )
@@ -275,15 +280,15 @@ async fn rights_are_taken_away(office: &Office) -> Result<()> {
         until grep -qs 'Sending command' following; do kill -0 $!; done
         pm user key remove $(pm user key list | awk '$2 == "laura" { print $1 }')
         ! wait $!"#;
-    office.run(removal).await?;
-    office
-        .refuses("ssh laura status", "Permission denied")
+    cluster.run(removal).await?;
+    cluster
+        .assert_refused("ssh laura status", "Permission denied")
         .await
 }
 
 /// Ends the input of a session like an agent that dies: together with its other streams.
-async fn input_that_is_cut_changes_nothing(office: &Office) -> Result<()> {
-    fs::write(office.dev.directory().join("half"), "HALF=1\n")?;
+async fn truncated_input_changes_nothing(cluster: &SshCluster) -> Result<()> {
+    fs::write(cluster.dev.directory().join("half"), "HALF=1\n")?;
     let (reader, errors) = std::io::pipe()?;
     drop(reader);
     let mut session = Command::new(pm_program()?);
@@ -291,13 +296,13 @@ async fn input_that_is_cut_changes_nothing(office: &Office) -> Result<()> {
         .arg0("/run/paasmaker/pm")
         .arg(SESSION_VERB)
         .stderr(errors);
-    session.env("XDG_CONFIG_HOME", office.dev.config_home());
+    session.env("XDG_CONFIG_HOME", cluster.dev.config_home());
     session.env(SESSION_COMMAND, "env import site -");
-    session.stdin(fs::File::open(office.dev.directory().join("half"))?);
+    session.stdin(fs::File::open(cluster.dev.directory().join("half"))?);
 
     ensure!(!session.status().await?.success());
-    ensure!(!office.run("pm env list site").await?.contains("HALF"));
-    session.stdin(fs::File::open(office.dev.directory().join("half"))?);
+    ensure!(!cluster.run("pm env list site").await?.contains("HALF"));
+    session.stdin(fs::File::open(cluster.dev.directory().join("half"))?);
     ensure!(session.stderr(Stdio::null()).status().await?.success());
     Ok(())
 }

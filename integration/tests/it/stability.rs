@@ -48,11 +48,11 @@ async fn requests_and_restarts_go_on_without_a_pacemaker() -> Result<()> {
     cluster.start_pacemaker().await?;
     application.file("body.txt", "after")?;
     eventually("change is possible again", || async {
-        let said = cluster
+        let output = cluster
             .pm(&["deploy", application.argument().ok()?])
             .await
             .ok()?;
-        said.success().ok()
+        output.success().ok()
     })
     .await?;
     assert_eq!(cluster.get(&host, "/").await?.text(), "after");

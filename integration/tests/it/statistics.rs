@@ -1,7 +1,9 @@
 //! What an application does is seen from every machine, by those who may, also after machines were lost.
 
 use anyhow::{Context as _, Result, ensure};
-use common::api::statistics::{APPLICATIONS, NODES, Point, SeriesOf, Statistics, StatisticsQuery};
+use common::api::statistics::{
+    APPLICATIONS, NODES, Point, SeriesGrouping, Statistics, StatisticsQuery,
+};
 use common::api::tokens::{CREATE, CreateToken};
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -17,11 +19,11 @@ const MINUTES: StatisticsQuery = StatisticsQuery {
     application: None,
     last: Some(1200),
     step: Some(60),
-    by: Some(SeriesOf::Instance),
+    by: Some(SeriesGrouping::Instance),
 };
 
 /// What a pacemaker says of each instance.
-async fn ask(client: &Client) -> Result<Statistics, Error> {
+async fn fetch(client: &Client) -> Result<Statistics, Error> {
     client.get(&APPLICATIONS, (), &MINUTES).await
 }
 
@@ -31,12 +33,16 @@ fn points(statistics: &Statistics) -> impl Iterator<Item = &Point> {
 
 /// Waits until a machine's pacemaker reports all errors, and these nodes as silent. A pacemaker reuses its last answer
 /// for some seconds.
-async fn tells(cluster: &NamespaceCluster, machine: u8, silent: &[NodeId]) -> Result<Statistics> {
+async fn wait_reported(
+    cluster: &NamespaceCluster,
+    machine: u8,
+    silent: &[NodeId],
+) -> Result<Statistics> {
     let client = cluster.client_of(machine)?;
     eventually(
         &format!("machine {machine} tells of the errors"),
         || async {
-            let statistics = ask(&client).await.ok()?;
+            let statistics = fetch(&client).await.ok()?;
             let errors: u64 = points(&statistics).map(|point| point.errors).sum();
             (errors == ERRORS && statistics.silent == silent).then_some(statistics)
         },
@@ -45,9 +51,9 @@ async fn tells(cluster: &NamespaceCluster, machine: u8, silent: &[NodeId]) -> Re
 }
 
 /// A client of somebody who may do everything in a workspace of his own.
-async fn stranger(cluster: &NamespaceCluster) -> Result<Client> {
-    let made = cluster.pm(&["workspace", "create", "other"]).await?;
-    made.success()?;
+async fn outsider_client(cluster: &NamespaceCluster) -> Result<Client> {
+    let created = cluster.pm(&["workspace", "create", "other"]).await?;
+    created.success()?;
     let secret = "a token of somebody else, long enough for any rule";
     let token = CreateToken {
         name: "somebody".to_owned(),
@@ -72,17 +78,17 @@ async fn what_an_application_does_is_told_by_every_pacemaker_also_when_one_is_lo
     cluster.deploy(&application).await?;
     cluster.answers_through(&[1, 2, 3], APPLICATION).await?;
     let leader = cluster.leader().await?;
-    let [entrance, other] = cluster.pacemakers_but(&[leader])[..] else {
+    let [entry_node, other] = cluster.pacemakers_except(&[leader])[..] else {
         anyhow::bail!("there are three pacemakers");
     };
 
     for _ in 0..ERRORS {
-        let answer = cluster.get(entrance, APPLICATION, "/up").await?;
+        let answer = cluster.get(entry_node, APPLICATION, "/up").await?;
         ensure!(answer.status == 503, "{answer:?}");
     }
-    cluster.get(entrance, APPLICATION, "/slow").await?;
+    cluster.get(entry_node, APPLICATION, "/slow").await?;
 
-    let statistics = tells(&cluster, other, &[]).await?;
+    let statistics = wait_reported(&cluster, other, &[]).await?;
     ensure!(statistics.series.len() == 2, "{statistics:?}");
     let instances = cluster.instances(APPLICATION).await?;
     for series in &statistics.series {
@@ -93,38 +99,38 @@ async fn what_an_application_does_is_told_by_every_pacemaker_also_when_one_is_lo
     let is_busy = |point: &Point| point.requests > 0 && point.bytes_out > 0;
     ensure!(points(&statistics).any(is_busy), "{statistics:?}");
     eventually("latency and memory are told", || async {
-        let statistics = ask(&cluster.client().ok()?).await.ok()?;
+        let statistics = fetch(&cluster.client().ok()?).await.ok()?;
         let slowest = points(&statistics).filter_map(|point| point.p99_us).max();
         let uses_memory = |point: &Point| point.memory > 1 << 20;
         let mut series = statistics.series.iter();
-        let is_told = series.all(|one| one.points.iter().any(uses_memory));
-        (is_told && slowest >= Some(450_000)).then_some(())
+        let is_reported = series.all(|one| one.points.iter().any(uses_memory));
+        (is_reported && slowest >= Some(450_000)).then_some(())
     })
     .await?;
-    only_who_may_sees_it(&cluster).await?;
+    access_is_restricted(&cluster).await?;
     is_typed(&cluster).await?;
 
     cluster.kill_agent(leader)?;
-    for machine in [entrance, other] {
-        tells(&cluster, machine, &[cluster.node(leader)?]).await?;
+    for machine in [entry_node, other] {
+        wait_reported(&cluster, machine, &[cluster.node(leader)?]).await?;
     }
     cluster.start_agent(leader)?;
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
 
-    cluster.end_agent(entrance).await?;
-    cluster.start_agent(entrance)?;
-    cluster.all_take_part().await?;
-    tells(&cluster, other, &[]).await?;
-    cluster.passed();
+    cluster.end_agent(entry_node).await?;
+    cluster.start_agent(entry_node)?;
+    cluster.wait_all_joined().await?;
+    wait_reported(&cluster, other, &[]).await?;
+    cluster.mark_passed();
     Ok(())
 }
 
-async fn only_who_may_sees_it(cluster: &NamespaceCluster) -> Result<()> {
-    let stranger = stranger(cluster).await?;
+async fn access_is_restricted(cluster: &NamespaceCluster) -> Result<()> {
+    let outsider = outsider_client(cluster).await?;
 
-    let seen = ask(&stranger).await?;
+    let seen = fetch(&outsider).await?;
     ensure!(seen.series.is_empty(), "{seen:?}");
-    let nodes = stranger.get(&NODES, (), &MINUTES).await;
+    let nodes = outsider.get(&NODES, (), &MINUTES).await;
     ensure!(nodes.is_err(), "{nodes:?}");
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, PmOutput, TestApp, patience};
+use integration::{DevProcess, PmOutput, TestApp, default_timeout};
 use tokio::process::Command;
 
 /// Types `pm deploy` and expects it to succeed.
@@ -66,9 +66,12 @@ pub(crate) fn is_alive(pid: u32) -> bool {
 
 /// Writes `certificate.pem`, a self-signed certificate for `localhost`, and its `key.pem`.
 pub(crate) fn write_certificate(directory: &Path) -> Result<()> {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
-    std::fs::write(directory.join("certificate.pem"), made.cert.pem())?;
-    std::fs::write(directory.join("key.pem"), made.signing_key.serialize_pem())?;
+    let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
+    std::fs::write(directory.join("certificate.pem"), generated.cert.pem())?;
+    std::fs::write(
+        directory.join("key.pem"),
+        generated.signing_key.serialize_pem(),
+    )?;
     Ok(())
 }
 
@@ -78,7 +81,7 @@ pub(crate) async fn typed(mut command: Command, directory: &Path, line: &str) ->
         .args(["-euo", "pipefail", "-c", line])
         .current_dir(directory);
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(patience() * 3, output).await;
+    let output = tokio::time::timeout(default_timeout() * 3, output).await;
     Ok(output
         .with_context(|| format!("`{line}` does not end"))??
         .into())

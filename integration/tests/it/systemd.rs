@@ -13,12 +13,12 @@ use testing::{need, require};
 use tokio::process::Command;
 
 /// The timeout for one command, such as a download or a boot on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 async fn run(command: &mut Command) -> Result<String> {
     let what = format!("running {:?}", command.as_std());
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(PATIENCE, output).await;
+    let output = tokio::time::timeout(TIMEOUT, output).await;
     let output = output.context(what.clone())?.context(what)?;
     Ok(PmOutput::from(output).success()?.stdout)
 }
@@ -63,8 +63,8 @@ async fn boot(disk: &Path) -> Result<String> {
 #[tokio::test]
 async fn soak_shutdown_stops_applications_while_the_network_is_up() -> Result<()> {
     require(&[need::ROOT, need::DEBOOTSTRAP, need::USER_MODE_LINUX]);
-    let place = tempfile::tempdir()?;
-    let disk = place.path().join("disk");
+    let temp = tempfile::tempdir()?;
+    let disk = temp.path().join("disk");
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/systemd");
     let mut install = Command::new("bash");
     install.arg(sources.join("install.sh"));

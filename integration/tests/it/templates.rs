@@ -27,7 +27,7 @@ async fn new(dev: &DevProcess, name: &str, arguments: &[&str]) -> Result<String>
 }
 
 fn count_files(directory: &Path) -> Result<usize> {
-    let each = fs::read_dir(directory)?.map(|entry| {
+    let entries = fs::read_dir(directory)?.map(|entry| {
         let path = entry?.path();
         if path.is_dir() {
             count_files(&path)
@@ -35,7 +35,7 @@ fn count_files(directory: &Path) -> Result<usize> {
             Ok(1)
         }
     });
-    each.sum()
+    entries.sum()
 }
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn the_first_deployment_of_each_included_template_works() -> Result<()> {
         );
         assert_eq!(dev.get(&host, "/static/site.css").await?.status, 200);
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -101,6 +101,6 @@ async fn any_repository_is_a_template_and_runs_under_another_name() -> Result<()
     }
     assert!(!Path::new(&project).join(".git").exists());
     assert!(new(&dev, "mine", &["static"]).await.is_err());
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -31,8 +31,8 @@ async fn names_of_applications_know_no_case() -> Result<()> {
     let found: ApplicationView = found.success()?.json()?;
     assert_eq!((found.name.as_str(), found.versions.len()), ("crlf", 2));
     assert_eq!(body(&dev, "crlf").await?, "two");
-    let named = dev.client()?.applications(None, Some("CRLF")).await?;
-    assert_eq!(named.len(), 1);
+    let matching = dev.client()?.applications(None, Some("CRLF")).await?;
+    assert_eq!(matching.len(), 1);
     for words in [
         ["logs", "CRLF"],
         ["why", "CRLF"],
@@ -42,7 +42,7 @@ async fn names_of_applications_know_no_case() -> Result<()> {
         dev.pm(&words).await?.success()?;
     }
     assert_eq!(body(&dev, "crlf").await?, "one");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -55,11 +55,11 @@ async fn what_messages_write_can_be_typed() -> Result<()> {
     let node = dev.client()?.nodes().await?.remove(0);
     let name = node.description.name;
     dev.pm(&["node", "show", &name]).await?.success()?;
-    let stranger = dev.pm(&["node", "show", "nobody"]).await?.failure()?;
+    let unknown = dev.pm(&["node", "show", "nobody"]).await?.failure()?;
     assert!(
-        stranger.stderr.contains("no node has that name"),
+        unknown.stderr.contains("no node has that name"),
         "{}",
-        stranger.stderr
+        unknown.stderr
     );
     dev.pm(&["job", "show", "job:1"]).await?.success()?;
     dev.pm(&["version", "promote", "hello", "v1"])
@@ -74,7 +74,7 @@ async fn what_messages_write_can_be_typed() -> Result<()> {
         "{}",
         wrong.stderr
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -89,7 +89,7 @@ async fn variables_that_say_nothing_count_as_none_and_wrong_ones_are_named() -> 
     assert_eq!(wrong.code, Some(2));
     let source = "the value comes from the variable PM_WORKSPACE";
     assert!(wrong.stderr.contains(source), "{}", wrong.stderr);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -104,21 +104,21 @@ async fn an_address_is_understood_or_its_mistake_is_named() -> Result<()> {
     let token = std::fs::read_to_string(dev.data().join("secrets.json"))?;
     let token: serde_json::Value = serde_json::from_str(&token)?;
     let token = token["administrator_token"].as_str().context("a token")?;
-    let said = pm(&dev, &[("PM_TOKEN", token)], &["--url", &router, "status"]).await?;
-    let said = said.failure()?.stderr;
-    assert!(said.contains("is a router, not the API"), "{said}");
-    assert!(said.contains("4250"), "{said}");
+    let output = pm(&dev, &[("PM_TOKEN", token)], &["--url", &router, "status"]).await?;
+    let output = output.failure()?.stderr;
+    assert!(output.contains("is a router, not the API"), "{output}");
+    assert!(output.contains("4250"), "{output}");
     // Without a token nobody is asked, and the login says which port was meant.
-    let said = dev
+    let output = dev
         .pm(&["--url", &router, "status"])
         .await?
         .failure()?
         .stderr;
     assert!(
-        said.contains(&format!("logged in to {}", dev.api()?)),
-        "{said}"
+        output.contains(&format!("logged in to {}", dev.api()?)),
+        "{output}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -139,10 +139,10 @@ instances:
     std::fs::write(&path, format!("\u{feff}{text}").replace('\n', "\r\n"))?;
     let argument = directory.path().to_str().context("a path of letters")?;
 
-    let said = PmOutput::of(home.path(), &["validate", argument]).await?;
+    let output = PmOutput::of(home.path(), &["validate", argument]).await?;
 
-    let said = said.success()?.stdout;
-    assert!(said.contains("application `shop` is valid"), "{said}");
-    assert!(said.contains("`pm deploy` would refuse it"), "{said}");
+    let output = output.success()?.stdout;
+    assert!(output.contains("application `shop` is valid"), "{output}");
+    assert!(output.contains("`pm deploy` would refuse it"), "{output}");
     Ok(())
 }

@@ -13,8 +13,8 @@ use crate::support::body;
 async fn data_of_pm_dev_of_the_first_release_opens_whole_and_goes_on() -> Result<()> {
     let dev = DevProcess::start_on_data_of(Released::FIRST).await?;
     has_applications(&dev, 2, &[]).await?;
-    goes_back(&dev, 1).await?;
-    dev.passed();
+    rolls_back(&dev, 1).await?;
+    dev.mark_passed();
     Ok(())
 }
 
@@ -24,8 +24,8 @@ async fn data_of_pm_dev_of_the_second_release_opens_whole_and_goes_on() -> Resul
     let dev = DevProcess::start_on_data_of(Released::SECOND).await?;
     has_applications(&dev, 4, &[("notes", 1), ("db.notes", 1)]).await?;
     has_settings_services_and_users(&dev).await?;
-    goes_back(&dev, 3).await?;
-    dev.passed();
+    rolls_back(&dev, 3).await?;
+    dev.mark_passed();
     Ok(())
 }
 
@@ -58,8 +58,8 @@ async fn data_of_pm_dev_of_the_third_release_opens_whole_and_continues() -> Resu
     .await?;
     prints(&dev, "run wiki -- ls pages", &["first.txt"]).await?;
     prints(&dev, "--workspace staging run hello -- env", &["STAGE="]).await?;
-    goes_back(&dev, 3).await?;
-    dev.passed();
+    rolls_back(&dev, 3).await?;
+    dev.mark_passed();
     Ok(())
 }
 
@@ -150,11 +150,11 @@ async fn answers(dev: &DevProcess, application: &str, words: &str) -> Result<()>
 }
 
 /// A lone pacemaker uses its own release at once, and goes back over what was stored before.
-async fn goes_back(dev: &DevProcess, guestbook: u64) -> Result<()> {
+async fn rolls_back(dev: &DevProcess, guestbook: u64) -> Result<()> {
     let status = dev.client()?.cluster_status().await?;
-    assert_eq!(status.protocol, ProtocolVersion::THIS);
+    assert_eq!(status.protocol, ProtocolVersion::CURRENT);
     let nodes = json(dev, &["node", "list"]).await?;
-    assert_eq!(nodes[0]["release"], ProtocolVersion::THIS.0, "{nodes}");
+    assert_eq!(nodes[0]["release"], ProtocolVersion::CURRENT.0, "{nodes}");
     dev.pm(&["rollback", "guestbook"]).await?.success()?;
     assert_eq!(
         dev.application("guestbook").await?.current.map(|one| one.0),

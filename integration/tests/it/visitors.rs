@@ -6,7 +6,9 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually, patience, pm_program};
+use integration::{
+    DevOptions, DevProcess, PmOutput, TestApp, default_timeout, eventually, pm_program,
+};
 use reqwest::{Client, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -37,11 +39,11 @@ async fn pm_works_through_the_https_of_routers() -> Result<()> {
     let (token, home) = (administrator(&dev)?, tempfile::tempdir()?);
     let home = home.path();
 
-    let stranger = PmOutput::with_input(home, &["login", &url, "--token-stdin"], &token).await?;
-    let said = stranger.failure()?.stderr;
+    let untrusted = PmOutput::with_input(home, &["login", &url, "--token-stdin"], &token).await?;
+    let output = untrusted.failure()?.stderr;
     assert!(
-        said.contains("was not signed") && said.contains("pm domain cert root"),
-        "{said}"
+        output.contains("was not signed") && output.contains("pm domain cert root"),
+        "{output}"
     );
     // The hostname gets its certificate a moment after the start.
     let program = pm_program()?;
@@ -72,13 +74,13 @@ async fn pm_works_through_the_https_of_routers() -> Result<()> {
         .success()?;
     let status = PmOutput::of(home, &["status", "shop"]).await?.success()?;
     assert!(status.stdout.contains("running"), "{}", status.stdout);
-    answers_while_it_is_asked(home).await?;
-    dev.passed();
+    responds_during_request(home).await?;
+    dev.mark_passed();
     Ok(())
 }
 
 /// What is typed is answered before there is more.
-async fn answers_while_it_is_asked(home: &Path) -> Result<()> {
+async fn responds_during_request(home: &Path) -> Result<()> {
     let mut run = Command::new(pm_program()?);
     run.args(["run", "shop", "--", "cat"])
         .env("XDG_CONFIG_HOME", home);
@@ -90,7 +92,7 @@ async fn answers_while_it_is_asked(home: &Path) -> Result<()> {
     let mut output = BufReader::new(run.stdout.take().context("it has an output")?).lines();
     for line in ["first", "second"] {
         input.write_all(format!("{line}\n").as_bytes()).await?;
-        let answered = tokio::time::timeout(patience(), output.next_line()).await;
+        let answered = tokio::time::timeout(default_timeout(), output.next_line()).await;
         assert_eq!(
             answered.context("it answers at once")??.as_deref(),
             Some(line)
@@ -105,21 +107,21 @@ async fn answers_while_it_is_asked(home: &Path) -> Result<()> {
 type Target<'a> = (&'a str, &'a [(&'static str, &'static str)]);
 
 /// Asks from one of this machine's addresses.
-fn ask((url, headers): Target<'_>, from: u8, path: &str) -> Result<RequestBuilder> {
+fn request_from((url, headers): Target<'_>, from: u8, path: &str) -> Result<RequestBuilder> {
     let address = IpAddr::V4(Ipv4Addr::new(127, 0, 0, from));
     let client = Client::builder().no_proxy().local_address(address);
     let request = client.build()?.post(format!("{url}{path}"));
-    let with =
+    let add_header =
         |request: RequestBuilder, (name, value): &(&str, &str)| request.header(*name, *value);
-    Ok(headers.iter().fold(request, with))
+    Ok(headers.iter().fold(request, add_header))
 }
 
 async fn make_workspace(target: Target<'_>, from: u8, token: &str) -> Result<()> {
     let name = format!("from{from}");
     let body = json!({ "name": name, "stub": name });
-    let request = ask(target, from, "/v1/workspaces")?.json(&body);
-    let made = request.bearer_auth(token).send().await?;
-    ensure!(made.status().is_success(), "{made:?}");
+    let request = request_from(target, from, "/v1/workspaces")?.json(&body);
+    let created = request.bearer_auth(token).send().await?;
+    ensure!(created.status().is_success(), "{created:?}");
     Ok(())
 }
 
@@ -128,7 +130,7 @@ async fn try_password(target: Target<'_>, from: u8, password: &str) -> Result<Re
     let hash = common::digest::Digest::of(secret.as_bytes());
     let password = json!({ "name": "ada", "password": password });
     let body = json!({ "hash": hash, "proof": { "password": password } });
-    let request = ask(target, from, "/v1/sessions")?.json(&body);
+    let request = request_from(target, from, "/v1/sessions")?.json(&body);
     request.send().await.context("logging in")
 }
 
@@ -142,44 +144,44 @@ async fn visitors_are_told_apart_and_cannot_pretend_to_be_elsewhere() -> Result<
     let invitation = invited["invitation"].as_str().context("it is told")?;
     let home = tempfile::tempdir()?;
     let login = ["login", dev.api()?, "--invitation"];
-    let chosen = format!("{invitation}\n{PASSWORD}\n");
-    PmOutput::with_input(home.path(), &login, &chosen)
+    let input = format!("{invitation}\n{PASSWORD}\n");
+    PmOutput::with_input(home.path(), &login, &input)
         .await?
         .success()?;
     let router = format!("http://{}", dev.router()?);
-    let through = [("host", HOST)];
+    let host_header = [("host", HOST)];
 
     for _ in 0..7 {
-        try_password((&router, &through), 2, "wrong").await?;
+        try_password((&router, &host_header), 2, "wrong").await?;
     }
-    let waits = try_password((&router, &through), 2, PASSWORD).await?;
+    let waits = try_password((&router, &host_header), 2, PASSWORD).await?;
     assert_eq!(waits.status(), StatusCode::TOO_MANY_REQUESTS);
-    let other = try_password((&router, &through), 3, PASSWORD).await?;
+    let other = try_password((&router, &host_header), 3, PASSWORD).await?;
     assert!(other.status().is_success(), "{other:?}");
 
     let forged = "192.0.2.9";
-    let made_up = [
+    let spoofed = [
         ("host", HOST),
         ("pm-visitor", "192.0.2.9 key"),
         ("pm-router", "word"),
         ("x-forwarded-for", forged),
     ];
     // Whoever is made to wait stays so, and others are where they are.
-    let waits = try_password((&router, &made_up), 2, PASSWORD).await?;
+    let waits = try_password((&router, &spoofed), 2, PASSWORD).await?;
     assert_eq!(waits.status(), StatusCode::TOO_MANY_REQUESTS);
     let api = dev.api()?;
     for (url, from) in [(router.as_str(), 4), (api, 5)] {
-        let other = try_password((url, &made_up), from, PASSWORD).await?;
+        let other = try_password((url, &spoofed), from, PASSWORD).await?;
         assert!(other.status().is_success(), "{other:?}");
     }
     for (url, from) in [(router.as_str(), 6), (api, 7)] {
-        make_workspace((url, &made_up), from, &administrator(&dev)?).await?;
+        make_workspace((url, &spoofed), from, &administrator(&dev)?).await?;
     }
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
     for from in 6..=7 {
         assert!(audit.contains(&format!("127.0.0.{from}")), "{audit}");
     }
     assert!(!audit.contains(forged), "{audit}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -97,7 +97,7 @@ async fn a_free_workspace_gives_its_applications_variables_machines_and_limits()
         (row[1..3] == ["sandbox", "shop"] && row[4] != "0.000000" && row[6] == "1").then_some(())
     })
     .await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -163,6 +163,6 @@ async fn publishing_brings_settings_data_and_domains_and_a_pulled_file_reaches_t
         Some("42")
     );
     assert!(text.contains(token.trim()) && !text.contains("\nPATH="));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

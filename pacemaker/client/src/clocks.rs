@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use common::api::{ClockAnswer, ClockQuestion, nodes};
+use common::api::{ClockAnswer, ClockRequest, nodes};
 use common::time::Timestamp;
 
 use crate::tls::wall_clock;
@@ -11,14 +11,14 @@ use crate::{Client, Error};
 
 /// The longest round trip from which an offset is computed. The other clock was read at some point during it, so the
 /// error is at most half of this.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
 /// A measurement in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Comparison {
-    asked: Instant,
+    sent_at: Instant,
     /// The time on this machine when the request was sent.
-    own: Timestamp,
+    local_time: Timestamp,
 }
 
 impl Comparison {
@@ -26,29 +26,29 @@ impl Comparison {
     #[must_use]
     pub fn begin() -> Self {
         Self {
-            asked: Instant::now(),
-            own: wall_clock(),
+            sent_at: Instant::now(),
+            local_time: wall_clock(),
         }
     }
 
-    /// How many milliseconds this machine's clock is ahead of one that has just answered with `theirs`. None if the
+    /// How many milliseconds this machine's clock is ahead of one that has just answered with `remote_time`. None if the
     /// answer took too long.
     #[must_use]
-    pub fn ahead_of(self, theirs: Timestamp) -> Option<i64> {
-        self.ahead_after(self.asked.elapsed(), theirs)
+    pub fn ahead_of(self, remote_time: Timestamp) -> Option<i64> {
+        self.ahead_after(self.sent_at.elapsed(), remote_time)
     }
 
-    fn ahead_after(self, took: Duration, theirs: Timestamp) -> Option<i64> {
-        if took > ANSWERED_WITHIN {
+    fn ahead_after(self, round_trip: Duration, remote_time: Timestamp) -> Option<i64> {
+        if round_trip > ROUND_TRIP_MAX {
             return None;
         }
         // Assume that the other clock was read halfway through the round trip.
-        let half = i64::try_from(took.as_millis() / 2).ok()?;
-        let (own, theirs) = (
-            i64::try_from(self.own.0).ok()?,
-            i64::try_from(theirs.0).ok()?,
+        let half = i64::try_from(round_trip.as_millis() / 2).ok()?;
+        let (local_time, remote_time) = (
+            i64::try_from(self.local_time.0).ok()?,
+            i64::try_from(remote_time.0).ok()?,
         );
-        own.checked_add(half)?.checked_sub(theirs)
+        local_time.checked_add(half)?.checked_sub(remote_time)
     }
 }
 
@@ -60,8 +60,8 @@ impl Client {
     /// See [`Error`].
     pub async fn compare_clocks(&self, known: Option<i64>) -> Result<Option<i64>, Error> {
         let comparison = Comparison::begin();
-        let question = ClockQuestion { ahead_ms: known };
-        let response = self.transport.report(&nodes::CLOCK, &question).await?;
+        let request = ClockRequest { ahead_ms: known };
+        let response = self.transport.report(&nodes::CLOCK, &request).await?;
         let answer: ClockAnswer = read_json(nodes::CLOCK.action, response).await?;
         Ok(comparison.ahead_of(answer.now))
     }
@@ -74,11 +74,12 @@ mod tests {
     #[test]
     fn half_of_the_way_is_counted_and_a_long_way_says_nothing() {
         let comparison = Comparison {
-            asked: Instant::now(),
-            own: Timestamp(10_000),
+            sent_at: Instant::now(),
+            local_time: Timestamp(10_000),
         };
-        let ahead =
-            |took, theirs| comparison.ahead_after(Duration::from_millis(took), Timestamp(theirs));
+        let ahead = |round_trip, remote_time| {
+            comparison.ahead_after(Duration::from_millis(round_trip), Timestamp(remote_time))
+        };
 
         assert_eq!(ahead(0, 10_000), Some(0));
         assert_eq!(ahead(400, 10_200), Some(0));

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use common::id::NodeId;
 
 use crate::error::Error;
-use crate::tls::{Expect, Tls};
+use crate::tls::{ExpectedPeer, Tls};
 use crate::transport::{node_pool, plain_pool};
 
 /// The number of nodes to keep connections for. Beyond it, all are dropped and opened again as needed. A pacemaker
@@ -19,7 +19,7 @@ const NODES_MAX: usize = 64;
 /// opened again. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Connections {
-    way: ConnectionMode,
+    mode: ConnectionMode,
 }
 
 #[derive(Clone, Debug)]
@@ -41,14 +41,14 @@ impl Connections {
     /// # Errors
     /// If the HTTP client cannot be built.
     pub fn new(tls: Option<&Tls>) -> Result<Self, Error> {
-        let way = match tls {
+        let mode = match tls {
             Some(tls) => ConnectionMode::Tls {
                 tls: tls.clone(),
                 pools: Arc::default(),
             },
             None => ConnectionMode::Plain(plain_pool()?),
         };
-        Ok(Self { way })
+        Ok(Self { mode })
     }
 
     /// A client without encryption, proxies and redirects, for requests to instances.
@@ -62,7 +62,7 @@ impl Connections {
     /// True if both ends present certificates, so that no token is needed.
     #[must_use]
     pub fn is_tls(&self) -> bool {
-        match &self.way {
+        match &self.mode {
             ConnectionMode::Tls { .. } => true,
             ConnectionMode::Plain(_) => false,
         }
@@ -73,7 +73,7 @@ impl Connections {
     /// # Errors
     /// If the HTTP client cannot be built.
     pub fn to(&self, node: NodeId) -> Result<reqwest::Client, Error> {
-        let (tls, pools) = match &self.way {
+        let (tls, pools) = match &self.mode {
             ConnectionMode::Plain(client) => return Ok(client.clone()),
             ConnectionMode::Tls { tls, pools } => (tls, pools),
         };
@@ -86,7 +86,7 @@ impl Connections {
         if let Some(client) = pools.by_node.get(&node) {
             return Ok(client.clone());
         }
-        let client = node_pool(tls, Expect::Node(node))?;
+        let client = node_pool(tls, ExpectedPeer::Node(node))?;
         pools.by_node.insert(node, client.clone());
         Ok(client)
     }

@@ -11,7 +11,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 
 const KEY_BYTES: usize = 32;
 /// The beginning of a sealed file. Files of the first release are JSON instead.
-const MARK: &[u8] = b"paasmaker sealed 1\n";
+const MAGIC: &[u8] = b"paasmaker sealed 1\n";
 
 /// The node's key for its own files.
 pub struct DiskKey(RandomizedNonceKey);
@@ -30,13 +30,13 @@ impl DiskKey {
     /// If the file cannot be read or written.
     pub fn load(path: &Path) -> io::Result<Self> {
         let bytes = match fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => make(path)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => generate(path)?,
             bytes => bytes?,
         };
         let key = RandomizedNonceKey::new(&AES_256_GCM, &bytes);
         key.map(Self).map_err(|_| {
-            let words = format!("{} is not a key of {KEY_BYTES} bytes", path.display());
-            io::Error::new(io::ErrorKind::InvalidData, words)
+            let message = format!("{} is not a key of {KEY_BYTES} bytes", path.display());
+            io::Error::new(io::ErrorKind::InvalidData, message)
         })
     }
 
@@ -48,9 +48,9 @@ impl DiskKey {
         let mut sealed = text.to_vec();
         let nonce = self
             .0
-            .seal_in_place_append_tag(Aad::from(MARK), &mut sealed);
+            .seal_in_place_append_tag(Aad::from(MAGIC), &mut sealed);
         let nonce = nonce.map_err(|_| io::Error::other("could not encrypt the data"))?;
-        Ok([MARK, nonce.as_ref(), &sealed].concat())
+        Ok([MAGIC, nonce.as_ref(), &sealed].concat())
     }
 
     /// Decrypts sealed data, and returns data that was never sealed as it is.
@@ -58,24 +58,24 @@ impl DiskKey {
     /// # Errors
     /// If the data is damaged, or was sealed with another key.
     pub fn open(&self, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-        if !bytes.starts_with(MARK) {
+        if !bytes.starts_with(MAGIC) {
             return Ok(bytes);
         }
         let damaged = || {
-            let words = "it is damaged, or sealed with another key";
-            io::Error::new(io::ErrorKind::InvalidData, words)
+            let message = "it is damaged, or sealed with another key";
+            io::Error::new(io::ErrorKind::InvalidData, message)
         };
-        let begins = MARK.len() + NONCE_LEN;
-        let nonce = bytes.get(MARK.len()..begins).ok_or_else(damaged)?;
+        let start = MAGIC.len() + NONCE_LEN;
+        let nonce = bytes.get(MAGIC.len()..start).ok_or_else(damaged)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| damaged())?;
-        let sealed = bytes.get_mut(begins..).ok_or_else(damaged)?;
-        let opened = self.0.open_in_place(nonce, Aad::from(MARK), sealed);
+        let sealed = bytes.get_mut(start..).ok_or_else(damaged)?;
+        let opened = self.0.open_in_place(nonce, Aad::from(MAGIC), sealed);
         opened.map(|text| text.to_vec()).map_err(|_| damaged())
     }
 }
 
 /// Creates a key. It is on disk before anything is sealed with it.
-fn make(path: &Path) -> io::Result<Vec<u8>> {
+fn generate(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; KEY_BYTES];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     host::write_private(path, &bytes)?;
@@ -93,11 +93,11 @@ mod tests {
         let sealed = key.seal(b"open sesame").unwrap();
         assert!(!sealed.windows(6).any(|part| part == b"sesame"));
 
-        let again = DiskKey::load(&directory.path().join("key")).unwrap();
-        assert_eq!(again.open(sealed.clone()).unwrap(), b"open sesame");
-        assert_eq!(again.open(b"{}".to_vec()).unwrap(), b"{}");
+        let reloaded = DiskKey::load(&directory.path().join("key")).unwrap();
+        assert_eq!(reloaded.open(sealed.clone()).unwrap(), b"open sesame");
+        assert_eq!(reloaded.open(b"{}".to_vec()).unwrap(), b"{}");
         let other = DiskKey::load(&directory.path().join("other")).unwrap();
         assert!(other.open(sealed.clone()).is_err());
-        assert!(again.open(sealed[..40].to_vec()).is_err());
+        assert!(reloaded.open(sealed[..40].to_vec()).is_err());
     }
 }

@@ -81,24 +81,24 @@ fn read_lines(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
             (rest, line) = (after, line + 1);
             continue;
         }
-        let begins = first.trim_start();
-        let begins = begins.strip_prefix("export ").unwrap_or(begins);
-        let sign = begins.find(['=', ':']);
-        let sign = sign.ok_or_else(|| DotenvError {
+        let statement = first.trim_start();
+        let statement = statement.strip_prefix("export ").unwrap_or(statement);
+        let separator = statement.find(['=', ':']);
+        let separator = separator.ok_or_else(|| DotenvError {
             line,
             reason: "has no `=` between a name and a value".to_owned(),
         })?;
-        let name = begins[..sign].trim();
+        let name = statement[..separator].trim();
         check_name(name, line)?;
         // Parse the rest of the whole text, because a value may span several lines.
-        let value = &rest[first.len() - begins.len() + sign + 1..];
-        let (value, taken) = read_value(value, &variables).ok_or_else(|| DotenvError {
+        let value = &rest[first.len() - statement.len() + separator + 1..];
+        let (value, consumed) = read_value(value, &variables).ok_or_else(|| DotenvError {
             line,
             reason: "starts a quoted text that has no end".to_owned(),
         })?;
-        let taken = &rest[..first.len() - begins.len() + sign + 1 + taken];
-        line += taken.matches('\n').count() + 1;
-        rest = rest[taken.len()..]
+        let consumed = &rest[..first.len() - statement.len() + separator + 1 + consumed];
+        line += consumed.matches('\n').count() + 1;
+        rest = rest[consumed.len()..]
             .split_once('\n')
             .map_or("", |(_, after)| after);
         variables.insert(name.to_owned(), value);
@@ -125,48 +125,48 @@ fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
     };
     let variables = object.into_iter();
     Ok(variables
-        .filter_map(|(name, told)| Some((name, value(told)?)))
+        .filter_map(|(name, reported)| Some((name, value(reported)?)))
         .collect())
 }
 
 /// The value at the start of a text, and the length up to the end of its line, which may hold a comment.
 fn read_value(text: &str, known: &BTreeMap<String, String>) -> Option<(String, usize)> {
-    let blank = text.len() - text.trim_start_matches([' ', '\t']).len();
-    let inner = &text[blank..];
+    let indent = text.len() - text.trim_start_matches([' ', '\t']).len();
+    let inner = &text[indent..];
     let quote = inner.chars().next().filter(|first| "'\"`".contains(*first));
     let Some(quote) = quote else {
         let line = inner.split('\n').next().unwrap_or_default();
         let end = [" #", "\t#"]
             .iter()
-            .filter_map(|sign| line.find(sign))
+            .filter_map(|separator| line.find(separator))
             .min();
         let value = line[..end.unwrap_or(line.len())].trim();
-        let is_comment = blank > 0 && value.starts_with('#');
+        let is_comment = indent > 0 && value.starts_with('#');
         let value = if is_comment { "" } else { value };
-        return Some((expanded(value, known), blank + line.len()));
+        return Some((expand(value, known), indent + line.len()));
     };
-    let (mut value, mut taken) = read_quoted(inner, quote, known)?;
+    let (mut value, mut consumed) = read_quoted(inner, quote, known)?;
     // As in a shell, text that follows without a space is part of the value: `'it'\''s'`. After a semicolon or a
     // comment, it is not.
-    let is_more = |next: &char| !next.is_whitespace() && !";#".contains(*next);
-    while let Some(next) = inner[taken..].chars().next().filter(is_more) {
+    let continues = |next: &char| !next.is_whitespace() && !";#".contains(*next);
+    while let Some(next) = inner[consumed..].chars().next().filter(continues) {
         if "'\"`".contains(next) {
-            let (more, length) = read_quoted(&inner[taken..], next, known)?;
-            value.push_str(&more);
-            taken += length;
+            let (part, length) = read_quoted(&inner[consumed..], next, known)?;
+            value.push_str(&part);
+            consumed += length;
             continue;
         }
-        taken += next.len_utf8();
-        let meant = match next {
-            '\\' => inner[taken..].chars().next()?,
+        consumed += next.len_utf8();
+        let literal = match next {
+            '\\' => inner[consumed..].chars().next()?,
             other => other,
         };
         if next == '\\' {
-            taken += meant.len_utf8();
+            consumed += literal.len_utf8();
         }
-        value.push(meant);
+        value.push(literal);
     }
-    Some((value, blank + taken))
+    Some((value, indent + consumed))
 }
 
 /// The text in the quotes at the start of a text, and its length including them.
@@ -209,18 +209,18 @@ fn reference<'a>(text: &str, known: &'a BTreeMap<String, String>) -> Option<(&'a
     Some((known.get(name)?, name.chars().count() + 3))
 }
 
-fn expanded(value: &str, known: &BTreeMap<String, String>) -> String {
-    let mut whole = String::new();
+fn expand(value: &str, known: &BTreeMap<String, String>) -> String {
+    let mut result = String::new();
     let mut rest = value;
     while let Some(at) = rest.find("${") {
-        whole.push_str(&rest[..at]);
+        result.push_str(&rest[..at]);
         rest = &rest[at..];
         let (found, length) = reference(rest, known).unwrap_or(("${", 2));
-        whole.push_str(found);
+        result.push_str(found);
         // Valid names are ASCII, so characters are bytes.
         rest = &rest[length..];
     }
-    whole + rest
+    result + rest
 }
 
 /// Formats variables so that every library reads back the same values.

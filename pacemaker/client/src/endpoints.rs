@@ -126,11 +126,11 @@ impl Client {
                 None => request,
             }
         };
-        let effort = RetryPolicy::OneRound;
+        let policy = RetryPolicy::OneRound;
         let method = method(endpoint);
-        let response = self.transport.send(action, method, &path, effort, build);
+        let response = self.transport.send(action, method, &path, policy, build);
         let response = accept(action, response.await?).await?;
-        let pieces = response.bytes_stream();
-        Ok(pieces.map(move |piece| piece.map_err(|source| Error::Answer { action, source })))
+        let chunks = response.bytes_stream();
+        Ok(chunks.map(move |chunk| chunk.map_err(|source| Error::Answer { action, source })))
     }
 }

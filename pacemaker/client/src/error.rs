@@ -26,7 +26,7 @@ pub enum Error {
         source: reqwest::Error,
     },
     /// The pacemaker refused the request.
-    #[error("the pacemaker refused to {action}: {}", .problem.words())]
+    #[error("the pacemaker refused to {action}: {}", .problem.message())]
     Refused {
         /// What the request was for.
         action: &'static str,

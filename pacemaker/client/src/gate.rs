@@ -27,11 +27,11 @@ impl Gate {
     /// True if a request is allowed; `peer` is the identity in its certificate.
     #[must_use]
     pub fn admits(&self, peer: Option<&PeerIdentity>, headers: &HeaderMap) -> bool {
-        peer.is_some_and(|peer| peer.is_pacemaker_at(wall_clock())) || self.is_borne(headers)
+        peer.is_some_and(|peer| peer.is_pacemaker_at(wall_clock())) || self.has_valid_token(headers)
     }
 
     /// Comparing hashes instead of tokens makes timing attacks useless.
-    fn is_borne(&self, headers: &HeaderMap) -> bool {
+    fn has_valid_token(&self, headers: &HeaderMap) -> bool {
         headers
             .get(AUTHORIZATION)
             .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "))
@@ -63,20 +63,23 @@ mod tests {
     #[test]
     fn pacemakers_and_bearers_of_a_known_token_pass_and_nobody_else() {
         let gate = Gate::new(vec![Digest::of(b"known").to_string()]);
-        let nothing = HeaderMap::new();
-        let bearing = |text: &str| {
+        let no_headers = HeaderMap::new();
+        let with_bearer = |text: &str| {
             let value = HeaderValue::from_str(text).unwrap();
             HeaderMap::from_iter([(AUTHORIZATION, value)])
         };
         let later = wall_clock().after(Span::seconds(60));
 
-        assert!(gate.admits(Some(&peer(Role::Pacemaker, later)), &nothing));
-        assert!(gate.admits(None, &bearing("Bearer known")));
-        assert!(gate.admits(Some(&peer(Role::Heart, later)), &bearing("Bearer known")));
+        assert!(gate.admits(Some(&peer(Role::Pacemaker, later)), &no_headers));
+        assert!(gate.admits(None, &with_bearer("Bearer known")));
+        assert!(gate.admits(
+            Some(&peer(Role::Heart, later)),
+            &with_bearer("Bearer known")
+        ));
 
-        assert!(!gate.admits(None, &nothing));
-        assert!(!gate.admits(Some(&peer(Role::Heart, later)), &nothing));
-        assert!(!gate.admits(Some(&peer(Role::Pacemaker, Timestamp(1))), &nothing));
+        assert!(!gate.admits(None, &no_headers));
+        assert!(!gate.admits(Some(&peer(Role::Heart, later)), &no_headers));
+        assert!(!gate.admits(Some(&peer(Role::Pacemaker, Timestamp(1))), &no_headers));
         for text in [
             "Bearer unknown",
             "Bearer ",
@@ -84,8 +87,8 @@ mod tests {
             "known",
             "Basic known",
         ] {
-            assert!(!gate.admits(None, &bearing(text)), "{text}");
+            assert!(!gate.admits(None, &with_bearer(text)), "{text}");
         }
-        assert!(!Gate::new(Vec::new()).admits(None, &bearing("Bearer ")));
+        assert!(!Gate::new(Vec::new()).admits(None, &with_bearer("Bearer ")));
     }
 }

@@ -24,13 +24,13 @@ use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
 use crate::tls::{
-    Expect, NodeIdentity, NodeKey, Roots, ServerVerifier, Tls, TlsError, verify_signatures,
+    ExpectedPeer, NodeIdentity, NodeKey, Roots, ServerVerifier, Tls, TlsError, verify_signatures,
 };
 use crate::tls::{client_config, pem_of};
 use crate::transport::{Transport, read_json};
 
 /// How long a pacemaker may take for the TLS handshake.
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a machine could not join.
 #[derive(Debug, thiserror::Error)]
@@ -75,11 +75,11 @@ pub async fn fetch_authority(endpoint: &str, fingerprint: &Digest) -> Result<Str
             .connect(name, stream)
             .await
     };
-    let shaken = timeout(HANDSHAKE_PATIENCE, handshake)
+    let result = timeout(HANDSHAKE_TIMEOUT, handshake)
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let found = seen.take();
-    match (shaken, found) {
+    match (result, found) {
         (Ok(_), SeenAuthority::Authority(certificate)) => Ok(pem_of(&certificate)),
         (Err(source), SeenAuthority::Nothing | SeenAuthority::Authority(_)) => Err(connect(source)),
         (_, SeenAuthority::Stranger) | (Ok(_), SeenAuthority::Nothing) => {
@@ -108,7 +108,7 @@ pub async fn join(
         signing_request: key.signing_request().map_err(JoinError::Key)?,
         description: description.clone(),
     };
-    let answer = ask(token, &authority, &request)
+    let answer = send_request(token, &authority, &request)
         .await
         .map_err(JoinError::Refused)?;
     let identity = NodeIdentity::new(answer.certificate.clone(), key.to_pem(), authority)
@@ -137,7 +137,7 @@ async fn find_authority(token: &JoinToken) -> Result<String, TlsError> {
     Err(failed.unwrap_or(TlsError::NoCertificate))
 }
 
-async fn ask(
+async fn send_request(
     token: &JoinToken,
     authority: &str,
     request: &JoinRequest,
@@ -147,7 +147,7 @@ async fn ask(
         .iter()
         .map(|endpoint| format!("https://{endpoint}"))
         .collect();
-    let transport = Transport::of_stranger(&endpoints, authority)?;
+    let transport = Transport::anonymous(&endpoints, authority)?;
     let response = transport
         .change(&nodes::JOIN, nodes::JOIN.path, request, None)
         .await?;
@@ -209,15 +209,15 @@ struct FingerprintVerifier {
 }
 
 impl FingerprintVerifier {
-    fn verifier(&self, shown: &[CertificateDer<'_>]) -> Option<ServerVerifier> {
-        let authority = shown
+    fn verifier(&self, chain: &[CertificateDer<'_>]) -> Option<ServerVerifier> {
+        let authority = chain
             .iter()
             .find(|certificate| Digest::of(certificate) == self.fingerprint)?
             .clone()
             .into_owned();
         let roots = Roots::new(authority.clone()).ok()?;
         self.seen.put(SeenAuthority::Authority(authority));
-        Some(ServerVerifier::new(roots, None, Expect::Pacemaker))
+        Some(ServerVerifier::new(roots, None, ExpectedPeer::Pacemaker))
     }
 }
 

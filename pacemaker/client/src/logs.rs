@@ -61,7 +61,7 @@ impl LogChunk {
     /// If the response breaks off.
     pub async fn read(response: Response, position: LogPosition) -> reqwest::Result<Self> {
         let header = |name| response.headers().get(name)?.to_str().ok();
-        let told = header_number(&response, LOG_OFFSET);
+        let reported = header_number(&response, LOG_OFFSET);
         let is_end = header(LOG_END) == Some("true");
         let times = LogTimes::parse(header(LOG_TIMES).unwrap_or_default());
         let bytes = response.bytes().await?;
@@ -70,7 +70,7 @@ impl LogChunk {
             LogPosition::LastLines(_) => bytes.len() as u64,
         };
         Ok(Self {
-            next_offset: told.unwrap_or(fallback),
+            next_offset: reported.unwrap_or(fallback),
             is_end,
             times,
             bytes,
@@ -170,14 +170,14 @@ impl Client {
                 },
             )
             .await?;
-        let told = header_number(&response, LOG_OFFSET);
+        let reported = header_number(&response, LOG_OFFSET);
         if response.status() == StatusCode::CONFLICT
-            && let Some(length) = told
+            && let Some(length) = reported
         {
             return Ok(length);
         }
         accept(action, response).await?;
-        Ok(told.unwrap_or(offset + length as u64))
+        Ok(reported.unwrap_or(offset + length as u64))
     }
 
     pub(crate) async fn read_log(

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub use self::code::{Login, StartedLogin, proof, scopes};
 
 /// How long a provider may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest answer; a provider's documents have a few kilobytes.
 const ANSWER_MAX_BYTES: usize = 1024 * 1024;
 
@@ -61,9 +61,9 @@ impl ProviderError {
         let mut text = error.to_string();
         let mut cause = error.source();
         while let Some(error) = cause {
-            let more = error.to_string();
-            if !text.contains(&more) {
-                text = format!("{text}: {more}");
+            let cause_text = error.to_string();
+            if !text.contains(&cause_text) {
+                text = format!("{text}: {cause_text}");
             }
             cause = error.source();
         }
@@ -83,8 +83,8 @@ impl Http {
     pub fn new(issuer: &str) -> Result<Self, ProviderError> {
         let mut builder = reqwest::Client::builder()
             .redirect(reqwest::redirect::Policy::none())
-            .timeout(PATIENCE);
-        if is_on_this_machine(issuer) {
+            .timeout(TIMEOUT);
+        if is_loopback(issuer) {
             builder = builder.no_proxy();
         }
         let client = builder.build();
@@ -107,7 +107,7 @@ impl Http {
 /// # Errors
 /// If the URL is not valid; the text shows an example.
 pub fn issuer_url(text: &str) -> Result<IssuerUrl, ProviderError> {
-    let is_allowed = text.starts_with("https://") || is_on_this_machine(text);
+    let is_allowed = text.starts_with("https://") || is_loopback(text);
     let url = IssuerUrl::new(text.to_owned()).ok();
     url.filter(|_| is_allowed).ok_or_else(|| {
         ProviderError(format!(
@@ -116,7 +116,7 @@ pub fn issuer_url(text: &str) -> Result<IssuerUrl, ProviderError> {
     })
 }
 
-fn is_on_this_machine(url: &str) -> bool {
+fn is_loopback(url: &str) -> bool {
     let url = reqwest::Url::parse(url).ok();
     let host = url.as_ref().and_then(|url| url.host_str());
     host.is_some_and(|host| {

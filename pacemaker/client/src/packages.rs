@@ -22,11 +22,11 @@ use crate::transport::{ANSWER_TIMEOUT, RetryPolicy, accept};
 /// How many attempts without progress end an upload.
 const UPLOAD_ATTEMPTS: u32 = 5;
 /// How long an interrupted upload waits for a pacemaker: long enough to restart one, or its machine.
-const UPLOAD_PATIENCE: Duration = Duration::from_secs(60);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause before an interrupted upload is resumed.
-const UPLOAD_PAUSE: Duration = Duration::from_millis(250);
+const UPLOAD_DELAY: Duration = Duration::from_millis(250);
 /// How often an upload reports its progress.
-const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// How much of a file to read at once.
 const READ_BYTES: usize = 64 * 1024;
 
@@ -76,15 +76,15 @@ impl Client {
         file: &Path,
         progress: &(dyn Fn(u64) + Send + Sync),
     ) -> Result<(), Error> {
-        let mut best = None;
+        let mut max_offset = None;
         let mut attempts = 0;
-        let mut away_since = None;
+        let mut failing_since = None;
         loop {
             let (offset, step) = self.upload_rest(package, file, progress).await;
-            if offset > best {
-                best = offset;
+            if offset > max_offset {
+                max_offset = offset;
                 attempts = 0;
-                away_since = None;
+                failing_since = None;
             }
             let error = match step {
                 Ok(Stored::Whole) => {
@@ -107,12 +107,12 @@ impl Client {
                 }
                 None => attempts += 1,
                 // A pacemaker is restarting, or the leader has changed.
-                Some(error) if error.is_unreachable() && best.is_some() => {
-                    let since = *away_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > UPLOAD_PATIENCE {
+                Some(error) if error.is_unreachable() && max_offset.is_some() => {
+                    let since = *failing_since.get_or_insert_with(Instant::now);
+                    if since.elapsed() > UPLOAD_TIMEOUT {
                         return Err(error);
                     }
-                    tokio::time::sleep_until(Instant::now() + UPLOAD_PAUSE).await;
+                    tokio::time::sleep_until(Instant::now() + UPLOAD_DELAY).await;
                 }
                 Some(error) => return Err(error),
             }
@@ -131,8 +131,8 @@ impl Client {
                 progress(offset);
                 let sent = Arc::new(AtomicU64::new(offset));
                 let uploading = self.upload_part(package, file, offset, Arc::clone(&sent));
-                let tell = || progress(sent.load(Ordering::Relaxed));
-                (Some(offset), telling(uploading, tell).await)
+                let report = || progress(sent.load(Ordering::Relaxed));
+                (Some(offset), with_progress(uploading, report).await)
             }
             Ok(Stored::Whole) => (Some(package.size), Ok(Stored::Whole)),
             Err(error) => (None, Err(error)),
@@ -155,10 +155,10 @@ impl Client {
         file.seek(std::io::SeekFrom::Start(offset))
             .await
             .map_err(wrap)?;
-        let pieces = ReaderStream::with_capacity(file, READ_BYTES).inspect_ok(move |piece| {
-            sent.fetch_add(piece.len() as u64, Ordering::Relaxed);
+        let chunks = ReaderStream::with_capacity(file, READ_BYTES).inspect_ok(move |chunk| {
+            sent.fetch_add(chunk.len() as u64, Ordering::Relaxed);
         });
-        let body = std::sync::Mutex::new(Some(reqwest::Body::wrap_stream(pieces)));
+        let body = std::sync::Mutex::new(Some(reqwest::Body::wrap_stream(chunks)));
         let url = packages::UPLOAD.path_to(&package.digest);
         let response = self
             .transport
@@ -223,14 +223,14 @@ impl Client {
     }
 }
 
-/// Calls `tell` regularly until `work` is done.
-async fn telling<Work: Future>(work: Work, tell: impl Fn()) -> Work::Output {
+/// Calls `report` regularly until `work` is done.
+async fn with_progress<Work: Future>(work: Work, report: impl Fn()) -> Work::Output {
     let mut work = std::pin::pin!(work);
-    let mut times = tokio::time::interval(PROGRESS_EVERY);
+    let mut times = tokio::time::interval(PROGRESS_INTERVAL);
     loop {
         tokio::select! {
             done = &mut work => return done,
-            _ = times.tick() => tell(),
+            _ = times.tick() => report(),
         }
     }
 }
@@ -259,7 +259,7 @@ mod tests {
     const SIZE: u64 = 64 << 20;
 
     /// A store that accepts the rest of an upload only after progress was reported for its first part.
-    async fn store(listener: TcpListener, moved: Arc<Notify>) {
+    async fn store(listener: TcpListener, progressed: Arc<Notify>) {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut head = Vec::new();
@@ -270,7 +270,7 @@ mod tests {
                 answer(&mut stream, "404 Not Found").await;
                 continue;
             }
-            moved.notified().await;
+            progressed.notified().await;
             let mut end = Vec::with_capacity(READ_BYTES);
             while !end.ends_with(b"\r\n0\r\n\r\n") {
                 end.drain(..end.len().saturating_sub(7));
@@ -296,13 +296,13 @@ mod tests {
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        let moved = Arc::new(Notify::new());
-        let store = tokio::spawn(store(listener, Arc::clone(&moved)));
-        let told = Mutex::new(Vec::new());
+        let progressed = Arc::new(Notify::new());
+        let store = tokio::spawn(store(listener, Arc::clone(&progressed)));
+        let reported = Mutex::new(Vec::new());
         let progress = |sent| {
-            told.lock().unwrap().push(sent);
+            reported.lock().unwrap().push(sent);
             if (1..SIZE).contains(&sent) {
-                moved.notify_one();
+                progressed.notify_one();
             }
         };
 
@@ -312,8 +312,8 @@ mod tests {
         store.abort();
 
         uploaded.expect("the progress is told").unwrap();
-        let told = told.into_inner().unwrap();
-        assert!(told.is_sorted(), "{told:?}");
-        assert_eq!(told.last(), Some(&SIZE));
+        let reported = reported.into_inner().unwrap();
+        assert!(reported.is_sorted(), "{reported:?}");
+        assert_eq!(reported.last(), Some(&SIZE));
     }
 }

@@ -28,8 +28,8 @@ const SENT_MAX_BYTES: u64 = 32 * 1024 * 1024;
 /// # Errors
 /// If the package cannot be read.
 pub fn parts_of(package: impl Read) -> io::Result<Vec<Part>> {
-    let [least, usual, most] = PART_BYTES;
-    let parts = StreamCDC::new(package, least, usual, most);
+    let [min, average, max] = PART_BYTES;
+    let parts = StreamCDC::new(package, min, average, max);
     let parts = parts.map(|part| {
         let data = part.map_err(io::Error::from)?.data;
         Ok(Part {
@@ -89,13 +89,13 @@ fn body(recipe: &Recipe, package: &Path) -> io::Result<Bytes> {
     let mut file = File::open(package)?;
     let mut body = serde_json::to_vec(recipe)?;
     body.write_all(b"\n")?;
-    let mut begin = 0;
-    for piece in &recipe.pieces {
-        if piece.at.is_none() {
-            file.seek(SeekFrom::Start(begin))?;
-            (&mut file).take(piece.length).read_to_end(&mut body)?;
+    let mut start = 0;
+    for chunk in &recipe.pieces {
+        if chunk.at.is_none() {
+            file.seek(SeekFrom::Start(start))?;
+            (&mut file).take(chunk.length).read_to_end(&mut body)?;
         }
-        begin += piece.length;
+        start += chunk.length;
     }
     Ok(body.into())
 }

@@ -20,7 +20,7 @@ pub const CONFIG_MAX_BYTES: u64 = 4 << 20;
 pub const LAYERS_MAX: usize = 512;
 
 /// The time limit for a registry to accept a connection, or to send more.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why an image is unavailable. The messages do not repeat responses, which may come from any local port.
 #[derive(Debug, thiserror::Error)]
@@ -88,8 +88,8 @@ impl RemoteImage {
             } else {
                 ClientProtocol::Https
             },
-            connect_timeout: Some(PATIENCE),
-            read_timeout: Some(PATIENCE),
+            connect_timeout: Some(TIMEOUT),
+            read_timeout: Some(TIMEOUT),
             ..ClientConfig::default()
         });
         let login = access
@@ -176,13 +176,13 @@ impl RemoteImage {
         )
         .await;
         let mut stream = started.map_err(|error| self.explain(&error))?;
-        let mut left = size(blob);
-        while let Some(piece) = stream.next().await {
-            let piece = piece.map_err(|error| self.unreachable(&error))?;
-            left = left
-                .checked_sub(piece.len() as u64)
+        let mut remaining = size(blob);
+        while let Some(chunk) = stream.next().await {
+            let chunk = chunk.map_err(|error| self.unreachable(&error))?;
+            remaining = remaining
+                .checked_sub(chunk.len() as u64)
                 .ok_or_else(|| self.invalid())?;
-            out.write_all(&piece).await.map_err(RegistryError::Write)?;
+            out.write_all(&chunk).await.map_err(RegistryError::Write)?;
         }
         out.flush().await.map_err(RegistryError::Write)
     }

@@ -14,15 +14,15 @@ use tokio::time::Instant;
 use crate::Client;
 use crate::error::Error;
 use crate::tls::Tls;
-use crate::transport::{configuration, plain_pool, stranger_pool};
+use crate::transport::{anonymous_pool, configuration, plain_pool};
 
 /// How long a pacemaker may take to say that it is ready.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long that answer is reused.
-const BELIEVED: Duration = Duration::from_secs(1);
+const READY_TTL: Duration = Duration::from_secs(1);
 
 /// How long this node's key is reused. It changes when a pacemaker is removed.
-const KEY_USED: Duration = Duration::from_secs(10);
+const KEY_TTL: Duration = Duration::from_secs(10);
 
 /// Forwards requests.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub struct Relay {
     /// The pacemaker that was ready last, and when it said so.
     found: Mutex<Option<(String, Instant)>>,
     /// Counts the searches, to start each at another pacemaker.
-    turn: AtomicUsize,
+    rotation: AtomicUsize,
     /// This node's key, and when it was requested. Pacemakers of earlier releases issue none.
     key: Mutex<Option<(Option<Secret>, Instant)>>,
 }
@@ -45,14 +45,14 @@ impl Relay {
     /// If the HTTP client cannot be built.
     pub fn new(pacemakers: Client, tls: Option<&Tls>) -> Result<Self, Error> {
         let http = match tls {
-            Some(tls) => stranger_pool(&tls.identity().authority)?,
+            Some(tls) => anonymous_pool(&tls.identity().authority)?,
             None => plain_pool()?,
         };
         Ok(Self {
             pacemakers,
             http,
             found: Mutex::default(),
-            turn: AtomicUsize::new(0),
+            rotation: AtomicUsize::new(0),
             key: Mutex::default(),
         })
     }
@@ -61,7 +61,7 @@ impl Relay {
     ///
     /// # Errors
     /// If no pacemaker is ready, or the connection breaks.
-    pub async fn hand_on(
+    pub async fn forward(
         &self,
         request: http::Request<reqwest::Body>,
         visitor: Option<IpAddr>,
@@ -80,11 +80,11 @@ impl Relay {
         if let Some(visitor) = visitor {
             // Without a key, the pacemaker still learns that the request came through a router.
             let key = self.key().await.unwrap_or_default();
-            let shown = HeaderValue::from_str(&format!("{visitor} {}", key.reveal()));
-            let mut shown =
-                shown.map_err(|error| configuration("the key for forwarding requests", error))?;
-            shown.set_sensitive(true);
-            parts.headers.insert(VISITOR, shown);
+            let value = HeaderValue::from_str(&format!("{visitor} {}", key.reveal()));
+            let mut value =
+                value.map_err(|error| configuration("the key for forwarding requests", error))?;
+            value.set_sensitive(true);
+            parts.headers.insert(VISITOR, value);
         }
         parts.version = http::Version::default();
         let unreachable = |source| Error::Unreachable {
@@ -108,21 +108,21 @@ impl Relay {
     /// The key that makes pacemakers trust the reported address.
     async fn key(&self) -> Option<Secret> {
         let lock = || self.key.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = lock().clone();
-        let (known, is_fresh) =
-            known.map_or((None, false), |(key, at)| (key, at.elapsed() < KEY_USED));
+        let cached = lock().clone();
+        let (cached, is_fresh) =
+            cached.map_or((None, false), |(key, at)| (key, at.elapsed() < KEY_TTL));
         if is_fresh {
-            return known;
+            return cached;
         }
         let key = match self
             .pacemakers
             .get(&nodes::API_PROXY_KEY, (), &NoQuery {})
             .await
         {
-            Ok(told) => Some(told.key),
+            Ok(reported) => Some(reported.key),
             Err(error) => {
                 tracing::debug!(%error, "could not get the key for forwarding requests");
-                known
+                cached
             }
         };
         *lock() = Some((key.clone(), Instant::now()));
@@ -136,19 +136,19 @@ impl Relay {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
-        if let Some((endpoint, _)) = found.filter(|(_, at)| at.elapsed() < BELIEVED) {
+        if let Some((endpoint, _)) = found.filter(|(_, at)| at.elapsed() < READY_TTL) {
             return Ok(endpoint);
         }
         let mut last = configuration("a pacemaker", "none is ready");
         // Take turns, so that the first pacemaker, which may be the leader, does not serve all open pages.
         let mut endpoints = self.pacemakers.endpoints();
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let rotation = self.rotation.fetch_add(1, Ordering::Relaxed);
         let count = endpoints.len().max(1);
-        endpoints.rotate_left(turn % count);
+        endpoints.rotate_left(rotation % count);
         for endpoint in endpoints {
             let url = format!("{endpoint}{}", cluster::READY.path);
-            let asked = self.http.get(url).timeout(PATIENCE).send().await;
-            match asked.and_then(reqwest::Response::error_for_status) {
+            let response = self.http.get(url).timeout(TIMEOUT).send().await;
+            match response.and_then(reqwest::Response::error_for_status) {
                 Ok(_) => {
                     let found = Some((endpoint.clone(), Instant::now()));
                     *self.found.lock().unwrap_or_else(PoisonError::into_inner) = found;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::error::Error;
 
 /// How long every answer must say so before it is believed.
-const BELIEVED_AFTER: Duration = Duration::from_secs(3);
+const CONFIRM_AFTER: Duration = Duration::from_secs(3);
 
 /// What the pacemakers' answers say about the removal of this node.
 ///
@@ -18,11 +18,11 @@ pub struct Removal {
 
 impl Removal {
     /// Records an answer at `now`. Returns true if the node was removed beyond doubt.
-    pub fn is_believed<T>(&mut self, answer: &Result<T, Error>, now: Instant) -> bool {
+    pub fn is_confirmed<T>(&mut self, answer: &Result<T, Error>, now: Instant) -> bool {
         match answer {
             Err(error) if error.is_removal() => {
                 let since = *self.since.get_or_insert(now);
-                now.saturating_duration_since(since) >= BELIEVED_AFTER
+                now.saturating_duration_since(since) >= CONFIRM_AFTER
             }
             // An unreachable pacemaker says nothing about it.
             Err(error) if error.is_unreachable() => false,
@@ -35,7 +35,7 @@ impl Removal {
 
     /// True if the last answer said so.
     #[must_use]
-    pub fn is_said(self) -> bool {
+    pub fn is_reported(self) -> bool {
         self.since.is_some()
     }
 }
@@ -61,17 +61,17 @@ mod tests {
 
     #[test]
     fn only_answers_that_go_on_saying_so_are_believed() {
-        let (removed, away) = (refused(403, "node_removed"), refused(503, "not_ready"));
+        let (removed, unavailable) = (refused(403, "node_removed"), refused(503, "not_ready"));
         let start = Instant::now();
         let mut removal = Removal::default();
 
-        assert!(!removal.is_believed(&removed, start));
-        assert!(removal.is_said());
-        assert!(!removal.is_believed(&away, start + 2 * BELIEVED_AFTER));
-        assert!(removal.is_believed(&removed, start + BELIEVED_AFTER));
+        assert!(!removal.is_confirmed(&removed, start));
+        assert!(removal.is_reported());
+        assert!(!removal.is_confirmed(&unavailable, start + 2 * CONFIRM_AFTER));
+        assert!(removal.is_confirmed(&removed, start + CONFIRM_AFTER));
 
-        assert!(!removal.is_believed(&Ok(()), start + BELIEVED_AFTER));
-        assert!(!removal.is_said());
-        assert!(!removal.is_believed(&removed, start + 2 * BELIEVED_AFTER));
+        assert!(!removal.is_confirmed(&Ok(()), start + CONFIRM_AFTER));
+        assert!(!removal.is_reported());
+        assert!(!removal.is_confirmed(&removed, start + 2 * CONFIRM_AFTER));
     }
 }

@@ -37,7 +37,7 @@ pub struct SignedConnection {
 ///
 /// # Errors
 /// If no correctly signed response arrives within `limit`.
-pub async fn ask<T: DeserializeOwned>(
+pub async fn call<T: DeserializeOwned>(
     address: SocketAddr,
     password: &Secret,
     request: &SupervisorRequest,
@@ -139,7 +139,7 @@ mod tests {
             connection.send(&true).await.map(|()| request)
         };
         tokio::join!(
-            ask(
+            call(
                 address,
                 &password,
                 &SupervisorRequest::Describe,

@@ -9,7 +9,7 @@
 //!
 //! | Certificate shown by | Chain | Cluster | Role, number | Expiry |
 //! |---|---|---|---|---|
-//! | a server | checked | checked | as [`Expect`] says | refused |
+//! | a server | checked | checked | as [`ExpectedPeer`] says | refused |
 //! | a client | checked | checked | recorded in [`PeerIdentity`] | recorded: one endpoint takes it |
 //!
 //! A certificate that is not valid *yet* is accepted: the clock of the machine that signed it may be ahead, and
@@ -41,7 +41,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ServerConfig, ServerConnection, SignatureScheme};
 use tokio::sync::watch;
 
-pub use crate::tls::accept::{HANDSHAKE_PATIENCE, HANDSHAKES_MAX, Peer, TlsListener};
+pub use crate::tls::accept::{HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, Peer, TlsListener};
 pub(crate) use crate::tls::certificate::pem_of;
 pub use crate::tls::certificate::{Subject, SubjectError};
 pub use crate::tls::error::TlsError;
@@ -60,7 +60,7 @@ pub const BACKDATED: Span = Span::seconds(3600);
 
 /// The servers that a client accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expect {
+pub enum ExpectedPeer {
     /// Any pacemaker of the cluster.
     Pacemaker,
     /// This node only.
@@ -99,16 +99,16 @@ impl PeerIdentity {
 /// A node's TLS identity. Clones share it, and it can be replaced while connections are open.
 #[derive(Clone)]
 pub struct Tls {
-    held: Arc<watch::Sender<Arc<HeldIdentity>>>,
+    active: Arc<watch::Sender<Arc<ActiveIdentity>>>,
     roots: Roots,
     server: Arc<ServerConfig>,
 }
 
 /// The identity, and what rustls derives from it.
-struct HeldIdentity {
+struct ActiveIdentity {
     identity: Arc<NodeIdentity>,
     certified: Arc<CertifiedKey>,
-    renews: Timestamp,
+    renew_at: Timestamp,
     expires: Timestamp,
     /// The number of replacements.
     generation: u64,
@@ -131,8 +131,8 @@ impl Tls {
     pub fn new(identity: NodeIdentity) -> Result<Self, TlsError> {
         let roots = Roots::from_pem(&identity.authority)?;
         let cluster = identity.cluster.clone();
-        let held = HeldIdentity::new(identity, &roots, 0)?;
-        let (held, receiver) = watch::channel(Arc::new(held));
+        let active = ActiveIdentity::new(identity, &roots, 0)?;
+        let (active, receiver) = watch::channel(Arc::new(active));
         let resolver = Arc::new(CertificateResolver(receiver));
         let mut server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
@@ -143,7 +143,7 @@ impl Tls {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         Ok(Self {
-            held: Arc::new(held),
+            active: Arc::new(active),
             roots,
             server: Arc::new(server),
         })
@@ -154,45 +154,45 @@ impl Tls {
     /// # Errors
     /// If the new identity has another cluster, authority or node.
     pub fn replace(&self, identity: NodeIdentity) -> Result<(), TlsError> {
-        let present = self.identity();
-        let is_same = present.cluster == identity.cluster
-            && present.node == identity.node
+        let current = self.identity();
+        let is_same = current.cluster == identity.cluster
+            && current.node == identity.node
             && Roots::from_pem(&identity.authority)?.certificate == self.roots.certificate;
         if !is_same {
             return Err(TlsError::OtherIdentity);
         }
-        let held = HeldIdentity::new(identity, &self.roots, self.generation() + 1)?;
-        self.held.send_replace(Arc::new(held));
+        let active = ActiveIdentity::new(identity, &self.roots, self.generation() + 1)?;
+        self.active.send_replace(Arc::new(active));
         Ok(())
     }
 
     /// The node's identity.
     #[must_use]
     pub fn identity(&self) -> Arc<NodeIdentity> {
-        Arc::clone(&self.held.borrow().identity)
+        Arc::clone(&self.active.borrow().identity)
     }
 
     /// When the certificate expires.
     #[must_use]
     pub fn expires(&self) -> Timestamp {
-        self.held.borrow().expires
+        self.active.borrow().expires
     }
 
     /// A number that increases with each replacement.
     pub(crate) fn generation(&self) -> u64 {
-        self.held.borrow().generation
+        self.active.borrow().generation
     }
 
     /// When to renew the certificate: after half of its lifetime.
     #[must_use]
     pub fn renew_at(&self) -> Timestamp {
-        self.held.borrow().renews
+        self.active.borrow().renew_at
     }
 
     /// Changes whenever the identity is replaced, so that long connections can be reopened.
     #[must_use]
     pub fn changes(&self) -> Changes {
-        Changes(self.held.subscribe())
+        Changes(self.active.subscribe())
     }
 
     /// The configuration of a server. Clients may present a certificate; see [`peer_identity`].
@@ -203,17 +203,17 @@ impl Tls {
 
     /// The configuration of a client. It presents this node's certificate, and accepts only the expected servers.
     #[must_use]
-    pub fn client_config(&self, expect: Expect) -> Arc<ClientConfig> {
+    pub fn client_config(&self, expected: ExpectedPeer) -> Arc<ClientConfig> {
         let cluster = self.identity().cluster.clone();
-        let verifier = ServerVerifier::new(self.roots.clone(), Some(cluster), expect);
-        let resolver = CertificateResolver(self.held.subscribe());
+        let verifier = ServerVerifier::new(self.roots.clone(), Some(cluster), expected);
+        let resolver = CertificateResolver(self.active.subscribe());
         Arc::new(client_config(verifier, Some(resolver)))
     }
 }
 
 /// Notifies of replaced identities.
 #[derive(Clone)]
-pub struct Changes(watch::Receiver<Arc<HeldIdentity>>);
+pub struct Changes(watch::Receiver<Arc<ActiveIdentity>>);
 
 impl fmt::Debug for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -230,7 +230,7 @@ impl Changes {
     }
 }
 
-impl HeldIdentity {
+impl ActiveIdentity {
     fn new(identity: NodeIdentity, roots: &Roots, generation: u64) -> Result<Self, TlsError> {
         let (certificate, key) = identity.parts()?;
         let read = certificate::read(&certificate)?;
@@ -238,7 +238,7 @@ impl HeldIdentity {
         if subject.cluster != identity.cluster || subject.node != identity.node {
             return Err(TlsError::OtherIdentity);
         }
-        roots.check_signed(&certificate, read.begins)?;
+        roots.check_signed(&certificate, read.valid_from)?;
         let key = provider()
             .key_provider
             .load_private_key(key)
@@ -247,13 +247,13 @@ impl HeldIdentity {
         let certified = CertifiedKey::new(vec![certificate, roots.certificate.clone()], key);
         certified.keys_match().map_err(TlsError::Configuration)?;
         let signed = Timestamp(0)
-            .after(Span::seconds(read.begins.as_secs()))
+            .after(Span::seconds(read.valid_from.as_secs()))
             .after(BACKDATED);
-        let life = read.expires.since(signed);
+        let lifetime = read.expires.since(signed);
         Ok(Self {
             identity: Arc::new(identity),
             certified: Arc::new(certified),
-            renews: signed.after(Span(life.0 / 2)),
+            renew_at: signed.after(Span(lifetime.0 / 2)),
             expires: read.expires,
             generation,
         })
@@ -261,7 +261,7 @@ impl HeldIdentity {
 }
 
 /// Presents the current certificate.
-pub(crate) struct CertificateResolver(watch::Receiver<Arc<HeldIdentity>>);
+pub(crate) struct CertificateResolver(watch::Receiver<Arc<ActiveIdentity>>);
 
 /// Leaves out the key.
 impl fmt::Debug for CertificateResolver {
@@ -318,7 +318,7 @@ pub(crate) fn pinned_config(authority: &str) -> Result<ClientConfig, TlsError> {
 }
 
 /// A client configuration for unencrypted connections.
-pub(crate) fn trusting_nobody() -> ClientConfig {
+pub(crate) fn no_trust_config() -> ClientConfig {
     ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("the provider has the cipher suites of TLS 1.3")
@@ -347,17 +347,17 @@ pub(crate) fn client_config(
 /// The only cryptography provider.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
-    let made = PROVIDER.get_or_init(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    Arc::clone(made)
+    let provider = PROVIDER.get_or_init(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    Arc::clone(provider)
 }
 
 /// The time of this machine's clock, against which certificates are checked.
 #[must_use]
 pub fn wall_clock() -> Timestamp {
-    let passed = std::time::SystemTime::now()
+    let elapsed = std::time::SystemTime::now()
         .duration_since(std::time::SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
-    Timestamp(u64::try_from(passed.as_millis()).unwrap_or(u64::MAX))
+    Timestamp(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use common::api::{Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, WATCH_SECONDS};
 use common::protocol::ProtocolVersion;
-use futures_util::StreamExt as _;
 use host::Backoff;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -23,8 +22,8 @@ use crate::error::Error;
 use crate::tls::Tls;
 use crate::transport::http::Http;
 
-pub(crate) use crate::transport::http::{node_pool, plain_pool, stranger_pool};
-use crate::transport::route::{Route, Stop};
+pub(crate) use crate::transport::http::{anonymous_pool, node_pool, plain_pool};
+use crate::transport::route::{Candidate, Route};
 
 /// How long an answer may take, in addition to the time for which a watch waits.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -35,7 +34,7 @@ pub(crate) const WATCH_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 1
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request is retried while pacemakers are busy: long enough for several elections, or for a pacemaker to
 /// start.
-const SETTLING_PATIENCE: Duration = Duration::from_secs(5);
+const SETTLING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pauses between two rounds.
 const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 /// The code of the problem if a router answers instead of a pacemaker.
@@ -60,7 +59,7 @@ type BuildRequest<'a> = &'a (dyn Fn(RequestBuilder) -> RequestBuilder + Sync);
 pub(crate) enum RetryPolicy {
     /// Try each pacemaker once, because the caller retries.
     OneRound,
-    /// Repeat the rounds for up to [`SETTLING_PATIENCE`] while a pacemaker is busy.
+    /// Repeat the rounds for up to [`SETTLING_TIMEOUT`] while a pacemaker is busy.
     UntilSettled,
 }
 
@@ -98,13 +97,13 @@ impl Transport {
     pub(crate) fn with_tls(endpoints: &[String], tls: &Tls) -> Result<Self, Error> {
         Ok(Self {
             route: Route::new(endpoints)?,
-            http: Http::of_node(tls)?,
+            http: Http::for_node(tls)?,
             authorization: None,
         })
     }
 
     /// Knows only the authority: for joining.
-    pub(crate) fn of_stranger(endpoints: &[String], authority: &str) -> Result<Self, Error> {
+    pub(crate) fn anonymous(endpoints: &[String], authority: &str) -> Result<Self, Error> {
         Ok(Self {
             route: Route::new(endpoints)?,
             http: Http::pinned(authority)?,
@@ -135,7 +134,7 @@ impl Transport {
         action: &'static str,
         method: Method,
         path: &str,
-        effort: RetryPolicy,
+        policy: RetryPolicy,
         build: impl Fn(RequestBuilder) -> RequestBuilder + Sync,
     ) -> Result<Response, Error> {
         self.rounds(
@@ -144,7 +143,7 @@ impl Transport {
                 method: &method,
                 path,
             },
-            effort,
+            policy,
             &build,
         )
         .await
@@ -154,22 +153,22 @@ impl Transport {
         &self,
         action: &'static str,
         target: RequestLine<'_>,
-        effort: RetryPolicy,
+        policy: RetryPolicy,
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
-        let until = Instant::now() + SETTLING_PATIENCE;
+        let until = Instant::now() + SETTLING_TIMEOUT;
         let mut backoff = ROUND_BACKOFF;
         loop {
-            let answered = self.round(action, target, effort, build).await;
-            let is_settling = match &answered {
+            let result = self.round(action, target, policy, build).await;
+            let is_settling = match &result {
                 Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
                 // A single pacemaker that is unreachable may stay so; of several, another one will become leader.
-                Err(_) => self.route.is_several(),
+                Err(_) => self.route.has_several(),
             };
             let next = Instant::now() + backoff.next_wait();
-            let is_over = effort == RetryPolicy::OneRound || next > until;
-            if !is_settling || is_over {
-                return answered;
+            let is_exhausted = policy == RetryPolicy::OneRound || next > until;
+            if !is_settling || is_exhausted {
+                return result;
             }
             tokio::time::sleep_until(next).await;
         }
@@ -180,7 +179,7 @@ impl Transport {
         &self,
         action: &'static str,
         RequestLine { method, path }: RequestLine<'_>,
-        effort: RetryPolicy,
+        policy: RetryPolicy,
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let http = self.http.current()?;
@@ -188,15 +187,18 @@ impl Transport {
         let mut full = None;
         let mut unknown = None;
         let mut failed = None;
-        for stop in self.route.stops() {
-            match self.ask(&http, &stop, action, method, path, build).await {
+        for candidate in self.route.candidates() {
+            match self
+                .send_to(&http, &candidate, action, method, path, build)
+                .await
+            {
                 Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE => {
                     busy = Some(response);
                 }
                 // An upload can go to another pacemaker with free disk space; a change always goes to the leader.
                 Ok(response)
                     if response.status() == StatusCode::INSUFFICIENT_STORAGE
-                        && effort == RetryPolicy::OneRound =>
+                        && policy == RetryPolicy::OneRound =>
                 {
                     full = Some(response);
                 }
@@ -205,7 +207,7 @@ impl Transport {
                     unknown = Some(response);
                 }
                 Ok(response) => {
-                    self.route.keep_to(&stop);
+                    self.route.prefer(&candidate);
                     return Ok(response);
                 }
                 Err(error) => failed = Some(error),
@@ -218,19 +220,19 @@ impl Transport {
         }
     }
 
-    async fn ask(
+    async fn send_to(
         &self,
         http: &reqwest::Client,
-        stop: &Stop,
+        candidate: &Candidate,
         action: &'static str,
         method: &Method,
         path: &str,
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
-        let endpoint = &stop.endpoint;
+        let endpoint = &candidate.endpoint;
         let mut request = http
             .request(method.clone(), format!("{endpoint}{path}"))
-            .header(RELEASE, ProtocolVersion::THIS.0);
+            .header(RELEASE, ProtocolVersion::CURRENT.0);
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
@@ -251,9 +253,9 @@ impl Transport {
         path: &str,
         query: &(impl Serialize + Sync),
     ) -> Result<T, Error> {
-        let effort = RetryPolicy::UntilSettled;
+        let policy = RetryPolicy::UntilSettled;
         let response = self
-            .send(action, Method::GET, path, effort, |request| {
+            .send(action, Method::GET, path, policy, |request| {
                 request.query(query).timeout(ANSWER_TIMEOUT)
             })
             .await?;
@@ -271,11 +273,11 @@ impl Transport {
         query: &(impl Serialize + Sync),
     ) -> Result<Option<T>, Error> {
         loop {
-            let mut moves = self.route.moves();
+            let mut switches = self.route.switches();
             let answer = self.watch_once(action, path, query);
             tokio::select! {
                 answer = answer => return answer,
-                () = moves.moved() => {}
+                () = switches.switched() => {}
             }
         }
     }
@@ -286,9 +288,9 @@ impl Transport {
         path: &str,
         query: &(impl Serialize + Sync),
     ) -> Result<Option<T>, Error> {
-        let effort = RetryPolicy::OneRound;
+        let policy = RetryPolicy::OneRound;
         let response = self
-            .send(action, Method::GET, path, effort, |request| {
+            .send(action, Method::GET, path, policy, |request| {
                 request.query(query).timeout(WATCH_TIMEOUT)
             })
             .await?;
@@ -308,9 +310,9 @@ impl Transport {
         key: Option<&str>,
     ) -> Result<Response, Error> {
         let (action, method) = (endpoint.action, method(endpoint));
-        let effort = RetryPolicy::UntilSettled;
+        let policy = RetryPolicy::UntilSettled;
         let response = self
-            .send(action, method, path, effort, |request| {
+            .send(action, method, path, policy, |request| {
                 let request = request.json(body).timeout(ANSWER_TIMEOUT);
                 match key {
                     Some(key) => request.header(IDEMPOTENCY_KEY, key),
@@ -328,15 +330,15 @@ impl Transport {
         body: &(impl Serialize + Sync),
     ) -> Result<Response, Error> {
         let (action, path) = (endpoint.action, endpoint.path);
-        let effort = RetryPolicy::OneRound;
-        let patience = if self.route.is_several() {
+        let policy = RetryPolicy::OneRound;
+        let timeout = if self.route.has_several() {
             REPORT_TIMEOUT
         } else {
             ANSWER_TIMEOUT
         };
         let response = self
-            .send(action, Method::POST, path, effort, |request| {
-                request.json(body).timeout(patience)
+            .send(action, Method::POST, path, policy, |request| {
+                request.json(body).timeout(timeout)
             })
             .await?;
         accept(action, response).await

@@ -1,7 +1,7 @@
 //! Users.
 
 use common::api::users::REMOVE;
-use common::user::PersonName;
+use common::user::UserName;
 
 use crate::{Client, Error};
 
@@ -10,13 +10,13 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn remove_person(
+    pub async fn remove_user(
         &self,
-        person: &PersonName,
+        user: &UserName,
         keeps_tokens: bool,
         key: &str,
     ) -> Result<(), Error> {
-        let path = REMOVE.path_to(person);
+        let path = REMOVE.path_to(user);
         let path = format!("{path}?keep_tokens={keeps_tokens}");
         let answer = self.transport.change(&REMOVE, &path, &(), Some(key));
         answer.await.map(drop)

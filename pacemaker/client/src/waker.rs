@@ -14,16 +14,16 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::Connections;
 
 /// The maximum wait for a restarting agent whose instance is asleep.
-const RESTART_PATIENCE: Duration = Duration::from_secs(30);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pauses between two attempts meanwhile.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 
 /// The time in which a living agent responds to a plain request.
-const SILENCE: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time in which a living machine refuses a connection.
-const REFUSAL_PATIENCE: Duration = Duration::from_millis(500);
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Wakes instances; clones share their connections.
 #[derive(Clone, Debug)]
@@ -53,15 +53,15 @@ impl Waker {
     ///
     /// Otherwise, the caller should try `address` anyway: an instance stays awake while its agent is dead.
     pub async fn wake(&self, instance: InstanceId, address: SocketAddr, sleep: &Sleep) -> bool {
-        let (deadline, mut retry) = (Instant::now() + RESTART_PATIENCE, RETRY);
+        let (deadline, mut retry) = (Instant::now() + RESTART_TIMEOUT, RETRY);
         loop {
-            match self.ask(instance, sleep).await {
+            match self.send_wake(instance, sleep).await {
                 Ok(is_awake) => return is_awake,
                 Err(error) => {
                     tracing::debug!(%instance, error, "could not ask a heart to wake an instance");
                 }
             }
-            let probe = timeout(REFUSAL_PATIENCE, TcpStream::connect(address)).await;
+            let probe = timeout(REFUSAL_TIMEOUT, TcpStream::connect(address)).await;
             let is_asleep = matches!(probe, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused);
             if !is_asleep || Instant::now() > deadline {
                 return false;
@@ -70,7 +70,7 @@ impl Waker {
         }
     }
 
-    async fn ask(&self, instance: InstanceId, sleep: &Sleep) -> Result<bool, String> {
+    async fn send_wake(&self, instance: InstanceId, sleep: &Sleep) -> Result<bool, String> {
         let client = self
             .connections
             .to(sleep.node)
@@ -87,10 +87,10 @@ impl Waker {
         // A start may take long, but a frozen agent must not delay the requests of a running instance.
         let freeze = async {
             loop {
-                sleep_until(Instant::now() + SILENCE).await;
+                sleep_until(Instant::now() + PING_TIMEOUT).await;
                 client
                     .get(format!("{api}/healthz"))
-                    .timeout(SILENCE)
+                    .timeout(PING_TIMEOUT)
                     .send()
                     .await?;
             }

@@ -37,7 +37,7 @@ use crate::{Console, session, visitor_connection};
 const ANSWER_MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// How long a page waits for figures that it can do without.
-pub(crate) const SOON: Duration = Duration::from_millis(500);
+pub(crate) const OPTIONAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Marks requests that an open page sends to refresh itself. They are answered from the state of this pacemaker, so
 /// that a thousand open pages do not burden the leader.
@@ -55,7 +55,7 @@ pub(crate) struct Visitor {
     token: Option<HeaderValue>,
     is_watching: bool,
     /// True once an answer was not confirmed by a leader.
-    has_seen_old: Arc<AtomicBool>,
+    has_seen_stale: Arc<AtomicBool>,
 }
 
 /// Leaves out the token.
@@ -130,7 +130,7 @@ impl<T: DeserializeOwned> ReadableResponse for Json<T> {
 
 /// A piece of a log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Piece {
+pub(crate) struct LogPart {
     pub(crate) bytes: Bytes,
     /// The offset of the next piece.
     pub(crate) next: u64,
@@ -148,7 +148,7 @@ impl FromRequestParts<Arc<Console>> for Visitor {
     ) -> Result<Self, Infallible> {
         let token = session::token_of(&parts.headers);
         let mut headers = parts.headers.clone();
-        for own in [
+        for name in [
             ACCEPT,
             AUTHORIZATION,
             CONTENT_LENGTH,
@@ -156,7 +156,7 @@ impl FromRequestParts<Arc<Console>> for Visitor {
             COOKIE,
             TRANSFER_ENCODING,
         ] {
-            headers.remove(own);
+            headers.remove(name);
         }
         Ok(Self {
             console: Arc::clone(console),
@@ -164,7 +164,7 @@ impl FromRequestParts<Arc<Console>> for Visitor {
             address: parts.extensions.get().copied(),
             token,
             is_watching: false,
-            has_seen_old: Arc::default(),
+            has_seen_stale: Arc::default(),
         })
     }
 }
@@ -183,7 +183,7 @@ impl Visitor {
 
     /// False if no leader answers, so that the page may show old data.
     pub(crate) fn has_leader(&self) -> bool {
-        !self.has_seen_old.load(Ordering::Relaxed) && (self.console.is_led)()
+        !self.has_seen_stale.load(Ordering::Relaxed) && (self.console.has_leader)()
     }
 
     /// True for requests that refresh an open page.
@@ -210,7 +210,7 @@ impl Visitor {
         A: DeserializeOwned,
     {
         let request = self.request(endpoint, &names, query, Body::empty())?;
-        let (_, body) = self.ask(request).await?;
+        let (_, body) = self.fetch(request).await?;
         read::<Json<A>>(&body)
     }
 
@@ -226,7 +226,7 @@ impl Visitor {
         A: DeserializeOwned,
     {
         let request = self.request(endpoint, &names, &query, Body::empty())?;
-        let (_, body) = self.ask(request).await?;
+        let (_, body) = self.fetch(request).await?;
         if body.is_empty() {
             return Ok(None);
         }
@@ -235,11 +235,14 @@ impl Visitor {
 
     /// Waits only briefly for optional data, which is slow when a node is down. The page appears without it and
     /// receives it while it is open.
-    pub(crate) async fn soon<T>(&self, asked: impl Future<Output = PageResult<T>>) -> Option<T> {
+    pub(crate) async fn best_effort<T>(
+        &self,
+        request: impl Future<Output = PageResult<T>>,
+    ) -> Option<T> {
         if self.is_watching {
-            return asked.await.ok();
+            return request.await.ok();
         }
-        timeout(SOON, asked).await.ok()?.ok()
+        timeout(OPTIONAL_TIMEOUT, request).await.ok()?.ok()
     }
 
     /// Sends a change.
@@ -254,11 +257,11 @@ impl Visitor {
         B: Form<Value: Serialize>,
         A: ReadableResponse,
     {
-        let body = serde_json::to_vec(body).map_err(|error| odd(&error))?;
+        let body = serde_json::to_vec(body).map_err(|error| internal_error(&error))?;
         let mut request = self.request(endpoint, &names, &NoQuery {}, Body::from(body))?;
         let json = HeaderValue::from_static("application/json");
         request.headers_mut().insert(CONTENT_TYPE, json);
-        let (_, body) = self.ask(request).await?;
+        let (_, body) = self.fetch(request).await?;
         read::<A>(&body)
     }
 
@@ -274,7 +277,7 @@ impl Visitor {
         Q: Serialize,
     {
         let request = self.request(endpoint, &names, query, Body::empty())?;
-        self.ask(request).await.map(drop)
+        self.fetch(request).await.map(drop)
     }
 
     /// Sends a body, and returns that of the answer as a stream.
@@ -308,7 +311,7 @@ impl Visitor {
             return Ok(answer.into_body());
         }
         let body = to_bytes(answer.into_body(), ANSWER_MAX_BYTES).await;
-        Err(refusal(&body.map_err(|error| odd(&error))?))
+        Err(refusal(&body.map_err(|error| internal_error(&error))?))
     }
 
     /// The console's address in the browser, such as `https://paasmaker.example.com`.
@@ -325,12 +328,12 @@ impl Visitor {
         endpoint: &Endpoint<P, Q, (), Text>,
         names: P,
         query: &Q,
-    ) -> PageResult<Piece> {
+    ) -> PageResult<LogPart> {
         let mut request = self.request(endpoint, &names, query, Body::empty())?;
         request.headers_mut().insert(LOG_TIMES, TIMES_MAX.into());
-        let (headers, bytes) = self.ask(request).await?;
+        let (headers, bytes) = self.fetch(request).await?;
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        Ok(Piece {
+        Ok(LogPart {
             next: header(LOG_OFFSET)
                 .and_then(|offset| offset.parse().ok())
                 .unwrap_or(0),
@@ -347,13 +350,13 @@ impl Visitor {
         query: &Q,
         body: Body,
     ) -> PageResult<Request> {
-        let query = serde_urlencoded::to_string(query).map_err(|error| odd(&error))?;
+        let query = serde_urlencoded::to_string(query).map_err(|error| internal_error(&error))?;
         let path = endpoint.path_to(names);
         let mut request = Request::builder()
             .method(endpoint.method.as_str())
             .uri(format!("{path}?{query}"))
             .body(body)
-            .map_err(|error| odd(&error))?;
+            .map_err(|error| internal_error(&error))?;
         request.headers_mut().clone_from(&self.headers);
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
@@ -376,7 +379,7 @@ impl Visitor {
         }
     }
 
-    async fn ask(&self, request: Request) -> PageResult<(HeaderMap, Bytes)> {
+    async fn fetch(&self, request: Request) -> PageResult<(HeaderMap, Bytes)> {
         let answer = self.send(request).await;
         self.read_all(answer).await
     }
@@ -385,10 +388,10 @@ impl Visitor {
         let (parts, body) = answer.into_parts();
         let body = to_bytes(body, ANSWER_MAX_BYTES)
             .await
-            .map_err(|error| odd(&error))?;
+            .map_err(|error| internal_error(&error))?;
         if parts.status.is_success() {
             if parts.headers.contains_key(STALE) {
-                self.has_seen_old.store(true, Ordering::Relaxed);
+                self.has_seen_stale.store(true, Ordering::Relaxed);
             }
             return Ok((parts.headers, body));
         }
@@ -398,15 +401,15 @@ impl Visitor {
 
 /// The error in an answer without a success status.
 fn refusal(body: &[u8]) -> Refusal {
-    serde_json::from_slice(body).map_or_else(|error| odd(&error), Refusal)
+    serde_json::from_slice(body).map_or_else(|error| internal_error(&error), Refusal)
 }
 
 fn read<A: ReadableResponse>(body: &[u8]) -> PageResult<A::Value> {
-    A::read(body).map_err(|error| odd(&error))
+    A::read(body).map_err(|error| internal_error(&error))
 }
 
 /// An error that only a bug can cause.
-fn odd(error: &dyn std::error::Error) -> Refusal {
+fn internal_error(error: &dyn std::error::Error) -> Refusal {
     tracing::error!(%error, "could not query the API for a page of the console");
     Refusal::new(
         StatusCode::INTERNAL_SERVER_ERROR,

@@ -18,18 +18,18 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::api_calls::{Piece, Visitor};
+use crate::api_calls::{LogPart, Visitor};
 use crate::instance_lines::{self, InstanceLines, Source};
 use crate::output::Lines;
 use crate::page::live;
 use crate::tails::{Log, Reader};
 
 /// How often to look for new instances, and check that the visitor may still see them.
-const LOOK_INTERVAL: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The pauses between two attempts to read a log that does not exist.
-const READ_BACKOFF: Backoff = Backoff::new(LOOK_INTERVAL, Duration::from_secs(60));
+const READ_BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(60));
 /// Events that wait for a slow reader, and pieces that wait to become events.
-const WAITING: usize = 16;
+const QUEUE_SIZE: usize = 16;
 
 /// Where an open page continues.
 #[derive(Debug, Default, Deserialize)]
@@ -41,7 +41,7 @@ pub(crate) struct Resume {
 
 impl Resume {
     /// The position of the last event if the browser reconnects, otherwise that of the page.
-    pub(crate) fn or_last<'a>(&'a self, headers: &'a HeaderMap) -> &'a str {
+    pub(crate) fn position<'a>(&'a self, headers: &'a HeaderMap) -> &'a str {
         let last = headers.get("last-event-id");
         last.and_then(|last| last.to_str().ok())
             .unwrap_or(&self.from)
@@ -74,21 +74,21 @@ pub(crate) struct Filter {
     pub(crate) request: String,
 }
 
-/// The instances whose logs to show. With `is_every`, all whose logs are kept; otherwise those of the current version
+/// The instances whose logs to show. With `include_all`, all whose logs are kept; otherwise those of the current version
 /// and of one that is being deployed, and the last ones that ended without a successor.
-pub(crate) fn sources(view: &ApplicationView, is_every: bool) -> Vec<Source> {
+pub(crate) fn sources(view: &ApplicationView, include_all: bool) -> Vec<Source> {
     /// The number of failures of a type after which a deployment is given up.
-    const GONE_SHOWN: usize = 3;
-    let gone = match is_every {
+    const FAILURES_SHOWN: usize = 3;
+    let gone = match include_all {
         true => view.gone.iter().collect(),
-        false => view.last_gone(GONE_SHOWN),
+        false => view.last_gone(FAILURES_SHOWN),
     };
     let gone = gone.into_iter().map(|gone| Source {
         instance: gone.id,
         instance_type: gone.instance_type.clone(),
     });
     let versions = view.versions.iter();
-    let versions = versions.filter(|version| is_every || view.is_shown(version));
+    let versions = versions.filter(|version| include_all || view.is_shown(version));
     let live = versions.flat_map(|version| &version.instance_types);
     let live = live.flat_map(|one| {
         one.instances.iter().map(|instance| Source {
@@ -140,7 +140,7 @@ impl Positions {
 
 /// Streams the output of a job from an offset.
 pub(crate) fn job(visitor: Visitor, id: JobId, offset: u64) -> Response {
-    let (sender, receiver) = mpsc::channel(WAITING);
+    let (sender, receiver) = mpsc::channel(QUEUE_SIZE);
     let visitor = visitor.watching();
     tokio::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
@@ -156,13 +156,13 @@ pub(crate) fn job(visitor: Visitor, id: JobId, offset: u64) -> Response {
 async fn follow_job(visitor: Visitor, id: JobId, offset: u64, sender: &mpsc::Sender<Event>) {
     let mut reader = Reader::new(visitor.clone(), Log::Job(id), offset);
     let mut lines = Lines::default();
-    let mut next = Instant::now() + LOOK_INTERVAL;
+    let mut next = Instant::now() + POLL_INTERVAL;
     loop {
         let read = tokio::select! {
             read = reader.next() => read,
             // The log may be read with the rights of another visitor, so check those of this one.
             () = sleep_until(next) => {
-                next = Instant::now() + LOOK_INTERVAL;
+                next = Instant::now() + POLL_INTERVAL;
                 let seen = visitor.watch(&jobs::VIEW, id, WatchQuery::at_once()).await;
                 match seen {
                     Err(refusal) if refusal.is_final() => {
@@ -173,19 +173,19 @@ async fn follow_job(visitor: Visitor, id: JobId, offset: u64, sender: &mpsc::Sen
                 }
             }
         };
-        let Ok(piece) = read else {
-            sleep_until(Instant::now() + LOOK_INTERVAL).await;
+        let Ok(chunk) = read else {
+            sleep_until(Instant::now() + POLL_INTERVAL).await;
             continue;
         };
-        let mut shown = lines.push(&piece.bytes);
-        if piece.is_end {
-            shown.extend(lines.finish());
+        let mut rendered = lines.push(&chunk.bytes);
+        if chunk.is_end {
+            rendered.extend(lines.finish());
         }
-        let until = piece.next.saturating_sub(lines.waiting());
-        if !send(sender, &shown, &until.to_string()).await {
+        let until = chunk.next.saturating_sub(lines.waiting());
+        if !send(sender, &rendered, &until.to_string()).await {
             return;
         }
-        if piece.is_end {
+        if chunk.is_end {
             break;
         }
     }
@@ -202,18 +202,18 @@ pub(crate) fn application(
     filter: Filter,
     positions: Positions,
 ) -> Response {
-    let (sender, receiver) = mpsc::channel(WAITING);
+    let (sender, receiver) = mpsc::channel(QUEUE_SIZE);
     let visitor = visitor.watching();
     tokio::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
-        let following = LogFollower {
+        let follower = LogFollower {
             visitor,
             filter,
             positions,
             lines: BTreeMap::new(),
         };
         tokio::select! {
-            () = following.run(id, &sender) => {}
+            () = follower.run(id, &sender) => {}
             () = sender.closed() => {}
             () = shutdown.cancelled() => {}
         }
@@ -230,11 +230,11 @@ struct LogFollower {
 
 impl LogFollower {
     async fn run(mut self, id: ApplicationId, sender: &mpsc::Sender<Event>) {
-        let (pieces, mut read) = mpsc::channel(WAITING);
+        let (chunks, mut read) = mpsc::channel(QUEUE_SIZE);
         let mut readers = JoinSet::new();
         loop {
             match self.visitor.get(&VIEW, id, &NoQuery {}).await {
-                Ok(view) => self.begin(&view, &pieces, &mut readers),
+                Ok(view) => self.begin(&view, &chunks, &mut readers),
                 Err(refusal) if refusal.is_final() => {
                     let reload = Event::default().event("reload").data("now");
                     sender.send(reload).await.unwrap_or_default();
@@ -243,11 +243,11 @@ impl LogFollower {
                 // Instances keep running without a leader, so keep streaming.
                 Err(_) => {}
             }
-            let next = Instant::now() + LOOK_INTERVAL;
+            let next = Instant::now() + POLL_INTERVAL;
             loop {
                 tokio::select! {
-                    Some((instance, piece)) = read.recv() => {
-                        if !self.show(instance, &piece, sender).await {
+                    Some((instance, chunk)) = read.recv() => {
+                        if !self.show(instance, &chunk, sender).await {
                             return;
                         }
                     }
@@ -262,7 +262,7 @@ impl LogFollower {
     fn begin(
         &mut self,
         view: &ApplicationView,
-        pieces: &mpsc::Sender<(InstanceId, Piece)>,
+        chunks: &mpsc::Sender<(InstanceId, LogPart)>,
         readers: &mut JoinSet<()>,
     ) {
         for source in self.filter.sources(view) {
@@ -274,7 +274,7 @@ impl LogFollower {
             self.lines.insert(instance, lines);
             let offset = *self.positions.0.entry(instance).or_default();
             let reader = Reader::new(self.visitor.clone(), Log::Instance(instance), offset);
-            readers.spawn(read_on(reader, instance, pieces.clone()));
+            readers.spawn(keep_reading(reader, instance, chunks.clone()));
         }
     }
 
@@ -282,32 +282,32 @@ impl LogFollower {
     async fn show(
         &mut self,
         instance: InstanceId,
-        piece: &Piece,
+        chunk: &LogPart,
         sender: &mpsc::Sender<Event>,
     ) -> bool {
         let Some(lines) = self.lines.get_mut(&instance) else {
             return true;
         };
-        let (lines, until) = lines.push(piece);
-        let shown: Vec<_> = lines.iter().map(instance_lines::show).collect();
+        let (lines, until) = lines.push(chunk);
+        let rendered: Vec<_> = lines.iter().map(instance_lines::show).collect();
         self.positions.0.insert(instance, until);
-        send(sender, &shown, &self.positions.write()).await
+        send(sender, &rendered, &self.positions.write()).await
     }
 }
 
 /// Reads one log until it ends or the browser disconnects.
-async fn read_on(
+async fn keep_reading(
     mut reader: Reader,
     instance: InstanceId,
-    pieces: mpsc::Sender<(InstanceId, Piece)>,
+    chunks: mpsc::Sender<(InstanceId, LogPart)>,
 ) {
     let mut backoff = READ_BACKOFF;
-    while !pieces.is_closed() {
+    while !chunks.is_closed() {
         match reader.next().await {
-            Ok(piece) => {
+            Ok(chunk) => {
                 backoff.reset();
-                let is_end = piece.is_end;
-                if pieces.send((instance, piece)).await.is_err() || is_end {
+                let is_end = chunk.is_end;
+                if chunks.send((instance, chunk)).await.is_err() || is_end {
                     return;
                 }
             }

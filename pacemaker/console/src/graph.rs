@@ -16,8 +16,8 @@ pub(crate) const fn is_measured(point: &Point) -> bool {
 }
 
 /// True if the requests of a step are known. While a node is silent, zero may mean that its router had them all.
-pub(crate) const fn has_request_count(point: &Point, silent: &[NodeId]) -> bool {
-    point.requests > 0 || (is_measured(point) && silent.is_empty())
+pub(crate) const fn has_request_count(point: &Point, silent_nodes: &[NodeId]) -> bool {
+    point.requests > 0 || (is_measured(point) && silent_nodes.is_empty())
 }
 
 /// A line of a graph.
@@ -32,7 +32,7 @@ pub(crate) struct Line {
 }
 
 /// A graph with its title, latest values and peak.
-pub(crate) fn graph(title: &str, lines: &[Line], say: impl Fn(u64) -> String) -> Markup {
+pub(crate) fn graph(title: &str, lines: &[Line], format_value: impl Fn(u64) -> String) -> Markup {
     let values = || lines.iter().flat_map(|line| line.values.iter().flatten());
     let highest = values().copied().max();
     let has_gaps = lines.iter().any(|line| line.values.contains(&None));
@@ -44,13 +44,13 @@ pub(crate) fn graph(title: &str, lines: &[Line], say: impl Fn(u64) -> String) ->
                     @let newest = line.values.iter().rev().take(RECENT_STEPS).find_map(|value| *value);
                     span .(line.class) {
                         @if !line.name.is_empty() { (line.name) " " }
-                        b { @match newest { Some(value) => (say(value)), None => "–" } }
+                        b { @match newest { Some(value) => (format_value(value)), None => "–" } }
                     }
                 }
             }
             (drawing(lines, highest.unwrap_or(0)))
             small {
-                @if let Some(highest) = highest { span { "peak " (say(highest)) } }
+                @if let Some(highest) = highest { span { "peak " (format_value(highest)) } }
                 @if has_gaps || highest.is_none() { span .gap { "no figures" } }
             }
         }
@@ -58,14 +58,14 @@ pub(crate) fn graph(title: &str, lines: &[Line], say: impl Fn(u64) -> String) ->
 }
 
 /// A graph without labels, for a table row.
-pub(crate) fn spark(values: Vec<Option<u64>>, what: &str) -> Markup {
+pub(crate) fn sparkline(values: Vec<Option<u64>>, label: &str) -> Markup {
     let highest = values.iter().flatten().copied().max().unwrap_or(0);
     let lines = [Line {
         name: "",
         class: "first",
         values,
     }];
-    html! { span .spark title=(what) { (drawing(&lines, highest)) } }
+    html! { span .sparkline title=(label) { (drawing(&lines, highest)) } }
 }
 
 fn drawing(lines: &[Line], highest: u64) -> Markup {
@@ -114,8 +114,8 @@ fn path(values: &[Option<u64>], highest: u64) -> String {
         };
         let x = index * WIDTH / last;
         // Leave room for the width of the line at the top and bottom.
-        let up = u128::from(*value) * u128::from(HEIGHT - 4) / u128::from(highest.max(1));
-        let y = HEIGHT - 2 - u64::try_from(up).unwrap_or(0);
+        let height = u128::from(*value) * u128::from(HEIGHT - 4) / u128::from(highest.max(1));
+        let y = HEIGHT - 2 - u64::try_from(height).unwrap_or(0);
         // Draw a dot, so that a single value between two gaps is visible.
         path += &match is_drawn {
             true => format!("L{x} {y}"),

@@ -15,7 +15,7 @@ use http::header::{
 use http::{Method, StatusCode};
 
 use crate::api_calls::Refusal;
-use crate::visitor_connection::{FORWARDED_PROTO, is_local};
+use crate::visitor_connection::FORWARDED_PROTO;
 use crate::{Console, visitor_connection};
 
 const FETCH_SITE: &str = "sec-fetch-site";
@@ -24,7 +24,7 @@ const FETCH_SITE: &str = "sec-fetch-site";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// Rejects forms from other sites, and adds the security headers.
-pub(crate) async fn pass(
+pub(crate) async fn check_request(
     State(console): State<Arc<Console>>,
     mut request: Request,
     next: Next,
@@ -50,8 +50,8 @@ pub(crate) async fn pass(
         )
         .into_response();
     }
-    let is_reading = matches!(*request.method(), Method::GET | Method::HEAD);
-    let response = if is_reading || is_from_here(request.headers()) {
+    let is_read_only = matches!(*request.method(), Method::GET | Method::HEAD);
+    let response = if is_read_only || is_same_origin(request.headers()) {
         next.run(request).await
     } else {
         Refusal::new(
@@ -61,11 +61,11 @@ pub(crate) async fn pass(
         )
         .into_response()
     };
-    protect(response)
+    add_headers(response)
 }
 
 /// Adds the security headers.
-pub(crate) fn protect(mut response: Response) -> Response {
+pub(crate) fn add_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     for (name, value) in [
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -84,7 +84,7 @@ pub(crate) fn protect(mut response: Response) -> Response {
 }
 
 /// True if the browser says that the request comes from a page of this hostname.
-fn is_from_here(headers: &HeaderMap) -> bool {
+fn is_same_origin(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get(FETCH_SITE) {
         return site == "same-origin";
     }
@@ -102,6 +102,7 @@ pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::visitor_connection::is_local;
 
     fn headers(lines: &[(&'static str, &'static str)]) -> HeaderMap {
         let line = |(name, value): &(&'static str, &'static str)| {
@@ -127,7 +128,7 @@ mod tests {
             (("origin", "null"), false),
             (("accept", "*/*"), false),
         ] {
-            assert_eq!(is_from_here(&headers(&[host, line])), counts, "{line:?}");
+            assert_eq!(is_same_origin(&headers(&[host, line])), counts, "{line:?}");
         }
     }
 

@@ -5,7 +5,7 @@ use common::id::{InstanceId, InstanceTypeName};
 use common::log_lines::LineSplitter;
 use maud::{Markup, html};
 
-use crate::api_calls::Piece;
+use crate::api_calls::LogPart;
 use crate::output::readable;
 
 /// An instance whose log is shown.
@@ -40,9 +40,9 @@ impl InstanceLines {
     }
 
     /// Adds a piece. Returns the wanted lines that are complete, and the offset after them.
-    pub(crate) fn push(&mut self, piece: &Piece) -> (Vec<LogLine>, u64) {
-        let mut lines = self.splitter.push(&piece.bytes, piece.next, &piece.times);
-        if piece.is_end {
+    pub(crate) fn push(&mut self, chunk: &LogPart) -> (Vec<LogLine>, u64) {
+        let mut lines = self.splitter.push(&chunk.bytes, chunk.next, &chunk.times);
+        if chunk.is_end {
             lines.extend(self.splitter.take_partial());
         }
         let lines = lines.into_iter().map(|line| LogLine {
@@ -59,15 +59,15 @@ impl InstanceLines {
         });
         (
             lines.collect(),
-            piece.next.saturating_sub(self.splitter.waiting() as u64),
+            chunk.next.saturating_sub(self.splitter.waiting() as u64),
         )
     }
 }
 
 /// A line of the page. The script converts its time to the browser's time zone.
 pub(crate) fn show(line: &LogLine) -> Markup {
-    let place = line.instance.zip(line.offset);
-    let id = place.map(|(instance, offset)| format!("line-{instance}-{offset}"));
+    let position = line.instance.zip(line.offset);
+    let id = position.map(|(instance, offset)| format!("line-{instance}-{offset}"));
     let link = match &line.request {
         Some(request) => {
             serde_urlencoded::to_string([("request", &request.request_id)]).unwrap_or_default()
@@ -95,21 +95,21 @@ mod tests {
             instance: InstanceId(7),
             instance_type: "web".parse().unwrap(),
         };
-        let piece = Piece {
+        let chunk = LogPart {
             bytes: "fine\nan <b>ERROR\nrest".into(),
             next: 21,
             is_end: false,
             times: LogTimes(vec![(0, Timestamp(1500))]),
         };
 
-        let (lines, next) = InstanceLines::new(source, "Error").push(&piece);
+        let (lines, next) = InstanceLines::new(source, "Error").push(&chunk);
 
         assert_eq!((lines.len(), next), (1, 17));
-        let shown = show(&lines[0]).into_string();
+        let html = show(&lines[0]).into_string();
         assert!(
-            shown.contains("?at=1970-01-01T00:00:01.5Z#line-7-5"),
-            "{shown}"
+            html.contains("?at=1970-01-01T00:00:01.5Z#line-7-5"),
+            "{html}"
         );
-        assert!(shown.contains("web.7</span>an &lt;b&gt;ERROR\n"), "{shown}");
+        assert!(html.contains("web.7</span>an &lt;b&gt;ERROR\n"), "{html}");
     }
 }

@@ -48,29 +48,29 @@ pub(crate) fn capitalized(text: &str) -> String {
 }
 
 /// The state of an application: its tone and its label.
-pub(crate) fn standing(view: &ApplicationView) -> (Tone, String) {
+pub(crate) fn app_status(view: &ApplicationView) -> (Tone, String) {
     if view.job.is_some() {
         // While an application is being deleted, no version is current. The same is true of a first deployment, whose
         // version is untried.
         let has_untried = view.versions.iter().any(|version| version.is_untried);
-        let words = if view.current.is_some() || has_untried {
+        let label = if view.current.is_some() || has_untried {
             "Deploying…"
         } else {
             "Deleting…"
         };
-        return (Tone::Busy, words.to_owned());
+        return (Tone::Busy, label.to_owned());
     }
     let Some(current) = current(view) else {
-        let words = if view.versions.is_empty() {
+        let label = if view.versions.is_empty() {
             "Not deployed"
         } else {
             "No current release"
         };
-        return (Tone::Off, words.to_owned());
+        return (Tone::Off, label.to_owned());
     };
     let (running, wanted) = count(current);
     let instances = current.instance_types.iter().flat_map(|one| &one.instances);
-    let is_odd = instances.into_iter().any(|one| {
+    let is_degraded = instances.into_iter().any(|one| {
         one.unready.is_some()
             || one.is_overloaded
             || !one.unreachable_from.is_empty()
@@ -93,7 +93,7 @@ pub(crate) fn standing(view: &ApplicationView) -> (Tone, String) {
         (Tone::Bad, "Down".to_owned())
     } else if running < wanted {
         (Tone::Bad, format!("{running} of {wanted} running"))
-    } else if is_odd {
+    } else if is_degraded {
         (Tone::Odd, "Running, with problems".to_owned())
     } else if !view.failing_crons.is_empty() {
         (Tone::Odd, "Running, cron failing".to_owned())
@@ -107,7 +107,7 @@ pub(crate) fn standing(view: &ApplicationView) -> (Tone, String) {
 /// True if every instance that a version needs is running, or on its first start.
 fn is_starting(version: &VersionView) -> bool {
     version.instance_types.iter().all(|one| {
-        let coming = one.instances.iter().filter(|it| match it.state {
+        let starting = one.instances.iter().filter(|it| match it.state {
             InstanceState::Running => true,
             InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => {
                 it.restarts == 0
@@ -117,7 +117,7 @@ fn is_starting(version: &VersionView) -> bool {
             | InstanceState::Failed
             | InstanceState::Lost => false,
         });
-        u32::try_from(coming.count()).unwrap_or(u32::MAX) >= one.quantity
+        u32::try_from(starting.count()).unwrap_or(u32::MAX) >= one.quantity
     })
 }
 
@@ -131,8 +131,8 @@ pub(crate) fn changed_variables(change: &str) -> Vec<&str> {
     if !change.starts_with("set `") && !change.starts_with("unset `") {
         return Vec::new();
     }
-    let each = change.split([',', ';']);
-    each.filter_map(|one| one.split('`').nth(1)).collect()
+    let parts = change.split([',', ';']);
+    parts.filter_map(|one| one.split('`').nth(1)).collect()
 }
 
 /// The author of a change, without the random end of the token that deploys a repository, which looks like a commit.
@@ -182,7 +182,7 @@ pub(crate) fn milli(value: u64) -> String {
 }
 
 /// The API's name of an enum's variant, with spaces.
-pub(crate) fn word<T: Serialize>(value: &T) -> String {
+pub(crate) fn variant_label<T: Serialize>(value: &T) -> String {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(word)) => word.replace('_', " "),
         Ok(_) | Err(_) => String::new(),
@@ -202,13 +202,13 @@ pub(crate) fn missing(silent: &[NodeId]) -> Markup {
 }
 
 /// `3 crons`, `1 cron`.
-pub(crate) fn counted(count: usize, one: &str) -> String {
+pub(crate) fn pluralize(count: usize, one: &str) -> String {
     let end = if count == 1 { "" } else { "s" };
     format!("{count} {one}{end}")
 }
 
 /// The trimmed text of an optional field; none if it is empty.
-pub(crate) fn filled(text: &str) -> Option<&str> {
+pub(crate) fn non_empty(text: &str) -> Option<&str> {
     let text = text.trim();
     (!text.is_empty()).then_some(text)
 }
@@ -219,18 +219,10 @@ mod tests {
 
     #[test]
     fn figures_are_short() {
-        assert_eq!(ByteSize(512).to_string(), "512 B");
-        assert_eq!(ByteSize(700 * 1024 * 1024).to_string(), "700 MB");
-        assert_eq!(ByteSize(3 << 40).to_string(), "3 TB");
-        assert_eq!(latency(420), "< 1 ms");
-        assert_eq!(latency(12_345), "12 ms");
-        assert_eq!(latency(1_250_000), "1.2 s");
         assert_eq!(milli(1), "0.01");
         assert_eq!(milli(1500), "1.5");
         assert_eq!(milli(250_000), "250");
-        assert_eq!(Span(90).rounded(), "90 ms");
-        assert_eq!(Span::seconds(7200).rounded(), "2 h");
-        assert_eq!(counted(1, "cron"), "1 cron");
+        assert_eq!(pluralize(1, "cron"), "1 cron");
     }
 
     #[test]

@@ -50,7 +50,7 @@ pub struct Console {
     /// Notifies of each change to the state.
     pub changes: watch::Receiver<Generation>,
     /// True if this pacemaker knows of a leader.
-    pub is_led: Box<dyn Fn() -> bool + Send + Sync>,
+    pub has_leader: Box<dyn Fn() -> bool + Send + Sync>,
     /// The manual.
     pub manual: Manual,
     /// The cached problems of the cluster.
@@ -81,7 +81,10 @@ pub fn routes(console: Console) -> Router {
     let console = Arc::new(console);
     pages::routes()
         .merge(assets::routes())
-        .layer(from_fn_with_state(Arc::clone(&console), guard::pass))
+        .layer(from_fn_with_state(
+            Arc::clone(&console),
+            guard::check_request,
+        ))
         .layer(CompressionLayer::new())
         .with_state(console)
 }
@@ -89,5 +92,5 @@ pub fn routes(console: Console) -> Router {
 /// The page for an address that does not exist.
 #[must_use]
 pub fn not_found() -> Response {
-    guard::protect(api_calls::Refusal::no_such_page().into_response())
+    guard::add_headers(api_calls::Refusal::no_such_page().into_response())
 }

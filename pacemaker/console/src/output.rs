@@ -38,9 +38,9 @@ fn show(line: &RawLine) -> Markup {
 pub(crate) fn readable(line: &str) -> String {
     let plain = strip_str(line).to_string();
     let last = plain.trim_end_matches(['\r', '\n']).rsplit('\r').next();
-    let shown = last.unwrap_or_default().chars();
+    let visible = last.unwrap_or_default().chars();
     let is_shown = |letter: &char| *letter == '\t' || !letter.is_control();
-    shown.filter(is_shown).collect()
+    visible.filter(is_shown).collect()
 }
 
 /// The last lines of the output of a failed program; empty if it wrote nothing.
@@ -82,14 +82,14 @@ mod tests {
         let mut lines = Lines::default();
 
         assert!(lines.push(b"<script>alert(1)").is_empty());
-        let shown = text(&lines.push(b"</script>\n\x1b[31mred\x1b[0m\n10%\r100%\r\nrest"));
+        let visible = text(&lines.push(b"</script>\n\x1b[31mred\x1b[0m\n10%\r100%\r\nrest"));
 
         assert!(
-            shown.contains("&lt;script&gt;alert(1)&lt;/script&gt;"),
-            "{shown}"
+            visible.contains("&lt;script&gt;alert(1)&lt;/script&gt;"),
+            "{visible}"
         );
-        assert!(shown.contains("<div>red\n"), "{shown}");
-        assert!(shown.contains("<div>100%\n"), "{shown}");
+        assert!(visible.contains("<div>red\n"), "{visible}");
+        assert!(visible.contains("<div>100%\n"), "{visible}");
         assert!(text(&lines.finish()).contains("rest"));
     }
 }

@@ -26,7 +26,7 @@ use crate::{Console, assets, session, visitor_connection};
 #[derive(Debug)]
 pub(crate) struct Page {
     title: String,
-    place: Section,
+    section: Section,
     /// The page and section of the manual that explain it.
     manual: &'static str,
     pub(crate) parts: Vec<Part>,
@@ -46,7 +46,7 @@ pub(crate) enum Section {
     Applications,
     Machines,
     Storage,
-    People,
+    Users,
     Changes,
     Manual,
     /// None, because the visitor is not signed in, or the page was not found.
@@ -55,10 +55,10 @@ pub(crate) enum Section {
 
 impl Section {
     /// True if the visitor would see something there.
-    fn is_for(self, who: &Rights) -> bool {
+    fn is_visible_to(self, rights: &Rights) -> bool {
         match self {
-            Self::Machines => who.everywhere(UserRole::Viewer),
-            Self::People => who.everywhere(UserRole::Admin),
+            Self::Machines => rights.everywhere(UserRole::Viewer),
+            Self::Users => rights.everywhere(UserRole::Admin),
             Self::Applications | Self::Storage | Self::Changes | Self::Manual | Self::Outside => {
                 true
             }
@@ -71,37 +71,37 @@ impl Section {
             Self::Applications | Self::Manual | Self::Outside => "start/console.md",
             Self::Machines => "operations/nodes.md#taking-a-machine-out",
             Self::Storage => "data/backups.md",
-            Self::People => "operations/users.md",
+            Self::Users => "operations/users.md",
             Self::Changes => "operations/users.md#audit-log",
         }
     }
 }
 
-const PLACES: [(Section, &str, &str); 5] = [
+const SECTIONS: [(Section, &str, &str); 5] = [
     (Section::Applications, "/", "Applications"),
     (Section::Machines, "/machines", "Nodes"),
     (Section::Storage, "/storage", "Storage"),
-    (Section::People, "/people", "Users"),
+    (Section::Users, "/people", "Users"),
     (Section::Changes, "/changes", "Audit log"),
 ];
 
 impl Page {
-    pub(crate) fn new(place: Section, title: impl Into<String>) -> Self {
+    pub(crate) fn new(section: Section, title: impl Into<String>) -> Self {
         Self {
             title: title.into(),
-            place,
-            manual: place.manual(),
+            section,
+            manual: section.manual(),
             parts: Vec::new(),
         }
     }
 
     /// Sets where the link to the manual leads: a file of `docs/`, with or without a section.
-    pub(crate) fn explained_in(self, manual: &'static str) -> Self {
+    pub(crate) fn with_manual(self, manual: &'static str) -> Self {
         Self { manual, ..self }
     }
 
     /// Adds a part that does not change while the page is open.
-    pub(crate) fn still(mut self, markup: Markup) -> Self {
+    pub(crate) fn fixed(mut self, markup: Markup) -> Self {
         self.parts.push(Part { name: None, markup });
         self
     }
@@ -118,10 +118,10 @@ impl Page {
     }
 
     /// Adds a notice at the top while the cluster has no leader.
-    pub(crate) fn of_a_cluster(mut self, is_led: bool) -> Self {
+    pub(crate) fn leader_notice(mut self, has_leader: bool) -> Self {
         let name = self.is_live().then_some("leader");
         let markup = html! {
-            @if !is_led {
+            @if !has_leader {
                 p .note { "The cluster has no leader right now. This is the last known state. Applications keep running, but nothing can be changed." }
             }
         };
@@ -137,7 +137,7 @@ impl Page {
         self
     }
 
-    fn render(&self, who: Option<&Rights>) -> Markup {
+    fn render(&self, rights: Option<&Rights>) -> Markup {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -154,17 +154,17 @@ impl Page {
                     a .skip href="#main" { "Skip to content" }
                     header .bar {
                         a .brand href="/" { img src=(assets::ICON.url()) alt="" width="24" height="24"; "Paasmaker" }
-                        @if let Some(who) = who {
+                        @if let Some(rights) = rights {
                             nav aria-label="Main" {
-                                @for (place, path, name) in PLACES.into_iter().filter(|(place, ..)| place.is_for(who)) {
-                                    a href=(path) aria-current=[(place == self.place).then_some("page")] { (name) }
+                                @for (section, path, name) in SECTIONS.into_iter().filter(|(section, ..)| section.is_visible_to(rights)) {
+                                    a href=(path) aria-current=[(section == self.section).then_some("page")] { (name) }
                                 }
                             }
                         }
                         div .who {
                             a .help href={ "/manual/docs/" (self.manual) } { "Manual" }
-                            @if let Some(who) = who {
-                                a href="/account" title="My account" { (who.name()) }
+                            @if let Some(rights) = rights {
+                                a href="/account" title="My account" { (rights.name()) }
                                 form method="post" action="/sign-out" { button .quiet { "Sign out" } }
                             }
                         }
@@ -230,17 +230,17 @@ async fn answer_page(
     headers: HeaderMap,
     build: PageBuilder,
 ) -> Response {
-    if live::is_asked(&headers) {
-        return live::answer(visitor, build);
+    if live::is_requested(&headers) {
+        return live::respond(visitor, build);
     }
-    let (who, page) = tokio::join!(visitor.rights(), build(visitor.clone()));
-    let who = who.ok();
+    let (rights, page) = tokio::join!(visitor.rights(), build(visitor.clone()));
+    let rights = rights.ok();
     match page {
         Ok(page) => {
-            let page = page.of_a_cluster(visitor.has_leader());
-            Html(page.render(who.as_ref()).into_string()).into_response()
+            let page = page.leader_notice(visitor.has_leader());
+            Html(page.render(rights.as_ref()).into_string()).into_response()
         }
-        Err(refusal) => refuse(&refusal, who.as_ref(), &path_of(&uri), None),
+        Err(refusal) => refuse(&refusal, rights.as_ref(), &path_of(&uri), None),
     }
 }
 
@@ -283,12 +283,12 @@ pub(crate) enum FormResponse {
 }
 
 /// Redirects to a path.
-pub(crate) fn go(path: impl Into<String>) -> PageResult<FormResponse> {
+pub(crate) fn redirect(path: impl Into<String>) -> PageResult<FormResponse> {
     Ok(FormResponse::Go(path.into()))
 }
 
 /// Adds a confirmation to a form. The script asks for it in a dialog; without the script, a page does.
-pub(crate) fn ask(question: &str) -> Markup {
+pub(crate) fn confirmation(question: &str) -> Markup {
     html! { input type="hidden" name=(QUESTION) value=(question); }
 }
 
@@ -297,17 +297,17 @@ const QUESTION: &str = "ask";
 
 /// The page that asks for confirmation, if the form requires it. Confirming sends the same fields without the
 /// question.
-fn question_of(fields: &[u8], path: &str, back: &str) -> Option<Page> {
+fn confirmation_page(fields: &[u8], path: &str, back_url: &str) -> Option<Page> {
     let fields: Vec<(String, String)> = serde_urlencoded::from_bytes(fields).ok()?;
-    let (asked, rest): (Vec<_>, Vec<_>) =
+    let (questions, rest): (Vec<_>, Vec<_>) =
         fields.into_iter().partition(|(name, _)| name == QUESTION);
-    let (_, question) = asked.into_iter().next()?;
-    let page = Page::new(Section::Outside, "Are you sure?").still(html! {
+    let (_, question) = questions.into_iter().next()?;
+    let page = Page::new(Section::Outside, "Are you sure?").fixed(html! {
         h1 { "Are you sure?" }
         p { (question) }
         form .actions method="post" action=(path) {
             @for (name, value) in &rest { input type="hidden" name=(name) value=(value); }
-            a .button href=(back) { "Cancel" }
+            a .button href=(back_url) { "Cancel" }
             button .main { "Continue" }
         }
     });
@@ -315,7 +315,7 @@ fn question_of(fields: &[u8], path: &str, back: &str) -> Option<Page> {
 }
 
 /// Processes a form, and redirects or shows the result.
-pub(crate) fn form<P, B, D, F>(act: D) -> MethodRouter<Arc<Console>>
+pub(crate) fn form<P, B, D, F>(handler: D) -> MethodRouter<Arc<Console>>
 where
     P: DeserializeOwned + Send + 'static,
     B: DeserializeOwned + Send + 'static,
@@ -324,49 +324,49 @@ where
 {
     serve_form::<P>(Arc::new(move |visitor, names, fields| {
         match read_fields(&fields) {
-            Ok(body) => Box::pin(act(visitor, names, body)),
+            Ok(body) => Box::pin(handler(visitor, names, body)),
             Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
         }
     }))
 }
 
 fn serve_form<P: DeserializeOwned + Send + 'static>(
-    act: Erased<P, Bytes, FormResponse>,
+    handler: Erased<P, Bytes, FormResponse>,
 ) -> MethodRouter<Arc<Console>> {
     post(
         move |visitor: Visitor,
               headers: HeaderMap,
-              asked: PageParameters<P, NoQuery>,
+              params: PageParameters<P, NoQuery>,
               request: Request| async move {
-            let back = back_of(&headers);
+            let back_url = referer_path(&headers);
             let path = request.uri().path().to_owned();
             let fields = fields_of(request).await;
             let question = fields.as_ref().ok();
-            let question = question.and_then(|fields| question_of(fields, &path, &back));
+            let question = question.and_then(|fields| confirmation_page(fields, &path, &back_url));
             if let Some(page) = question {
-                let who = visitor.rights().await.ok();
-                return Html(page.render(who.as_ref()).into_string()).into_response();
+                let rights = visitor.rights().await.ok();
+                return Html(page.render(rights.as_ref()).into_string()).into_response();
             }
-            let done = match fields {
-                Ok(fields) => act(visitor.clone(), asked.names, fields).await,
+            let result = match fields {
+                Ok(fields) => handler(visitor.clone(), params.names, fields).await,
                 Err(refusal) => Err(refusal),
             };
-            match done {
+            match result {
                 Ok(FormResponse::Go(path)) => Redirect::to(&path).into_response(),
                 Ok(FormResponse::Show(page)) => {
-                    let who = visitor.rights().await.ok();
+                    let rights = visitor.rights().await.ok();
                     let page = page.shown_once();
-                    Html(page.render(who.as_ref()).into_string()).into_response()
+                    Html(page.render(rights.as_ref()).into_string()).into_response()
                 }
                 Ok(FormResponse::Invalid(page)) => {
-                    let who = visitor.rights().await.ok();
-                    let page = Html(page.render(who.as_ref()).into_string());
+                    let rights = visitor.rights().await.ok();
+                    let page = Html(page.render(rights.as_ref()).into_string());
                     (StatusCode::UNPROCESSABLE_ENTITY, page).into_response()
                 }
                 Ok(FormResponse::SignIn(token, path)) => session::begin(&headers, &token, path),
                 Err(refusal) => {
-                    let who = visitor.rights().await.ok();
-                    refuse(&refusal, who.as_ref(), &back, Some(&back))
+                    let rights = visitor.rights().await.ok();
+                    refuse(&refusal, rights.as_ref(), &back_url, Some(&back_url))
                 }
             }
         },
@@ -380,35 +380,35 @@ pub(crate) async fn read_form<B: DeserializeOwned>(request: Request) -> PageResu
 
 async fn fields_of(request: Request) -> PageResult<Bytes> {
     let form = RawForm::from_request(request, &()).await;
-    let RawForm(fields) = form.map_err(|error| odd_form(error.to_string()))?;
+    let RawForm(fields) = form.map_err(|error| invalid_form(error.to_string()))?;
     Ok(fields)
 }
 
 fn read_fields<B: DeserializeOwned>(fields: &[u8]) -> PageResult<B> {
     serde_urlencoded::from_bytes(fields).map_err(|error| {
-        odd_form(format!(
+        invalid_form(format!(
             "Reload the page and try again: a field is missing or invalid ({error})."
         ))
     })
 }
 
-fn odd_form(why: String) -> Refusal {
+fn invalid_form(reason: String) -> Refusal {
     Refusal::new(
         StatusCode::UNPROCESSABLE_ENTITY,
         "Could not read the form.",
-        why,
+        reason,
     )
 }
 
 /// The path of the page that contained the form; `/` if the referrer is another site.
-fn back_of(headers: &HeaderMap) -> String {
+fn referer_path(headers: &HeaderMap) -> String {
     let referer = headers
         .get(REFERER)
         .and_then(|referer| referer.to_str().ok());
     let uri: Option<Uri> = referer.and_then(|referer| referer.parse().ok());
-    let own = uri
+    let same_host = uri
         .filter(|uri| uri.authority().map(|one| one.as_str()) == visitor_connection::host(headers));
-    own.map_or_else(|| "/".to_owned(), |uri| path_of(&uri))
+    same_host.map_or_else(|| "/".to_owned(), |uri| path_of(&uri))
 }
 
 pub(crate) fn path_of(uri: &Uri) -> String {
@@ -419,22 +419,22 @@ pub(crate) fn path_of(uri: &Uri) -> String {
 /// Shows an error page. A visitor who is not signed in is redirected to the sign-in page, and returns to `path`.
 pub(crate) fn refuse(
     refusal: &Refusal,
-    who: Option<&Rights>,
+    rights: Option<&Rights>,
     path: &str,
-    back: Option<&str>,
+    back_url: Option<&str>,
 ) -> Response {
     if refusal.is_unknown() {
         let mut query = vec![("next", path)];
-        if back.is_some() {
+        if back_url.is_some() {
             query.push(("undone", "yes"));
         }
         let next = serde_urlencoded::to_string(query).unwrap_or_default();
         return Redirect::to(&format!("/sign-in?{next}")).into_response();
     }
-    explain(refusal, who, back)
+    explain(refusal, rights, back_url)
 }
 
-fn explain(refusal: &Refusal, who: Option<&Rights>, back: Option<&str>) -> Response {
+fn explain(refusal: &Refusal, rights: Option<&Rights>, back_url: Option<&str>) -> Response {
     let Problem {
         status,
         title,
@@ -448,11 +448,11 @@ fn explain(refusal: &Refusal, who: Option<&Rights>, back: Option<&str>) -> Respo
         @if !faults.is_empty() {
             ul { @for fault in faults { li { "Line " (fault.line) ": " (fault.message) } } }
         }
-        p { a .button href=(back.unwrap_or("/")) { @if back.is_some() { "Back" } @else { "All applications" } } }
+        p { a .button href=(back_url.unwrap_or("/")) { @if back_url.is_some() { "Back" } @else { "All applications" } } }
     };
-    let page = Page::new(Section::Outside, title.trim_end_matches('.')).still(markup);
+    let page = Page::new(Section::Outside, title.trim_end_matches('.')).fixed(markup);
     let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    (status, Html(page.render(who).into_string())).into_response()
+    (status, Html(page.render(rights).into_string())).into_response()
 }
 
 /// Formats an error of the API as a sentence: it starts in lower case, and has names in backticks.
@@ -474,8 +474,8 @@ pub(crate) fn sentence(text: &str) -> Markup {
 }
 
 /// Says why the value of a field was not accepted. The script puts this below that field, and keeps the input.
-pub(crate) fn field_error(field: &str, why: &str) -> Markup {
-    html! { p .trouble .refusal role="alert" data-field=(field) { (sentence(why)) } }
+pub(crate) fn field_error(field: &str, reason: &str) -> Markup {
+    html! { p .trouble .refusal role="alert" data-field=(field) { (sentence(reason)) } }
 }
 
 /// The longest text that is shown unfolded: about two lines.
@@ -507,7 +507,7 @@ impl IntoResponse for Page {
 }
 
 /// Empty markup.
-pub(crate) const NOTHING: Markup = PreEscaped(String::new());
+pub(crate) const EMPTY: Markup = PreEscaped(String::new());
 
 #[cfg(test)]
 mod tests {
@@ -515,7 +515,7 @@ mod tests {
 
     #[test]
     fn what_the_api_says_is_a_sentence_with_names() {
-        for (text, shown) in [
+        for (text, expected) in [
             ("there is no `a<b`", "There is no <code>a&lt;b</code>."),
             (
                 "`a` and `b` differ",
@@ -524,7 +524,7 @@ mod tests {
             ("one ` alone", "One ` alone."),
             ("", ""),
         ] {
-            assert_eq!(sentence(text).into_string(), shown);
+            assert_eq!(sentence(text).into_string(), expected);
         }
     }
 }

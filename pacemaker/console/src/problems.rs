@@ -20,20 +20,22 @@ const NEWEST: Duration = Duration::from_secs(2);
 pub struct Problems(Mutex<Option<(Instant, Vec<String>)>>);
 
 /// The problems, if the visitor may see them.
-pub(crate) async fn of(visitor: &Visitor) -> Vec<String> {
+pub(crate) async fn load(visitor: &Visitor) -> Vec<String> {
     let rights = visitor.rights().await;
     if !rights.is_ok_and(|rights| rights.everywhere(UserRole::Viewer)) {
         return Vec::new();
     }
-    let is_new_for = if visitor.is_watching() { NEW } else { NEWEST };
+    let max_age = if visitor.is_watching() { NEW } else { NEWEST };
     let mut found = visitor.console.problems.0.lock().await;
     if let Some((at, problems)) = found.as_ref()
-        && at.elapsed() < is_new_for
+        && at.elapsed() < max_age
     {
         return problems.clone();
     }
-    let asked = visitor.soon(visitor.get(&STATUS, (), &NoQuery {})).await;
-    let problems = asked.map_or_else(Vec::new, |status| status.problems);
+    let response = visitor
+        .best_effort(visitor.get(&STATUS, (), &NoQuery {}))
+        .await;
+    let problems = response.map_or_else(Vec::new, |status| status.problems);
     *found = Some((Instant::now(), problems.clone()));
     problems
 }

@@ -1,6 +1,6 @@
 //! The visitor's rights, so that pages offer only what the API would allow.
 
-use common::api::sessions::{WHO, WhoView};
+use common::api::sessions::{WHOAMI, WhoamiView};
 use common::api::{ApplicationView, NoQuery};
 use common::id::WorkspaceStub;
 use common::rights::UserRole;
@@ -10,18 +10,18 @@ use crate::api_calls::{PageResult, Visitor};
 
 /// The roles of a user or token.
 #[derive(Debug)]
-pub(crate) struct Rights(WhoView);
+pub(crate) struct Rights(WhoamiView);
 
 impl Visitor {
     /// Asks the API for the visitor's rights.
     pub(crate) async fn rights(&self) -> PageResult<Rights> {
-        self.get(&WHO, (), &NoQuery {}).await.map(Rights)
+        self.get(&WHOAMI, (), &NoQuery {}).await.map(Rights)
     }
 }
 
 impl Rights {
     /// The user or token, with its roles.
-    pub(crate) const fn who(&self) -> &WhoView {
+    pub(crate) const fn who(&self) -> &WhoamiView {
         &self.0
     }
 
@@ -31,7 +31,7 @@ impl Rights {
     }
 
     /// The workspaces in which the visitor has this role.
-    pub(crate) fn among<'a>(
+    pub(crate) fn workspaces_with<'a>(
         &self,
         role: UserRole,
         workspaces: &'a [Workspace],
@@ -43,7 +43,7 @@ impl Rights {
     }
 
     /// True with this role in at least one workspace.
-    pub(crate) fn in_some_workspace(&self, role: UserRole) -> bool {
+    pub(crate) fn in_any_workspace(&self, role: UserRole) -> bool {
         let mut roles = self.0.roles.iter();
         roles.any(|one| one.application.is_none() && one.role >= role)
     }
@@ -66,7 +66,7 @@ impl Rights {
     }
 
     /// True with this role for an application.
-    pub(crate) fn over(&self, role: UserRole, view: &ApplicationView) -> bool {
+    pub(crate) fn in_application(&self, role: UserRole, view: &ApplicationView) -> bool {
         let mut roles = self.0.roles.iter();
         self.in_workspace(role, &view.workspace)
             || roles.any(|one| {

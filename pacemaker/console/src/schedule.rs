@@ -11,7 +11,7 @@ const DAYS: [&str; 7] = [
 ];
 
 /// A schedule such as `Every Monday at 03:30`; none if the expression is too unusual for a short phrase.
-pub(crate) fn in_words(expression: &str) -> Option<String> {
+pub(crate) fn describe(expression: &str) -> Option<String> {
     let expression = match expression.trim() {
         "@hourly" => "0 * * * *",
         "@daily" | "@midnight" => "0 0 * * *",
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn only_common_schedules_are_put_into_words() {
-        for (expression, words) in [
+        for (expression, expected) in [
             ("* * * * *", Some("Every minute")),
             ("*/5 * * * *", Some("Every 5 minutes")),
             ("@hourly", Some("Every hour at :00")),
@@ -78,7 +78,7 @@ mod tests {
             ("0 0 * * 5L", None),
             ("0 0 * 1 *", None),
         ] {
-            assert_eq!(in_words(expression).as_deref(), words, "{expression}");
+            assert_eq!(describe(expression).as_deref(), expected, "{expression}");
         }
     }
 }

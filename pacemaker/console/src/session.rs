@@ -86,8 +86,8 @@ pub(crate) fn end(headers: &HeaderMap, next: &str) -> Response {
 }
 
 /// Redirects to the provider, and keeps the state of the login in a cookie.
-pub(crate) fn lend(headers: &HeaderMap, kept: &str, url: &str) -> Response {
-    with_cookie(headers, LOGIN, kept, LOGIN_SECONDS, url)
+pub(crate) fn begin_sso(headers: &HeaderMap, login_state: &str, url: &str) -> Response {
+    with_cookie(headers, LOGIN, login_state, LOGIN_SECONDS, url)
 }
 
 fn with_cookie(headers: &HeaderMap, name: &str, value: &str, age: u64, next: &str) -> Response {

@@ -9,12 +9,12 @@ use common::id::{InstanceId, JobId};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep_until};
 
-use crate::api_calls::{PageResult, Piece, Visitor};
+use crate::api_calls::{LogPart, PageResult, Visitor};
 
 /// The minimum time between two reads that find nothing.
-const PAUSE: Duration = Duration::from_secs(1);
+const DELAY: Duration = Duration::from_secs(1);
 /// The number of pieces that a slow reader may fall behind before it has to read the log itself.
-const PIECES_KEPT: usize = 64;
+const CHUNKS_KEPT: usize = 64;
 
 /// The offset that stands for the last lines of a log, if their position is not known.
 pub(crate) const TAIL: u64 = u64::MAX;
@@ -38,7 +38,7 @@ pub struct Tails(Mutex<HashMap<Log, Weak<broadcast::Sender<Part>>>>);
 #[derive(Clone, Debug)]
 struct Part {
     from: u64,
-    piece: Piece,
+    chunk: LogPart,
 }
 
 impl Log {
@@ -48,7 +48,7 @@ impl Log {
         visitor: &Visitor,
         after: u64,
         follow: bool,
-    ) -> PageResult<Piece> {
+    ) -> PageResult<LogPart> {
         match self {
             Self::Instance(id) => {
                 let query = InstanceLogQuery {
@@ -87,52 +87,52 @@ impl Reader {
     }
 
     /// Waits for the next piece. An empty one means that the caller should check whether the log still exists.
-    pub(crate) async fn next(&mut self) -> PageResult<Piece> {
+    pub(crate) async fn next(&mut self) -> PageResult<LogPart> {
         loop {
             let Some(shared) = &mut self.shared else {
-                let piece = self.log.read(&self.visitor, self.offset, false).await?;
-                if !piece.bytes.is_empty() || piece.is_end {
-                    return Ok(self.advance(piece));
+                let chunk = self.log.read(&self.visitor, self.offset, false).await?;
+                if !chunk.bytes.is_empty() || chunk.is_end {
+                    return Ok(self.advance(chunk));
                 }
-                self.advance(piece);
+                self.advance(chunk);
                 let tails = &self.visitor.console.tails;
                 self.shared = Some(tails.follow(&self.visitor, self.log, self.offset));
                 // Read again what was written before the subscription began.
-                let piece = self.log.read(&self.visitor, self.offset, false).await?;
-                if !piece.bytes.is_empty() || piece.is_end {
-                    return Ok(self.advance(piece));
+                let chunk = self.log.read(&self.visitor, self.offset, false).await?;
+                if !chunk.bytes.is_empty() || chunk.is_end {
+                    return Ok(self.advance(chunk));
                 }
                 continue;
             };
             match shared.recv().await {
-                Ok(Part { from, piece }) => {
-                    if piece.next <= self.offset && !piece.is_end {
+                Ok(Part { from, chunk }) => {
+                    if chunk.next <= self.offset && !chunk.is_end {
                         continue;
                     }
                     let known = usize::try_from(self.offset.saturating_sub(from));
                     let is_next = from <= self.offset;
                     match known {
-                        Ok(known) if is_next && known <= piece.bytes.len() => {
-                            let bytes = piece.bytes.slice(known..);
-                            return Ok(self.advance(Piece { bytes, ..piece }));
+                        Ok(known) if is_next && known <= chunk.bytes.len() => {
+                            let bytes = chunk.bytes.slice(known..);
+                            return Ok(self.advance(LogPart { bytes, ..chunk }));
                         }
                         Ok(_) | Err(_) => self.shared = None,
                     }
                 }
                 Err(_) => {
                     self.shared = None;
-                    return Ok(Piece {
+                    return Ok(LogPart {
                         next: self.offset,
-                        ..Piece::default()
+                        ..LogPart::default()
                     });
                 }
             }
         }
     }
 
-    fn advance(&mut self, piece: Piece) -> Piece {
-        self.offset = piece.next;
-        piece
+    fn advance(&mut self, chunk: LogPart) -> LogPart {
+        self.offset = chunk.next;
+        chunk
     }
 }
 
@@ -144,7 +144,7 @@ impl Tails {
             return tail.subscribe();
         }
         tails.retain(|_, tail| tail.strong_count() > 0);
-        let (sender, receiver) = broadcast::channel(PIECES_KEPT);
+        let (sender, receiver) = broadcast::channel(CHUNKS_KEPT);
         let sender = Arc::new(sender);
         tails.insert(log, Arc::downgrade(&sender));
         tokio::spawn(tail(visitor.clone(), log, offset, sender));
@@ -156,13 +156,13 @@ impl Tails {
 async fn tail(visitor: Visitor, log: Log, mut from: u64, sender: Arc<broadcast::Sender<Part>>) {
     let shutdown = visitor.console.shutdown.clone();
     while sender.receiver_count() > 0 {
-        let began = Instant::now();
+        let started = Instant::now();
         let read = tokio::select! {
             read = log.read(&visitor, from, true) => read,
             () = shutdown.cancelled() => return,
         };
-        let piece = match read {
-            Ok(piece) => piece,
+        let chunk = match read {
+            Ok(chunk) => chunk,
             Err(refusal) => {
                 tracing::debug!(
                     problem = refusal.0.code,
@@ -171,12 +171,12 @@ async fn tail(visitor: Visitor, log: Log, mut from: u64, sender: Arc<broadcast::
                 return;
             }
         };
-        let (next, is_end) = (piece.next.max(from), piece.is_end);
-        if piece.bytes.is_empty() && !is_end {
+        let (next, is_end) = (chunk.next.max(from), chunk.is_end);
+        if chunk.bytes.is_empty() && !is_end {
             // A node with too many readers answers immediately.
-            sleep_until(began + PAUSE).await;
+            sleep_until(started + DELAY).await;
         } else {
-            sender.send(Part { from, piece }).unwrap_or_default();
+            sender.send(Part { from, chunk }).unwrap_or_default();
         }
         if is_end {
             return;

@@ -16,7 +16,7 @@ use http::HeaderValue;
 use crate::session;
 
 /// A browser takes seconds to start.
-const COUNTS_FOR: Duration = Duration::from_secs(60);
+const VALID_FOR: Duration = Duration::from_secs(60);
 /// More than the users of one machine need at once.
 const TICKETS_MAX: usize = 100;
 
@@ -47,25 +47,25 @@ impl Tickets {
         }
         let ticket = session::new_secret().ok()?;
         let path = format!("/sign-in/ticket?ticket={}", ticket.reveal());
-        self.keep(&ticket, token.clone(), owner::of(from))
+        self.insert(&ticket, token.clone(), owner::of(from))
             .then(|| Secret::new(path))
     }
 
-    fn keep(&self, ticket: &Secret, token: HeaderValue, owner: Option<u32>) -> bool {
+    fn insert(&self, ticket: &Secret, token: HeaderValue, owner: Option<u32>) -> bool {
         let now = Instant::now();
         let mut tickets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         tickets.retain(|_, ticket| ticket.until > now);
         if tickets.len() >= TICKETS_MAX {
             return false;
         }
-        let until = now + COUNTS_FOR;
+        let until = now + VALID_FOR;
         let ticket = ticket.reveal().to_owned();
-        let kept = Ticket {
+        let entry = Ticket {
             token,
             owner,
             until,
         };
-        tickets.insert(ticket, kept);
+        tickets.insert(ticket, entry);
         true
     }
 
@@ -93,9 +93,10 @@ mod tests {
     fn a_ticket_counts_once() {
         let tickets = Tickets::default();
         let token = HeaderValue::from_static("Bearer one");
-        let keep =
-            |ticket: &str| tickets.keep(&Secret::new(ticket.to_owned()), token.clone(), Some(1000));
-        assert!(keep("a") && keep("b"));
+        let insert = |ticket: &str| {
+            tickets.insert(&Secret::new(ticket.to_owned()), token.clone(), Some(1000))
+        };
+        assert!(insert("a") && insert("b"));
 
         assert_eq!(tickets.redeem("a", Some(1000)), Some(token.clone()));
         assert_eq!(tickets.redeem("a", Some(1000)), None);

@@ -29,7 +29,7 @@ use pacemaker_core::action::Action;
 use pacemaker_core::command::{
     Act, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RegisterNode,
 };
-use pacemaker_core::node_reports::{Sighting, Sightings};
+use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::{Planner, State};
 
 use pacemaker_core::records::cluster::ClusterSettings;
@@ -46,36 +46,36 @@ fn main() {
         .skip(1)
         .map(|text| text.parse().unwrap())
         .collect();
-    let [nodes, applications, each] = arguments[..3] else {
+    let [nodes, applications, quantity] = arguments[..3] else {
         panic!("usage: scheduler NODES APPLICATIONS INSTANCES_PER_APPLICATION [SECONDS]");
     };
     let limit = Duration::from_secs(arguments.get(3).copied().unwrap_or(60));
 
     let mut bench = Bench::new(nodes);
-    bench.deploy(applications, u32::try_from(each).unwrap());
+    bench.deploy(applications, u32::try_from(quantity).unwrap());
     let before = resident_bytes();
-    let begun = Instant::now();
-    let processor = processor_seconds();
-    let placed = bench.settle(begun + limit);
-    let seconds = processor_seconds() - processor;
+    let started = Instant::now();
+    let cpu = cpu_seconds();
+    let placed = bench.settle(started + limit);
+    let seconds = cpu_seconds() - cpu;
     println!("placements {placed}");
     println!("placements_per_second {:.0}", as_f64(placed) / seconds);
     println!("worst_imbalance {:.2}", bench.imbalance());
-    if begun.elapsed() >= limit || std::env::var("PLACEMENTS_ONLY").is_ok() {
+    if started.elapsed() >= limit || std::env::var("PLACEMENTS_ONLY").is_ok() {
         return;
     }
     let memory = resident_bytes().saturating_sub(before);
     println!("bytes_per_instance {:.0}", as_f64(memory) / as_f64(placed));
 
-    let processor = processor_seconds();
+    let cpu = cpu_seconds();
     bench.run_everything(Instant::now() + limit);
-    println!("start_all_seconds {:.3}", processor_seconds() - processor);
+    println!("start_all_seconds {:.3}", cpu_seconds() - cpu);
 
     let bytes = rmp_serde::to_vec_named(&bench.state).unwrap();
-    let processor = processor_seconds();
+    let cpu = cpu_seconds();
     let loaded: State = rmp_serde::from_slice(&bytes).unwrap();
     println!("snapshot_bytes {}", bytes.len());
-    println!("load_seconds {:.3}", processor_seconds() - processor);
+    println!("load_seconds {:.3}", cpu_seconds() - cpu);
     assert!(loaded == bench.state);
 
     let costs = bench.changes();
@@ -88,16 +88,16 @@ fn main() {
     println!("change_us {:.1}", costs.iter().sum::<f64>());
 
     println!("tick_us {:.1}", bench.tick_cost(Bench::plan));
-    let plain = |bench: &mut Bench| pacemaker_core::plan(&bench.state, &bench.sightings, bench.now);
+    let plain = |bench: &mut Bench| pacemaker_core::plan(&bench.state, &bench.reports, bench.now);
     println!("plain_tick_us {:.1}", bench.tick_cost(plain));
 }
 
 struct Bench {
     state: State,
-    sightings: Sightings,
+    reports: NodeReports,
     planner: Planner,
     /// Nodes that have reported since the last plan.
-    heard: BTreeSet<NodeId>,
+    reported: BTreeSet<NodeId>,
     now: Timestamp,
     index: u64,
 }
@@ -107,12 +107,12 @@ impl Bench {
         let now = Timestamp(1_000_000);
         let mut bench = Self {
             state: State::default(),
-            sightings: Sightings {
+            reports: NodeReports {
                 elected: now,
-                ..Sightings::default()
+                ..NodeReports::default()
             },
             planner: Planner::default(),
-            heard: BTreeSet::new(),
+            reported: BTreeSet::new(),
             now,
             index: 0,
         };
@@ -133,7 +133,7 @@ impl Bench {
             }));
         }
         for node in bench.state.nodes() {
-            bench.hear(node.id, Vec::new());
+            bench.report_heart(node.id, Vec::new());
         }
         bench
     }
@@ -147,7 +147,7 @@ impl Bench {
         self.state.apply(command, &ctx).unwrap()
     }
 
-    fn deploy(&mut self, applications: u64, each: u32) {
+    fn deploy(&mut self, applications: u64, quantity: u32) {
         let package = PackageReference {
             digest: Digest::of(b"package"),
             size: 7,
@@ -158,7 +158,7 @@ impl Bench {
         for number in 0..applications {
             self.apply(&Command::Deploy(Deploy {
                 workspace: "default".parse().unwrap(),
-                spec: Box::new(version(number, each)),
+                spec: Box::new(version(number, quantity)),
                 manifest: String::new(),
                 source: package.digest.clone(),
                 promote: true,
@@ -172,9 +172,9 @@ impl Bench {
     }
 
     fn plan(&mut self) -> Vec<Action> {
-        let heard = std::mem::take(&mut self.heard);
+        let reported = std::mem::take(&mut self.reported);
         self.planner
-            .plan_after(&self.state, &self.sightings, &heard, self.now)
+            .plan_after(&self.state, &self.reports, &reported, self.now)
     }
 
     fn act(&mut self, actions: Vec<Action>) {
@@ -215,7 +215,7 @@ impl Bench {
         as_f64(fullest) * as_f64(counts.len()) / as_f64(counts.iter().sum::<usize>().max(1))
     }
 
-    fn hear(&mut self, node: NodeId, instances: Vec<InstanceReport>) {
+    fn report_heart(&mut self, node: NodeId, instances: Vec<InstanceReport>) {
         self.now = self.now.after(Span(1));
         let assignment = self.state.assignment_generation(node).unwrap();
         let load = Load {
@@ -233,29 +233,29 @@ impl Bench {
             load,
             ..HeartReport::default()
         };
-        self.sightings.hearts.insert(
+        self.reports.hearts.insert(
             node,
-            Sighting {
+            NodeReport {
                 at: self.now,
                 report,
             },
         );
-        self.heard.insert(node);
-        self.hear_router();
+        self.reported.insert(node);
+        self.report_router();
     }
 
-    fn hear_router(&mut self) {
+    fn report_router(&mut self) {
         let report = RouterReport {
             incarnation: 1,
             sequence: self.now.0,
             routes: self.state.routes_generation(),
             ..RouterReport::default()
         };
-        let sighting = Sighting {
+        let node_report = NodeReport {
             at: self.now,
             report,
         };
-        self.sightings.routers.insert(NodeId(1), sighting);
+        self.reports.routers.insert(NodeId(1), node_report);
     }
 
     fn reports(&self, node: NodeId) -> Vec<InstanceReport> {
@@ -284,7 +284,7 @@ impl Bench {
         loop {
             for node in &nodes {
                 let reports = self.reports(*node);
-                self.hear(*node, reports);
+                self.report_heart(*node, reports);
             }
             let before = self.state.applied();
             self.settle(deadline);
@@ -315,27 +315,27 @@ impl Bench {
                         report.state = state;
                     }
                 }
-                self.hear(node, reports);
+                self.report_heart(node, reports);
                 let after = self.state.routes_generation();
-                let begun = Instant::now();
+                let started = Instant::now();
                 let mut applying = Duration::ZERO;
                 loop {
                     let actions = self.plan();
                     if actions.is_empty() {
                         break;
                     }
-                    let begun = Instant::now();
+                    let started = Instant::now();
                     self.act(actions);
-                    applying += begun.elapsed();
+                    applying += started.elapsed();
                 }
-                spent[0].push(begun.elapsed() - applying);
+                spent[0].push(started.elapsed() - applying);
                 spent[1].push(applying);
-                let begun = Instant::now();
+                let started = Instant::now();
                 std::hint::black_box(self.state.assignment(node, 1));
-                spent[2].push(begun.elapsed());
-                let begun = Instant::now();
+                spent[2].push(started.elapsed());
+                let started = Instant::now();
                 self.show_routes(after);
-                spent[3].push(begun.elapsed());
+                spent[3].push(started.elapsed());
             }
         }
         spent.map(|mut spent| {
@@ -348,20 +348,20 @@ impl Bench {
     fn tick_cost(&mut self, plan: impl Fn(&mut Self) -> Vec<Action>) -> f64 {
         let (node, now) = (NodeId(1), self.now);
         let reports = self.reports(node);
-        let begun = processor_seconds();
+        let started = cpu_seconds();
         let mut ticks = 0;
-        while processor_seconds() - begun < TICK_SECONDS {
+        while cpu_seconds() - started < TICK_SECONDS {
             // Reading the clock costs as much as a tick, so the batches grow.
             let batch = ticks + 1;
             for _ in 0..batch {
-                self.hear(node, reports.clone());
+                self.report_heart(node, reports.clone());
                 // Time stands still, or the other nodes would seem silent after many ticks.
                 self.now = now;
                 assert!(plan(self).is_empty());
                 ticks += 1;
             }
         }
-        (processor_seconds() - begun) * 1e6 / as_f64(ticks)
+        (cpu_seconds() - started) * 1e6 / as_f64(ticks)
     }
 
     fn show_routes(&self, after: Generation) {
@@ -453,7 +453,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
 }
 
 /// Processor time of this process, so other programs on the machine do not distort it.
-fn processor_seconds() -> f64 {
+fn cpu_seconds() -> f64 {
     let text = std::fs::read_to_string("/proc/self/schedstat").unwrap();
     let nanoseconds: usize = text.split(' ').next().unwrap().parse().unwrap();
     as_f64(nanoseconds) / 1e9

@@ -4,7 +4,7 @@ use common::id::Generation;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -23,7 +23,7 @@ impl LogCommand for Act {
         Feature::newest(self.actions.iter().map(Action::needs))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -59,7 +59,7 @@ impl Transition<'_> {
     fn perform(&mut self, action: &Action) -> Result<(), Rejection> {
         match action {
             Action::MarkSilent { node, role } => self.mark_silent(*node, *role),
-            Action::MarkHeard { node, role } => self.mark_heard(*node, *role),
+            Action::MarkHeard { node, role } => self.mark_alive(*node, *role),
             Action::Observe {
                 instance,
                 generation,
@@ -109,7 +109,7 @@ impl Transition<'_> {
                 generation,
             } => self.unassign(*instance, *generation),
             Action::CompleteStep { job, step } => self.complete_step(*job, *step),
-            Action::Retreat { application, from } => self.retreat(*application, *from),
+            Action::Retreat { application, from } => self.auto_rollback(*application, *from),
             Action::EndWarm {
                 application,
                 version,

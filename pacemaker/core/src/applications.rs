@@ -38,7 +38,7 @@ mod warm;
 pub mod weights;
 
 pub use self::addresses::Addresses;
-pub(crate) use self::auto_rollback::plan_retreat;
+pub(crate) use self::auto_rollback::plan_rollback;
 pub use self::checks::check_spec;
 pub(crate) use self::checks::{check_busy, check_idle};
 pub use self::deploy::Deployed;

@@ -53,7 +53,7 @@ impl State {
                 RejectionCode::ReleaseNotInForce,
                 format!(
                     "the cluster does not support {} yet: this needs protocol version {}, and it still uses {}: install the new pm on every pacemaker",
-                    feature.what, feature.protocol, self.protocol
+                    feature.name, feature.protocol, self.protocol
                 ),
             )),
             Some(_) | None => Ok(()),
@@ -111,7 +111,7 @@ impl State {
             .and_then(|by| self.draft_change(command, by, ctx));
         let outcome = self.apply_for(command, ctx, by.as_ref())?;
         if let Some(draft) = draft {
-            self.note_change(draft, command, &outcome);
+            self.record_change(draft, command, &outcome);
         }
         self.remember(key, fingerprint, outcome.clone(), ctx.index);
         Ok(outcome)

@@ -51,16 +51,16 @@ commands! {
     applications::lost { StartEmpty }
     applications::old_packages { DropVersions }
     applications::packages { CommitPackage, ForgetPackages }
-    applications::repository { ConnectRepository, WantFetch, NoteFetch }
+    applications::repository { ConnectRepository, WantFetch, #[serde(rename = "NoteFetch")] RecordFetch }
     applications::restart { Restart }
     applications::rules { ChangeRule }
     applications::scale { Scale }
     applications::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback }
-    applications::weights { WeighVersion, FailTrial }
-    certificates::authority { SetAuthority, NoteAccount }
-    certificates::keep { KeepCertificate, RemoveCertificate, RenewEarly, NoteCertificateFailure }
+    applications::weights { WeighVersion, #[serde(rename = "FailTrial")] FailCanary }
+    certificates::authority { SetAuthority, #[serde(rename = "NoteAccount")] RecordAccount }
+    certificates::keep { KeepCertificate, RemoveCertificate, RenewEarly, #[serde(rename = "NoteCertificateFailure")] RecordCertificateFailure }
     certificates::zones { SetDnsZone }
-    cluster::backups { OrderClusterBackup, EndClusterBackups, NoteClusterBackup, NoteClusterDownload }
+    cluster::backups { OrderClusterBackup, EndClusterBackups, #[serde(rename = "NoteClusterBackup")] RecordClusterBackup, #[serde(rename = "NoteClusterDownload")] RecordClusterDownload }
     cluster::initialize { InitializeCluster }
     cluster::policy { ChangeWorkspace }
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }
@@ -79,43 +79,43 @@ commands! {
     nodes::describe { DescribeNode, RegisterNode }
     nodes::drain { DrainNode, UndrainNode, RemoveNode }
     nodes::join { CreateJoinToken, JoinNode }
-    nodes::membership { NoteMemberRemoved }
+    nodes::membership { #[serde(rename = "NoteMemberRemoved")] RecordMemberRemoved }
     nodes::readmit { ReadmitNode }
-    nodes::router_ports { NoteRouterPorts }
+    nodes::router_ports { #[serde(rename = "NoteRouterPorts")] RecordRouterPorts }
     nodes::shutdown { DrainForShutdown }
     notifications::channels { AddChannel, RemoveChannel, SetMailServer, SetHeartbeat }
-    notifications::incidents { NoteIncidents, NoteDelivery }
-    users::accounts { InvitePerson, RemovePerson, SetRole, SetProvider }
+    notifications::incidents { #[serde(rename = "NoteIncidents")] RecordIncidents, #[serde(rename = "NoteDelivery")] RecordDelivery }
+    users::accounts { #[serde(rename = "InvitePerson")] InviteUser, #[serde(rename = "RemovePerson")] RemoveUser, SetRole, SetProvider }
     users::second_factor { SetSecondFactor }
     users::sessions { LogIn, LogOut }
     users::ssh_keys { AddSshKey, RemoveSshKey }
-    users::tokens { CreateToken, RevokeToken, NoteTokenUse }
+    users::tokens { CreateToken, RevokeToken, #[serde(rename = "NoteTokenUse")] RecordTokenUse }
     registries { SetRegistry }
     releases::change { ChangeSettings }
     services { RecordServices }
     services::adoption { AdoptBackup }
-    services::archives { NoteArchive }
+    services::archives { #[serde(rename = "NoteArchive")] RecordArchive }
     services::attached { AddService, AttachService }
     services::backup_plans { PlanBackups }
-    services::backup_results { NoteBackup }
+    services::backup_results { #[serde(rename = "NoteBackup")] RecordBackup }
     services::backup_sets { BackUpSet, RestoreSet }
     services::backups { OrderBackup }
-    services::buckets { KeepBackups, NoteRemovedObjects }
+    services::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
     services::copies { CopyBackup }
     services::final_backups { ExpireFinalBackups }
     services::moves { MoveFiles }
     services::offers { ChangeOffer }
-    services::old_data { DeleteOldData, NoteOldDataDeleted }
-    services::recovery { OrderRecovery, NoteRecovery }
+    services::old_data { DeleteOldData, #[serde(rename = "NoteOldDataDeleted")] RecordOldDataDeleted }
+    services::recovery { OrderRecovery, #[serde(rename = "NoteRecovery")] RecordRecovery }
     services::renewal { RenewServices }
     services::replaced { DeleteBackup }
     services::servers { MakeServer, RemoveServer }
-    services::test_restores { NoteTestRestore }
+    services::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
     services::standby { SetStandby, StepReplication }
-    services::switching { NoteLoaded }
-    services::transfer { NoteTransfer }
-    services::upgrades { UpgradeServer, NoteUpgrade }
+    services::switching { #[serde(rename = "NoteLoaded")] RecordLoaded }
+    services::transfer { #[serde(rename = "NoteTransfer")] RecordTransfer }
+    services::upgrades { UpgradeServer, #[serde(rename = "NoteUpgrade")] RecordUpgrade }
     services::uploads { AddUpload }
 }
 

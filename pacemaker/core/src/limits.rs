@@ -9,21 +9,21 @@ pub const NODES_MAX: usize = 10_000;
 /// Tokens of users and programs. Each request looks one up.
 pub const TOKENS_MAX: usize = 10_000;
 /// Tokens that one user has created. A program needs one.
-pub const TOKENS_PER_PERSON_MAX: usize = 100;
+pub const TOKENS_PER_USER_MAX: usize = 100;
 /// Users: those of a large company.
-pub const PEOPLE_MAX: usize = 10_000;
+pub const USERS_MAX: usize = 10_000;
 /// Groups with roles. A provider may have thousands, but only a few concern applications.
 pub const GROUPS_MAX: usize = 1_000;
 /// Roles of one user or group, each for its own scope.
 pub const GRANTS_MAX: usize = 100;
 /// Sessions of one user. Beyond that, the one that was not used for the longest time ends.
-pub const SESSIONS_PER_PERSON_MAX: usize = 20;
+pub const SESSIONS_PER_USER_MAX: usize = 20;
 /// SSH keys of one user: one for each computer, with room to spare.
-pub const SSH_KEYS_PER_PERSON_MAX: usize = 20;
+pub const SSH_KEYS_PER_USER_MAX: usize = 20;
 /// DNS zones with a provider: more domains than a small company has wildcards for.
 pub const DNS_ZONES_MAX: usize = 200;
 /// Former hostnames of the cluster. Each one adds a route and a certificate to every application.
-pub const FORMER_HOSTNAMES_MAX: usize = 3;
+pub const OLD_HOSTNAMES_MAX: usize = 3;
 /// Backups of the cluster in the bucket. Each one contains all packages.
 pub const CLUSTER_BACKUPS_KEPT: usize = 7;
 /// Entries in the audit log: several months of a small company.
@@ -58,7 +58,7 @@ pub const PACKAGES_MAX: usize = 100_000;
 pub const PACKAGE_GRACE: Span = Span::seconds(60 * 60);
 /// Deleted applications that a node is told about, so that it deletes their logs and files. If more were deleted while
 /// a node was away, it deletes the other logs when they are old, and keeps the files.
-pub const DELETED_APPLICATIONS_TOLD: usize = 100;
+pub const DELETED_APPLICATIONS_MAX: usize = 100;
 /// Finished jobs that are kept per application: as many as a person scrolls through.
 pub const JOBS_PER_APPLICATION_MAX: usize = 50;
 /// One-off commands of an application that run at the same time. Each costs as much as an instance.

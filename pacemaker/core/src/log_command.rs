@@ -17,7 +17,7 @@ pub(crate) trait LogCommand {
     fn needs(&self) -> Option<Feature>;
 
     /// What it is about to do, in words and without secrets. None if users do not request it.
-    fn audit(&self, state: &State) -> Option<AuditNote>;
+    fn audit(&self, state: &State) -> Option<AuditMessage>;
 
     /// Checks everything before it changes anything, so that a refused command leaves no trace.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;
@@ -29,7 +29,7 @@ pub struct Feature {
     /// The first version that supports it.
     pub protocol: ProtocolVersion,
     /// The feature, for people.
-    pub what: &'static str,
+    pub name: &'static str,
 }
 
 impl Feature {
@@ -48,24 +48,24 @@ impl Feature {
     pub(crate) const RULES: Self = Self::third("rules at the routers");
     pub(crate) const OBJECTS: Self = Self::third("recording the objects of a bucket");
 
-    pub(crate) const fn fourth(what: &'static str) -> Self {
+    pub(crate) const fn fourth(name: &'static str) -> Self {
         Self {
             protocol: ProtocolVersion::FOURTH,
-            what,
+            name,
         }
     }
 
-    pub(crate) const fn second(what: &'static str) -> Self {
+    pub(crate) const fn second(name: &'static str) -> Self {
         Self {
             protocol: ProtocolVersion::SECOND,
-            what,
+            name,
         }
     }
 
-    pub(crate) const fn third(what: &'static str) -> Self {
+    pub(crate) const fn third(name: &'static str) -> Self {
         Self {
             protocol: ProtocolVersion::THIRD,
-            what,
+            name,
         }
     }
 
@@ -78,9 +78,9 @@ impl Feature {
 
 /// The sentence about a command in the audit log.
 #[derive(Debug)]
-pub(crate) struct AuditNote {
+pub(crate) struct AuditMessage {
     /// The part of the cluster that it concerns.
-    pub(crate) place: Scope,
+    pub(crate) scope: Scope,
     /// What is done, in words.
     pub(crate) text: String,
     /// True if only administrators may see it, because it is about access.
@@ -89,10 +89,10 @@ pub(crate) struct AuditNote {
     pub(crate) creates: Option<(WorkspaceStub, ApplicationName)>,
 }
 
-impl AuditNote {
-    pub(crate) fn new(place: Scope, text: impl Into<String>) -> Self {
+impl AuditMessage {
+    pub(crate) fn new(scope: Scope, text: impl Into<String>) -> Self {
         Self {
-            place,
+            scope,
             text: text.into(),
             is_private: false,
             creates: None,
@@ -122,10 +122,10 @@ impl AuditNote {
         name: &ApplicationName,
         text: String,
     ) -> Option<Self> {
-        let place = state.place_of_deployment(workspace, name)?;
+        let scope = state.deployment_scope(workspace, name)?;
         Some(Self {
             creates: Some((workspace.clone(), name.clone())),
-            ..Self::new(place, text)
+            ..Self::new(scope, text)
         })
     }
 }

@@ -10,8 +10,8 @@ use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::LOG_DRAINS_PER_APPLICATION_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::node_reports::Sightings;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::node_reports::NodeReports;
 use crate::records::log_drains::LogDrain;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::settings::Sealed;
@@ -37,9 +37,9 @@ impl LogCommand for AddLogDrain {
         Some(FEATURE)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("added a log drain to {}", self.receiver);
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -51,10 +51,10 @@ impl LogCommand for AddLogDrain {
             return Ok(Outcome::Done);
         }
         if existing.len() >= LOG_DRAINS_PER_APPLICATION_MAX {
-            let why = format!(
+            let reason = format!(
                 "an application can have at most {LOG_DRAINS_PER_APPLICATION_MAX} log drains: remove one first"
             );
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         let versions = application.versions.values();
         let instances = versions.flat_map(|version| state.instances_of(version));
@@ -97,19 +97,19 @@ impl LogCommand for RemoveLogDrain {
         Some(FEATURE)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = format!("removed the log drain to {}", self.find(state)?.receiver);
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.state.find_application(self.application)?;
         if self.find(change.state).is_none() {
             let (drain, typed) = (self.drain, change.state.typed(self.application));
-            let why = format!(
+            let reason = format!(
                 "the application has no log drain {drain}: `pm app log-drain list {typed}` shows them"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         change.remove_log_drains(self.application, |id| id == self.drain);
         Ok(Outcome::Done)
@@ -125,9 +125,9 @@ impl Transition<'_> {
     ) {
         let all = &mut self.state.log_drains.by_application;
         let drains = all.remove(&application).into_iter().flatten();
-        let (removed, kept): (Vec<_>, Vec<_>) = drains.partition(|drain| is_chosen(drain.id));
-        if !kept.is_empty() {
-            all.insert(application, kept);
+        let (removed, remaining): (Vec<_>, Vec<_>) = drains.partition(|drain| is_chosen(drain.id));
+        if !remaining.is_empty() {
+            all.insert(application, remaining);
         }
         for drain in &removed {
             self.renew_assignments(drain);
@@ -184,16 +184,15 @@ impl State {
 
     /// A drain as the API shows it.
     #[must_use]
-    pub fn log_drain_view(&self, drain: &LogDrain, sightings: &Sightings) -> LogDrainView {
-        let status_on =
-            |node: &NodeId| sightings.hearts.get(node)?.report.log_drains.get(&drain.id);
+    pub fn log_drain_view(&self, drain: &LogDrain, reports: &NodeReports) -> LogDrainView {
+        let status_on = |node: &NodeId| reports.hearts.get(node)?.report.log_drains.get(&drain.id);
         let nodes = drain.nodes.iter().filter(|node| self.is_node(**node));
         let reported = nodes
             .clone()
             .filter_map(|node| Some((*node, status_on(node)?)));
-        let total = |figure: fn(&LogDrainStatus) -> u64| {
-            let figures = reported.clone().map(|(_, status)| figure(status));
-            figures.fold(0, u64::saturating_add)
+        let total = |metric: fn(&LogDrainStatus) -> u64| {
+            let values = reported.clone().map(|(_, status)| metric(status));
+            values.fold(0, u64::saturating_add)
         };
         let errors = reported.clone().filter_map(|(node, status)| {
             Some((node, status.failures, status.last_error.as_ref()?))

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use common::application::image::Ability;
+use common::application::image::Capability;
 use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::assignment::ServiceCredentials;
 use common::credentials::{FORWARDED, address};
@@ -37,16 +37,19 @@ impl State {
         credentials: &mut ServiceCredentials,
     ) -> Option<AssignedNetwork> {
         if !(spec.wants_network() || version.has_failover())
-            || !has_ability(&self.nodes.get(&node)?.node.description, Ability::Network)
+            || !has_ability(
+                &self.nodes.get(&node)?.node.description,
+                Capability::Network,
+            )
         {
             return None;
         }
         let names = |name: &str, aliases: &[String]| {
-            let usual = [
+            let defaults = [
                 name.to_owned(),
                 format!("{name}.{}.internal", application.name),
             ];
-            [&usual, aliases].concat()
+            [&defaults, aliases].concat()
         };
         let others = version
             .spec
@@ -107,19 +110,19 @@ impl State {
             .find(|kind| kind.protocol == protocol && kind.database.is_some())?
             .port;
         // The empty server of a lost database is only for its restore.
-        let standing_of = |id, name: &ServiceName| {
+        let state_of = |id, name: &ServiceName| {
             if self.is_lost(id, name) {
                 ServerState::Absent
             } else {
-                self.standing(id, name)
+                self.server_state(id, name)
             }
         };
-        let standing = match self.source_of(owner, service) {
+        let server_state = match self.source_of(owner, service) {
             Source::Free => return None,
-            Source::Borrowed(origin) => standing_of(origin.application, &origin.service),
-            Source::Own(_) | Source::Offered(_) | Source::Gone => standing_of(owner, &service.name),
+            Source::Borrowed(origin) => state_of(origin.application, &origin.service),
+            Source::Own(_) | Source::Offered(_) | Source::Gone => state_of(owner, &service.name),
         };
-        let target = match standing {
+        let target = match server_state {
             ServerState::Running { address, port } => SocketAddr::new(address, port).to_string(),
             ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => address(
                 known

@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 
 /// The newest report of each node, and when it arrived.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Sightings {
+pub struct NodeReports {
     /// When a copy of this was made, by the leader's clock. No decision depends on it.
     #[serde(default)]
     pub now: Timestamp,
     /// When this leader was elected: every node has one TTL of grace from then.
     pub elected: Timestamp,
     /// The reports of hearts.
-    pub hearts: BTreeMap<NodeId, Sighting<HeartReport>>,
+    pub hearts: BTreeMap<NodeId, NodeReport<HeartReport>>,
     /// The reports of routers.
-    pub routers: BTreeMap<NodeId, Sighting<RouterReport>>,
+    pub routers: BTreeMap<NodeId, NodeReport<RouterReport>>,
     /// When a node last answered the leader's direct probe, which is a sign of life if reports are lost.
     pub probes: BTreeMap<NodeId, Timestamp>,
     /// Routers that report whether they can connect to instances; see [`hear_router`](Self::hear_router).
@@ -31,7 +31,7 @@ pub struct Sightings {
 
 /// A report, and when it arrived.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Sighting<R> {
+pub struct NodeReport<R> {
     /// The arrival, by the leader's clock.
     pub at: Timestamp,
     /// The report.

@@ -20,11 +20,11 @@ use common::id::{ApplicationId, Generation, InstanceId, NodeId};
 use common::time::Timestamp;
 
 use crate::action::Action;
-use crate::applications::{plan_retreat, plan_warm};
+use crate::applications::{plan_rollback, plan_warm};
 use crate::instances::{Candidates, placement_deadlines, plan_observations, plan_placement};
 use crate::jobs::{plan_build, plan_runs, plan_step, switch_deadline};
-use crate::node_reports::Sightings;
-use crate::nodes::{Silences, silence_deadlines};
+use crate::node_reports::NodeReports;
+use crate::nodes::{SilenceTracker, silence_deadlines};
 use crate::plan_builder::{PlanBuilder, Reachability};
 use crate::records::applications::Application;
 use crate::state::State;
@@ -33,18 +33,18 @@ use crate::state::State;
 ///
 /// At most [`ACTIONS_PER_TICK_MAX`](crate::limits::ACTIONS_PER_TICK_MAX) actions.
 #[must_use]
-pub fn plan(state: &State, sightings: &Sightings, now: Timestamp) -> Vec<Action> {
-    Planner::default().plan(state, sightings, now)
+pub fn plan(state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Action> {
+    Planner::default().plan(state, reports, now)
 }
 
 /// When the planner must run again even if no report arrives (a window ends, a TTL passes).
 ///
 /// Always later than `now`: what is already due is in the plan, or waits for a report.
 #[must_use]
-pub fn next_deadline(state: &State, sightings: &Sightings, now: Timestamp) -> Option<Timestamp> {
+pub fn next_deadline(state: &State, reports: &NodeReports, now: Timestamp) -> Option<Timestamp> {
     let applications = state.applications.values();
-    silence_deadlines(state, sightings)
-        .chain(applications.flat_map(|one| deadlines_of(state, one, sightings.elected)))
+    silence_deadlines(state, reports)
+        .chain(applications.flat_map(|one| deadlines_of(state, one, reports.elected)))
         .filter(|deadline| *deadline > now)
         .min()
 }
@@ -56,7 +56,7 @@ pub fn next_deadline(state: &State, sightings: &Sightings, now: Timestamp) -> Op
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     /// The last change of the state that was noticed. None before the first plan.
-    noticed: Option<Generation>,
+    last_seen: Option<Generation>,
     /// The election that this planner's times refer to.
     elected: Timestamp,
     /// Applications that changed, or that wait for something that is not in the state.
@@ -64,21 +64,21 @@ pub struct Planner {
     /// When applications are due even if nothing happens.
     alarms: Alarms,
     /// The last known report of each heart: its arrival, incarnation and sequence number.
-    heard: BTreeMap<NodeId, (Timestamp, u64, u64)>,
+    last_reports: BTreeMap<NodeId, (Timestamp, u64, u64)>,
     /// Nodes whose report may contain news.
     news: BTreeSet<NodeId>,
     /// Instances to which routers cannot connect, or could not before.
     unreachable: BTreeSet<InstanceId>,
-    silences: Silences,
+    silences: SilenceTracker,
     candidates: Candidates,
 }
 
 impl Planner {
     /// The actions for this tick: the same as those of [`plan`], at the cost of what has changed.
     #[must_use]
-    pub fn plan(&mut self, state: &State, sightings: &Sightings, now: Timestamp) -> Vec<Action> {
-        let heard = self.listen(sightings);
-        self.plan_after(state, sightings, &heard, now)
+    pub fn plan(&mut self, state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Action> {
+        let reported = self.newly_reported(reports);
+        self.plan_after(state, reports, &reported, now)
     }
 
     /// The same for a caller that knows which hearts have reported since the last plan, so that the reports of others
@@ -87,29 +87,29 @@ impl Planner {
     pub fn plan_after(
         &mut self,
         state: &State,
-        sightings: &Sightings,
-        heard: &BTreeSet<NodeId>,
+        reports: &NodeReports,
+        reported: &BTreeSet<NodeId>,
         now: Timestamp,
     ) -> Vec<Action> {
         if !state.is_initialized() {
             return Vec::new();
         }
-        self.notice(state, sightings);
-        for node in heard {
+        self.sync(state, reports);
+        for node in reported {
             self.news.insert(*node);
-            self.candidates.notice(state, sightings, *node);
+            self.candidates.sync(state, reports, *node);
         }
-        self.candidates.forget_plans(state, sightings);
-        let reach = Reachability::of(state, sightings, !self.unreachable.is_empty());
-        self.notice_reach(state, &reach);
-        let mut new_plan = PlanBuilder::new(state, sightings, reach, now);
+        self.candidates.forget_plans(state, reports);
+        let reach = Reachability::of(state, reports, !self.unreachable.is_empty());
+        self.sync_reachability(state, &reach);
+        let mut new_plan = PlanBuilder::new(state, reports, reach, now);
         self.silences.plan(&mut new_plan);
         plan_observations(&mut new_plan, &mut self.news);
         if !new_plan.busy_nodes.is_empty() {
             // The nodes that can run instances are about to change, so the decisions wait for that.
             return new_plan.actions;
         }
-        self.due.extend(self.alarms.ring(now));
+        self.due.extend(self.alarms.take_due(now));
         self.plan_applications(&mut new_plan);
         new_plan.actions
     }
@@ -130,7 +130,7 @@ impl Planner {
             let step = plan_build(new_plan, application)
                 .or_else(|| plan_runs(new_plan, application))
                 .or_else(|| plan_step(new_plan, application))
-                .or_else(|| plan_retreat(new_plan, application))
+                .or_else(|| plan_rollback(new_plan, application))
                 .or_else(|| plan_warm(new_plan, application));
             if let Some(action) = step {
                 new_plan.add(action);
@@ -140,7 +140,7 @@ impl Planner {
             let is_placed = plan_placement(new_plan, application, &mut self.candidates);
             let is_at_rest = is_placed && application.runs.is_empty();
             if new_plan.actions.len() == before {
-                self.put_off(new_plan.state, application, is_at_rest, new_plan.now);
+                self.reschedule(new_plan.state, application, is_at_rest, new_plan.now);
             }
         }
     }
@@ -160,15 +160,15 @@ impl Planner {
     }
 
     /// Notices the changes of the state, and new reports.
-    fn notice(&mut self, state: &State, sightings: &Sightings) {
+    fn sync(&mut self, state: &State, reports: &NodeReports) {
         let is_older = self
-            .noticed
-            .is_some_and(|noticed| state.applied() < noticed);
-        if is_older || sightings.elected < self.elected {
+            .last_seen
+            .is_some_and(|last_seen| state.applied() < last_seen);
+        if is_older || reports.elected < self.elected {
             *self = Self::default();
         }
-        self.elected = sightings.elected;
-        match self.noticed.replace(state.applied()) {
+        self.elected = reports.elected;
+        match self.last_seen.replace(state.applied()) {
             None => {
                 self.due = state.applications.keys().copied().collect();
                 let instances = state.instances.values();
@@ -176,22 +176,22 @@ impl Planner {
                 self.unreachable = unreachable.map(|instance| instance.id).collect();
                 for node in state.nodes.keys() {
                     self.news.insert(*node);
-                    self.silences.notice(state, sightings, *node);
+                    self.silences.sync(state, reports, *node);
                 }
             }
-            Some(noticed) => {
-                let next = Generation(noticed.0.saturating_add(1));
+            Some(last_seen) => {
+                let next = Generation(last_seen.0.saturating_add(1));
                 let applications = state
                     .changed_applications
                     .range((next, ApplicationId(0))..)
                     .map(|(_, application)| *application);
                 self.due.extend(applications);
                 for (_, node) in state.changed_nodes.range((next, NodeId(0))..) {
-                    self.candidates.notice(state, sightings, *node);
+                    self.candidates.sync(state, reports, *node);
                     let record = state.nodes.get(node);
-                    if record.is_some_and(|record| record.altered > noticed) {
+                    if record.is_some_and(|record| record.altered > last_seen) {
                         self.news.insert(*node);
-                        self.silences.notice(state, sightings, *node);
+                        self.silences.sync(state, reports, *node);
                     }
                 }
             }
@@ -199,48 +199,51 @@ impl Planner {
     }
 
     /// Marks the nodes of instances about which routers report something new.
-    fn notice_reach(&mut self, state: &State, reach: &Reachability<'_>) {
+    fn sync_reachability(&mut self, state: &State, reach: &Reachability<'_>) {
         self.unreachable.extend(reach.suspects());
         self.unreachable.retain(|id| {
             let Some(instance) = state.instances.get(id) else {
                 return false;
             };
-            let (known, said) = (
+            let (known, reported) = (
                 &instance.seen.unreachable,
-                reach.of_instance(state, instance),
+                reach.unreachability(state, instance),
             );
-            if *known != said {
+            if *known != reported {
                 self.news.insert(instance.node);
             }
-            known.is_some() || said.is_some()
+            known.is_some() || reported.is_some()
         });
     }
 
     /// Returns the hearts that have reported since the last plan.
-    fn listen(&mut self, sightings: &Sightings) -> BTreeSet<NodeId> {
-        let known = self.heard.iter().map(|(node, stamp)| (*node, *stamp));
+    fn newly_reported(&mut self, reports: &NodeReports) -> BTreeSet<NodeId> {
+        let known = self
+            .last_reports
+            .iter()
+            .map(|(node, stamp)| (*node, *stamp));
         let mut known = known.peekable();
         let mut fresh: Vec<(NodeId, (Timestamp, u64, u64))> = Vec::new();
-        for (node, sighting) in &sightings.hearts {
-            let report = &sighting.report;
-            let stamp = (sighting.at, report.incarnation, report.sequence);
+        for (node, node_report) in &reports.hearts {
+            let report = &node_report.report;
+            let stamp = (node_report.at, report.incarnation, report.sequence);
             while known.next_if(|(other, _)| other < node).is_some() {}
             if known.next_if_eq(&(*node, stamp)).is_none() {
                 fresh.push((*node, stamp));
             }
         }
-        self.heard.extend(fresh.iter().copied());
-        if self.heard.len() != sightings.hearts.len() {
+        self.last_reports.extend(fresh.iter().copied());
+        if self.last_reports.len() != reports.hearts.len() {
             // Some hearts are missing: the sightings are a new leader's, or a node was removed.
-            self.heard
-                .retain(|node, _| sightings.hearts.contains_key(node));
+            self.last_reports
+                .retain(|node, _| reports.hearts.contains_key(node));
             self.candidates = Candidates::default();
         }
         fresh.into_iter().map(|(node, _)| node).collect()
     }
 
     /// Sets the alarm of an application that needs no action now.
-    fn put_off(
+    fn reschedule(
         &mut self,
         state: &State,
         application: &Application,
@@ -281,7 +284,7 @@ impl Alarms {
     }
 
     /// Returns the due applications. Their alarms are set again after they have been examined.
-    fn ring(&mut self, now: Timestamp) -> Vec<ApplicationId> {
+    fn take_due(&mut self, now: Timestamp) -> Vec<ApplicationId> {
         let mut due = Vec::new();
         while let Some((at, application)) = self.queue.first().copied()
             && at <= now

@@ -9,7 +9,7 @@ use common::time::Timestamp;
 
 use crate::action::Action;
 use crate::limits::ACTIONS_PER_TICK_MAX;
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::state::State;
 
 pub(crate) use reachability::Reachability;
@@ -17,7 +17,7 @@ pub(crate) use reachability::Reachability;
 /// The plan under construction.
 pub(crate) struct PlanBuilder<'a> {
     pub(crate) state: &'a State,
-    pub(crate) sightings: &'a Sightings,
+    pub(crate) reports: &'a NodeReports,
     pub(crate) reach: Reachability<'a>,
     pub(crate) now: Timestamp,
     pub(crate) actions: Vec<Action>,
@@ -29,13 +29,13 @@ pub(crate) struct PlanBuilder<'a> {
 impl<'a> PlanBuilder<'a> {
     pub(crate) fn new(
         state: &'a State,
-        sightings: &'a Sightings,
+        reports: &'a NodeReports,
         reach: Reachability<'a>,
         now: Timestamp,
     ) -> Self {
         Self {
             state,
-            sightings,
+            reports,
             reach,
             now,
             actions: Vec::new(),
@@ -45,10 +45,10 @@ impl<'a> PlanBuilder<'a> {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.room() == 0
+        self.remaining() == 0
     }
 
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn remaining(&self) -> usize {
         ACTIONS_PER_TICK_MAX.saturating_sub(self.actions.len())
     }
 
@@ -66,10 +66,10 @@ impl<'a> PlanBuilder<'a> {
     pub(crate) fn is_acknowledged(&self, generation: Generation) -> bool {
         let needed = generation.min(self.state.routes_generation());
         self.state.live_routers().all(|router| {
-            self.sightings
+            self.reports
                 .routers
                 .get(&router.node.id)
-                .is_some_and(|sighting| sighting.report.routes >= needed)
+                .is_some_and(|report| report.report.routes >= needed)
         })
     }
 
@@ -77,11 +77,11 @@ impl<'a> PlanBuilder<'a> {
     /// their table. Others may have requests too.
     pub(crate) fn is_drained(&self, instance: InstanceId) -> bool {
         self.state.live_routers().all(|router| {
-            self.sightings
+            self.reports
                 .routers
                 .get(&router.node.id)
-                .is_some_and(|sighting| {
-                    sighting
+                .is_some_and(|report| {
+                    report
                         .report
                         .in_flight
                         .get(&instance)

@@ -5,7 +5,7 @@ use common::id::{WorkspaceId, WorkspaceStub};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::REGISTRIES_PER_WORKSPACE_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::settings::{Registry, Sealed};
 use crate::state::State;
@@ -27,15 +27,15 @@ impl LogCommand for SetRegistry {
         Some(Feature::third("registries"))
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let verb = if self.registry.is_some() {
             "added"
         } else {
             "removed"
         };
-        let place = state.place_of_workspace(&self.workspace)?;
-        Some(AuditNote::new(
-            place,
+        let scope = state.workspace_scope(&self.workspace)?;
+        Some(AuditMessage::new(
+            scope,
             format!("{verb} the registry {}", self.host),
         ))
     }
@@ -46,33 +46,36 @@ impl LogCommand for SetRegistry {
             .workspace_by_stub(&self.workspace)
             .map(|one| one.id)
         else {
-            let why = format!("there is no workspace `{}`", self.workspace);
-            return Err(reject(RejectionCode::WorkspaceNotFound, why));
+            let reason = format!("there is no workspace `{}`", self.workspace);
+            return Err(reject(RejectionCode::WorkspaceNotFound, reason));
         };
-        let mut own = change
+        let mut entries = change
             .state
             .registries
             .get(&workspace)
             .cloned()
             .unwrap_or_default();
         match &self.registry {
-            Some(registry) => drop(own.insert(self.host.clone(), registry.clone())),
-            None if own.remove(&self.host).is_some() => {}
+            Some(registry) => drop(entries.insert(self.host.clone(), registry.clone())),
+            None if entries.remove(&self.host).is_some() => {}
             None => {
-                let why = format!(
+                let reason = format!(
                     "the workspace has no registry {}: `pm workspace registry list` shows them",
                     self.host
                 );
-                return Err(reject(RejectionCode::Invalid, why));
+                return Err(reject(RejectionCode::Invalid, reason));
             }
         }
-        if own.len() > REGISTRIES_PER_WORKSPACE_MAX {
-            let why =
+        if entries.len() > REGISTRIES_PER_WORKSPACE_MAX {
+            let reason =
                 format!("a workspace can have at most {REGISTRIES_PER_WORKSPACE_MAX} registries");
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
-        change.state.registries.insert(workspace, own);
-        change.state.registries.retain(|_, own| !own.is_empty());
+        change.state.registries.insert(workspace, entries);
+        change
+            .state
+            .registries
+            .retain(|_, entries| !entries.is_empty());
         Ok(Outcome::Done)
     }
 }

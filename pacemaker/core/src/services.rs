@@ -50,11 +50,11 @@ use common::id::{
     ApplicationId, ApplicationName, Generation, InstanceTypeName, JobId, ServiceName,
 };
 use common::job::{JobKind, StepName};
-use common::manifest::service::free;
+use common::manifest::service::serverless;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::releases::add_to;
@@ -66,7 +66,7 @@ pub use self::archives::ArchiveEvent;
 pub use self::backups::{BackupTask, DueBackup};
 pub use self::cleanup::{CleanupKind, ServiceCleanup};
 pub use self::moves::MoveProgress;
-pub use self::nightly::{NO_ROOM, NightlyUsage};
+pub use self::nightly::{NO_SPACE, NightlyUsage};
 pub use self::servers::{ServerState, Source};
 pub use self::test_restores::DueTest;
 pub use self::upgrades::UpgradeOutcome;
@@ -111,7 +111,7 @@ impl LogCommand for RecordServices {
         Some(Feature::second("creating services"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -147,10 +147,10 @@ impl State {
         record.is_some_and(|record| record.step() == Some(StepName::Services))
     }
 
-    /// The work of providers for the applications that have changed since `noticed`.
+    /// The work of providers for the applications that have changed since `since`.
     #[must_use]
-    pub fn service_work(&self, noticed: Generation) -> Vec<ServiceWork> {
-        let next = Generation(noticed.0.saturating_add(1));
+    pub fn service_work(&self, since: Generation) -> Vec<ServiceWork> {
+        let next = Generation(since.0.saturating_add(1));
         let changed = self.changed_applications.range((next, ApplicationId(0))..);
         let changed = changed.filter_map(|(_, id)| self.applications.get(id));
         changed.filter_map(|one| self.work_for(one)).collect()
@@ -210,13 +210,13 @@ impl Transition<'_> {
     pub(crate) fn share_credentials(&mut self, id: ApplicationId) {
         let application = self.state.applications.get(&id);
         let current = application.and_then(Application::current_version);
-        let made = current.filter(|version| !version.spec.services.is_empty());
-        let Some(credentials) = made.and_then(|version| version.credentials.clone()) else {
+        let provisioned = current.filter(|version| !version.spec.services.is_empty());
+        let Some(credentials) = provisioned.and_then(|version| version.credentials.clone()) else {
             return;
         };
         if let Some(application) = self.application(id) {
             for version in application.versions.values_mut() {
-                version.take_over(&credentials);
+                version.adopt_credentials(&credentials);
             }
         }
     }
@@ -241,10 +241,11 @@ impl Transition<'_> {
 
 impl Version {
     /// Copies the credentials of servers that another version also uses.
-    fn take_over(&mut self, newer: &ServiceCredentials) {
-        let made = self.spec.services.iter();
-        let made = made.filter(|service| free().all(|free| free != service.plugin.as_str()));
-        for service in made {
+    fn adopt_credentials(&mut self, newer: &ServiceCredentials) {
+        let provisioned = self.spec.services.iter();
+        let provisioned =
+            provisioned.filter(|service| serverless().all(|free| free != service.plugin.as_str()));
+        for service in provisioned {
             let name = service.name.as_str();
             let known = self
                 .credentials
@@ -274,7 +275,7 @@ impl Version {
     /// The content of `PM_SERVICES`. With the first protocol version, no services were created, so their parameters in
     /// the manifest are used.
     pub(crate) fn service_credentials(&self) -> ServiceCredentials {
-        let made = self.credentials.clone();
-        made.unwrap_or_else(|| service_credentials(&self.spec.services))
+        let provisioned = self.credentials.clone();
+        provisioned.unwrap_or_else(|| service_credentials(&self.spec.services))
     }
 }

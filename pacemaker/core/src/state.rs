@@ -29,19 +29,19 @@ use crate::records::crons::{CronIndex, CronRun, Shortages};
 use crate::records::instances::Instance;
 use crate::records::jobs::{DataJob, JobRecord};
 use crate::records::log_drains::LogDrains;
-use crate::records::nodes::{JoinGrant, NodeBrief, NodeRecord};
+use crate::records::nodes::{JoinGrant, NodeRecord, NodeSummary};
 use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
 use crate::records::services::Offers;
 use crate::records::settings::Registry;
 use crate::records::usage::UsageLedger;
-use crate::records::users::{AccessToken, Change, People};
+use crate::records::users::{AccessToken, Change, Users};
 
 /// The snapshot has a protocol version that this program does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the snapshot has protocol version {found}, but this program only supports versions 1 to {}: install a newer program",
-    ProtocolVersion::THIS
+    ProtocolVersion::CURRENT
 )]
 pub struct FormatError {
     /// The protocol version of the snapshot.
@@ -51,7 +51,7 @@ pub struct FormatError {
 /// Reads the active protocol version, and refuses a later one, whose state could only be read in part.
 fn known_protocol<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ProtocolVersion, D::Error> {
     let found = ProtocolVersion::deserialize(deserializer)?;
-    if (ProtocolVersion::FIRST..=ProtocolVersion::THIS).contains(&found) {
+    if (ProtocolVersion::FIRST..=ProtocolVersion::CURRENT).contains(&found) {
         Ok(found)
     } else {
         Err(D::Error::custom(FormatError { found }))
@@ -103,7 +103,7 @@ pub struct State {
     pub(crate) changed_applications: BTreeSet<(Generation, ApplicationId)>,
     /// The properties of nodes that are needed most often. If a node is missing here, `nodes` has it.
     #[serde(default)]
-    pub(crate) briefs: BTreeMap<NodeId, NodeBrief>,
+    pub(crate) briefs: BTreeMap<NodeId, NodeSummary>,
     /// Nodes in the order of their last changes, for planners.
     #[serde(default)]
     pub(crate) changed_nodes: BTreeSet<(Generation, NodeId)>,
@@ -123,8 +123,8 @@ pub struct State {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tokens: BTreeMap<String, AccessToken>,
     /// Everyone who can log in.
-    #[serde(default, skip_serializing_if = "People::are_none")]
-    pub(crate) people: People,
+    #[serde(default, skip_serializing_if = "Users::is_empty")]
+    pub(crate) people: Users,
     /// The services that administrators offer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) offers: Offers,
@@ -132,22 +132,22 @@ pub struct State {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) borrowers: BTreeSet<ApplicationId>,
     /// Where backups are kept.
-    #[serde(default, skip_serializing_if = "Buckets::are_none")]
+    #[serde(default, skip_serializing_if = "Buckets::is_empty")]
     pub(crate) buckets: Buckets,
     /// The backups of the cluster itself.
-    #[serde(default, skip_serializing_if = "ClusterBackups::are_none")]
+    #[serde(default, skip_serializing_if = "ClusterBackups::is_empty")]
     pub(crate) cluster_backups: ClusterBackups,
     /// The backups of deleted services, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) final_backups: Vec<FinalBackup>,
     /// The certificates of hostnames.
-    #[serde(default, skip_serializing_if = "Certificates::are_none")]
+    #[serde(default, skip_serializing_if = "Certificates::is_empty")]
     pub(crate) certificates: Certificates,
     /// Channels for notifications, and their messages.
-    #[serde(default, skip_serializing_if = "Notifications::are_none")]
+    #[serde(default, skip_serializing_if = "Notifications::is_empty")]
     pub(crate) notifications: Notifications,
     /// The log drains of applications.
-    #[serde(default, skip_serializing_if = "LogDrains::are_none")]
+    #[serde(default, skip_serializing_if = "LogDrains::is_empty")]
     pub(crate) log_drains: LogDrains,
     /// The registries of each workspace that has any, by their hosts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -312,17 +312,17 @@ impl State {
         before: Option<JobId>,
         limit: usize,
     ) -> Vec<Job> {
-        self.jobs_seen(application, before, |_| true, limit, |_| true)
+        self.visible_jobs(application, before, |_| true, limit, |_| true)
     }
 
-    /// The same for applications for which `sees` returns true.
-    pub fn jobs_seen(
+    /// The same for applications for which `is_visible` returns true.
+    pub fn visible_jobs(
         &self,
         application: Option<ApplicationId>,
         before: Option<JobId>,
         is_listed: impl Fn(JobKind) -> bool,
         limit: usize,
-        sees: impl Fn(ApplicationId) -> bool,
+        is_visible: impl Fn(ApplicationId) -> bool,
     ) -> Vec<Job> {
         self.jobs
             .values()
@@ -331,7 +331,7 @@ impl State {
             .filter(|job| is_listed(job.kind))
             .filter(|job| before.is_none_or(|before| job.id < before))
             .filter(|job| application.is_none_or(|application| job.application == application))
-            .filter(|job| sees(job.application))
+            .filter(|job| is_visible(job.application))
             .take(limit)
             .cloned()
             .collect()
@@ -379,15 +379,16 @@ impl State {
         })
     }
 
-    pub(crate) fn brief(&self, node: NodeId) -> Option<NodeBrief> {
-        let kept = self.briefs.get(&node).copied();
-        kept.or_else(|| self.nodes.get(&node).map(NodeBrief::from))
+    pub(crate) fn node_summary(&self, node: NodeId) -> Option<NodeSummary> {
+        let cached = self.briefs.get(&node).copied();
+        cached.or_else(|| self.nodes.get(&node).map(NodeSummary::from))
     }
 
     /// True while an administrator drains a node, even if it is silent.
     #[must_use]
     pub fn is_draining(&self, node: NodeId) -> bool {
-        self.brief(node).is_some_and(|brief| brief.is_draining)
+        self.node_summary(node)
+            .is_some_and(|brief| brief.is_draining)
     }
 
     /// The number of a node's instances that should run but do not yet.

@@ -8,7 +8,7 @@ use crate::limits::{NAME_MAX_CHARACTERS, TAGS_MAX_BYTES};
 use crate::records::outcome::{Rejection, RejectionCode, reject};
 
 /// The longest beginning of a text that fits into this many bytes.
-pub(crate) fn head(text: &str, bytes: usize) -> String {
+pub(crate) fn truncate(text: &str, bytes: usize) -> String {
     let end = (0..=bytes.min(text.len()))
         .rev()
         .find(|end| text.is_char_boundary(*end))
@@ -25,13 +25,13 @@ pub(crate) fn tail(text: &str, bytes: usize) -> String {
 }
 
 /// Checks a text that a user or a node provides as a name.
-pub(crate) fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
+pub(crate) fn check_text(label: &str, text: &str) -> Result<(), Rejection> {
     let count = text.chars().count();
     if count == 0 || count > NAME_MAX_CHARACTERS || text.chars().any(char::is_control) {
         return Err(reject(
             RejectionCode::Invalid,
             format!(
-                "{what} must have 1 to {NAME_MAX_CHARACTERS} characters, and no control characters"
+                "{label} must have 1 to {NAME_MAX_CHARACTERS} characters, and no control characters"
             ),
         ));
     }
@@ -39,13 +39,13 @@ pub(crate) fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
 }
 
 /// Checks the size of tags, which are otherwise free-form.
-pub(crate) fn check_tags(what: &str, tags: &BTreeMap<String, Value>) -> Result<(), Rejection> {
+pub(crate) fn check_tags(label: &str, tags: &BTreeMap<String, Value>) -> Result<(), Rejection> {
     let size = serde_json::to_vec(tags).map_or(usize::MAX, |bytes| bytes.len());
     if size > TAGS_MAX_BYTES {
         return Err(reject(
             RejectionCode::LimitExceeded,
             format!(
-                "the tags of {what} have {size} bytes of JSON, and the limit is {TAGS_MAX_BYTES}"
+                "the tags of {label} have {size} bytes of JSON, and the limit is {TAGS_MAX_BYTES}"
             ),
         ));
     }
@@ -58,11 +58,11 @@ mod tests {
 
     #[test]
     fn texts_are_cut_between_characters() {
-        assert_eq!(head("añb", 2), "a");
-        assert_eq!(head("añb", 3), "añ");
+        assert_eq!(truncate("añb", 2), "a");
+        assert_eq!(truncate("añb", 3), "añ");
         assert_eq!(tail("añb", 2), "b");
         assert_eq!(tail("añb", 3), "ñb");
-        assert_eq!(head("", 5), "");
+        assert_eq!(truncate("", 5), "");
         assert_eq!(tail("ab", 5), "ab");
     }
 }

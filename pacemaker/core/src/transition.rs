@@ -19,7 +19,7 @@ use crate::records::applications::{Application, Version};
 use crate::records::crons::CronRecord;
 use crate::records::instances::{Exposure, Instance};
 use crate::records::jobs::JobRecord;
-use crate::records::nodes::{NodeBrief, NodeRecord};
+use crate::records::nodes::{NodeRecord, NodeSummary};
 use crate::records::outcome::ApplyContext;
 use crate::state::State;
 
@@ -105,7 +105,7 @@ impl<'a> Transition<'a> {
     /// Returns a node whose assignment may change.
     pub(crate) fn node(&mut self, id: NodeId) -> Option<&mut NodeRecord> {
         self.placing = None;
-        self.note_node(id);
+        self.snapshot_node(id);
         self.altered.insert(id);
         self.state.nodes.get_mut(&id)
     }
@@ -130,18 +130,18 @@ impl<'a> Transition<'a> {
     /// Returns a cron. Its runs affect nothing else: a finished run is no reason for routes or the planner of
     /// instances to examine the application.
     pub(crate) fn cron(&mut self, id: ApplicationId, cron: &CronKey) -> Option<&mut CronRecord> {
-        self.note_crons();
+        self.mark_crons_changed();
         self.state.applications.get_mut(&id)?.crons.get_mut(cron)
     }
 
     /// Records that crons or their runs may have changed, so that the cron planner runs again.
-    pub(crate) fn note_crons(&mut self) {
+    pub(crate) fn mark_crons_changed(&mut self) {
         self.state.crons_generation = self.index();
     }
 
     /// Records that the set of an application's active crons, or their next slots, may have changed.
     pub(crate) fn touch_crons(&mut self, id: ApplicationId) {
-        self.note_crons();
+        self.mark_crons_changed();
         let index = self.index();
         self.applications.insert(id);
         if let Some(application) = self.state.applications.get_mut(&id) {
@@ -154,8 +154,8 @@ impl<'a> Transition<'a> {
         self.placing = None;
         let instance = self.state.instances.get(&id)?;
         let (node, application) = (instance.node, instance.application);
-        self.note_instance(id);
-        self.note_node(node);
+        self.snapshot_instance(id);
+        self.snapshot_node(node);
         self.altered.insert(node);
         self.applications.insert(application);
         self.state.instances.get_mut(&id)
@@ -173,8 +173,8 @@ impl<'a> Transition<'a> {
     /// Adds an instance to its node, its version and the state.
     pub(crate) fn insert_instance(&mut self, instance: Instance) {
         let (id, application) = (instance.id, instance.application);
-        self.note_instance(id);
-        self.note_node(instance.node);
+        self.snapshot_instance(id);
+        self.snapshot_node(instance.node);
         self.assign_log_drains(application, instance.node);
         self.applications.insert(application);
         if let Some(node) = self.state.nodes.get_mut(&instance.node) {
@@ -197,8 +197,8 @@ impl<'a> Transition<'a> {
             return;
         };
         let (node, application, version) = (instance.node, instance.application, instance.version);
-        let gone = self.remembered(instance);
-        self.note_instance(id);
+        let gone = self.gone_record(instance);
+        self.snapshot_instance(id);
         if let Some(node) = self.node(node) {
             node.instances.remove(&id);
         }
@@ -216,7 +216,7 @@ impl<'a> Transition<'a> {
     }
 
     /// What is remembered of a removed instance. None if it never had a process.
-    fn remembered(&self, instance: &Instance) -> Option<GoneInstance> {
+    fn gone_record(&self, instance: &Instance) -> Option<GoneInstance> {
         let has_run = !matches!(
             instance.seen.state,
             InstanceState::Allocated | InstanceState::Registered
@@ -244,19 +244,19 @@ impl<'a> Transition<'a> {
     /// Removes a node that has no instances.
     pub(crate) fn remove_node_record(&mut self, id: NodeId) {
         self.placing = None;
-        self.note_node(id);
+        self.snapshot_node(id);
         self.state.nodes.remove(&id);
         self.state.briefs.remove(&id);
     }
 
     /// Updates the cached address and draining state of a node.
-    pub(crate) fn update_brief(&mut self, id: NodeId) {
+    pub(crate) fn update_summary(&mut self, id: NodeId) {
         if let Some(node) = self.state.nodes.get(&id) {
-            self.state.briefs.insert(id, NodeBrief::from(node));
+            self.state.briefs.insert(id, NodeSummary::from(node));
         }
     }
 
-    fn note_node(&mut self, id: NodeId) {
+    fn snapshot_node(&mut self, id: NodeId) {
         let state = &self.state;
         self.nodes.entry(id).or_insert_with(|| {
             state.nodes.get(&id).map(|node| NodeBefore {
@@ -266,7 +266,7 @@ impl<'a> Transition<'a> {
         });
     }
 
-    fn note_instance(&mut self, id: InstanceId) {
+    fn snapshot_instance(&mut self, id: InstanceId) {
         let state = &self.state;
         self.instances
             .entry(id)
@@ -308,7 +308,7 @@ impl<'a> Transition<'a> {
     }
 
     /// Marks an instance as lost with its node.
-    pub(crate) fn lose(&mut self, id: InstanceId) {
+    pub(crate) fn mark_lost(&mut self, id: InstanceId) {
         let (index, now) = (self.index(), self.now());
         let Some(instance) = self.instance(id) else {
             return;
@@ -330,5 +330,5 @@ pub(crate) struct PlacementCache {
     /// How many instances are missing.
     pub(crate) missing: u32,
     /// Nodes that have already failed to run the type.
-    pub(crate) worn: Vec<NodeId>,
+    pub(crate) failing: Vec<NodeId>,
 }

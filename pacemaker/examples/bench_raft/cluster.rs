@@ -32,7 +32,7 @@ const TRY_INTERVAL: Duration = Duration::from_millis(5);
 /// Tries before something counts as broken.
 pub(crate) const TRIES: usize = 4_000;
 /// How long one try may take.
-const TRY_PATIENCE: Duration = Duration::from_secs(5);
+const TRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Nodes that never report are not given up while they are measured with.
 const NODE_TTL: Span = Span::seconds(3_600);
 
@@ -133,7 +133,7 @@ impl Cluster {
         }
         cluster.leader().await?;
         if cluster.system != System::Etcd {
-            cluster.three_voters().await?;
+            cluster.wait_for_voters().await?;
         }
         Ok(cluster)
     }
@@ -182,14 +182,14 @@ impl Cluster {
         for _ in 0..TRIES {
             for port in &self.ports[..=one] {
                 let url = format!("http://127.0.0.1:{port}/v1/nodes");
-                let asked = self.http.post(url).bearer_auth(NODE).json(&description);
-                if let Ok(answer) = asked.send().await
+                let request = self.http.post(url).bearer_auth(NODE).json(&description);
+                if let Ok(answer) = request.send().await
                     && answer.status().is_success()
                 {
                     return Ok(());
                 }
             }
-            pause().await;
+            delay().await;
         }
         Err("a pacemaker could not register".into())
     }
@@ -202,18 +202,18 @@ impl Cluster {
         })
     }
 
-    async fn three_voters(&self) -> Fallible<()> {
+    async fn wait_for_voters(&self) -> Fallible<()> {
         let url = format!("http://127.0.0.1:{}/v1/cluster/status", self.ports[0]);
         for _ in 0..TRIES {
-            let asked = self.http.get(&url).bearer_auth(ADMINISTRATOR).send().await;
-            if let Ok(answer) = asked
+            let request = self.http.get(&url).bearer_auth(ADMINISTRATOR).send().await;
+            if let Ok(answer) = request
                 && let Ok(status) = answer.json::<Value>().await
                 && let Some(members) = status["members"].as_array()
                 && members.iter().filter(|one| one["part"] == "voter").count() == 3
             {
                 return Ok(());
             }
-            pause().await;
+            delay().await;
         }
         Err("three pacemakers do not vote".into())
     }
@@ -221,8 +221,8 @@ impl Cluster {
     /// The term of the pacemakers' group.
     pub(crate) async fn term(&self) -> Fallible<u64> {
         let url = format!("http://127.0.0.1:{}/v1/cluster", self.ports[0]);
-        let asked = self.http.get(url).bearer_auth(ADMINISTRATOR);
-        let view: Value = asked.send().await?.json().await?;
+        let request = self.http.get(url).bearer_auth(ADMINISTRATOR);
+        let view: Value = request.send().await?.json().await?;
         Ok(view["term"].as_u64().ok_or("no term")?)
     }
 
@@ -236,7 +236,7 @@ impl Cluster {
                     return Ok(leader);
                 }
             }
-            pause().await;
+            delay().await;
         }
         Err("nobody leads".into())
     }
@@ -246,16 +246,17 @@ impl Cluster {
         match self.system {
             System::Pacemaker(_) => {
                 let url = format!("http://127.0.0.1:{port}/v1/cluster");
-                let asked = self.http.get(url).bearer_auth(ADMINISTRATOR);
-                let view: Value = asked.send().await.ok()?.json().await.ok()?;
+                let request = self.http.get(url).bearer_auth(ADMINISTRATOR);
+                let view: Value = request.send().await.ok()?.json().await.ok()?;
                 usize::try_from(view["leader"].as_u64()? - 1).ok()
             }
             System::Etcd => {
                 let url = format!("http://127.0.0.1:{port}/v3/maintenance/status");
-                let asked = self.http.post(url).body("{}");
-                let status: Value = asked.send().await.ok()?.json().await.ok()?;
-                let leads = status["leader"].as_str()? == status["header"]["member_id"].as_str()?;
-                leads.then_some(one)
+                let request = self.http.post(url).body("{}");
+                let status: Value = request.send().await.ok()?.json().await.ok()?;
+                let is_leader =
+                    status["leader"].as_str()? == status["header"]["member_id"].as_str()?;
+                is_leader.then_some(one)
             }
         }
     }
@@ -264,12 +265,12 @@ impl Cluster {
     pub(crate) async fn write(&self, one: usize, number: u64) -> bool {
         let (path, body) = self.body(one, number);
         let url = format!("http://127.0.0.1:{}{path}", self.ports[one]);
-        let mut asked = self.http.post(url).body(body);
-        asked = asked.header(CONTENT_TYPE, "application/json");
+        let mut request = self.http.post(url).body(body);
+        request = request.header(CONTENT_TYPE, "application/json");
         if self.system != System::Etcd {
-            asked = asked.bearer_auth(NODE);
+            request = request.bearer_auth(NODE);
         }
-        match asked.timeout(TRY_PATIENCE).send().await {
+        match request.timeout(TRY_TIMEOUT).send().await {
             Ok(answer) if answer.status().is_success() => answer.bytes().await.is_ok(),
             Ok(_) | Err(_) => false,
         }
@@ -300,13 +301,18 @@ impl Cluster {
     }
 
     /// A request of an administrator to one of the pacemakers.
-    pub(crate) fn ask(&self, one: usize, method: http::Method, path: &str) -> RequestBuilder {
+    pub(crate) fn admin_request(
+        &self,
+        one: usize,
+        method: http::Method,
+        path: &str,
+    ) -> RequestBuilder {
         let url = format!("http://127.0.0.1:{}{path}", self.ports[one]);
         self.http.request(method, url).bearer_auth(ADMINISTRATOR)
     }
 
     /// Processor time of all processes so far.
-    pub(crate) fn processor_time(&self) -> Fallible<Duration> {
+    pub(crate) fn cpu_time(&self) -> Fallible<Duration> {
         let mut sum = Duration::ZERO;
         for process in self.processes.values() {
             for task in std::fs::read_dir(format!("/proc/{}/task", process.id()))? {
@@ -348,6 +354,6 @@ impl Connection {
     }
 }
 
-pub(crate) async fn pause() {
+pub(crate) async fn delay() {
     tokio::time::sleep_until((Instant::now() + TRY_INTERVAL).into()).await;
 }

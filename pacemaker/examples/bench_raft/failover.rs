@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::Fallible;
-use crate::cluster::{Cluster, TRIES, pause};
+use crate::cluster::{Cluster, TRIES, delay};
 use crate::table::Table;
 
 /// From the death of the leader to the next accepted write: one is tried every few milliseconds,
@@ -15,17 +15,20 @@ async fn fail_over(cluster: &mut Arc<Cluster>) -> Fallible<Duration> {
     for one in &others {
         cluster.write(*one, 0).await;
     }
-    let alone = Arc::get_mut(cluster).ok_or("a client is still running")?;
-    let mut process = alone.processes.remove(&leader).ok_or("it is not running")?;
+    let exclusive = Arc::get_mut(cluster).ok_or("a client is still running")?;
+    let mut process = exclusive
+        .processes
+        .remove(&leader)
+        .ok_or("it is not running")?;
     process.kill()?;
     let started = Instant::now();
     let mut tries = tokio::task::JoinSet::new();
-    let mut turns = others.iter().cycle();
+    let mut targets = others.iter().cycle();
     let elapsed = loop {
-        let one = *turns.next().ok_or("there are two others")?;
+        let one = *targets.next().ok_or("there are two others")?;
         let trying = Arc::clone(cluster);
         tries.spawn(async move { trying.write(one, 1).await });
-        pause().await;
+        delay().await;
         let mut is_accepted = false;
         while let Some(tried) = tries.try_join_next() {
             is_accepted |= tried?;
@@ -36,13 +39,13 @@ async fn fail_over(cluster: &mut Arc<Cluster>) -> Fallible<Duration> {
     };
     tries.shutdown().await;
     process.wait()?;
-    let alone = Arc::get_mut(cluster).ok_or("a client is still running")?;
-    alone.spawn(leader)?;
+    let exclusive = Arc::get_mut(cluster).ok_or("a client is still running")?;
+    exclusive.spawn(leader)?;
     for _ in 0..TRIES {
         if cluster.write(leader, 2).await {
             return Ok(elapsed);
         }
-        pause().await;
+        delay().await;
     }
     Err("the one that was killed does not come back".into())
 }
@@ -55,11 +58,11 @@ pub(crate) async fn compare(
 ) -> Fallible<()> {
     let mut times: Vec<Vec<f64>> = Vec::new();
     for cluster in &mut *clusters {
-        let mut of_one = Vec::new();
+        let mut samples = Vec::new();
         for _ in 0..kills {
-            of_one.push(fail_over(cluster).await?.as_secs_f64() * 1e3);
+            samples.push(fail_over(cluster).await?.as_secs_f64() * 1e3);
         }
-        times.push(of_one);
+        times.push(samples);
     }
     if kills > 0 {
         table.row("kill -9 to write, p50 ms", &times);

@@ -1,7 +1,7 @@
 //! Three pacemakers against three etcd on this machine: latency, throughput, and the time from the
 //! death of the leader to the next accepted write. Run by `scripts/bench-raft`.
 //!
-//! `bench_raft [ROUNDS [KILLS [SECONDS_EACH [PLACEMENTS]]]]`; with `FORMER` in the environment, the
+//! `bench_raft [ROUNDS [KILLS [SECONDS_EACH [PLACEMENTS]]]]`; with `LEGACY_NAMES` in the environment, the
 //! path of an older build of this program, its pacemakers take part too.
 //!
 //! All are asked through their HTTP APIs by the same client, always the leader's except after its
@@ -45,28 +45,26 @@ fn main() -> Fallible<()> {
     }
 }
 
-fn number(arguments: &[String], at: usize, otherwise: u64) -> Fallible<u64> {
-    Ok(arguments
-        .get(at)
-        .map_or(Ok(otherwise), |text| text.parse())?)
+fn number(arguments: &[String], at: usize, default: u64) -> Fallible<u64> {
+    Ok(arguments.get(at).map_or(Ok(default), |text| text.parse())?)
 }
 
 async fn compare(rounds: u64, kills: u64, time: Duration, placements: u64) -> Fallible<()> {
     let directory = tempfile::tempdir()?;
-    let own = std::env::current_exe()?;
-    let former = std::env::var_os("FORMER").map(PathBuf::from);
+    let current_exe = std::env::current_exe()?;
+    let baseline = std::env::var_os("FORMER").map(PathBuf::from);
     let mut systems = vec![System::Etcd];
-    systems.extend(former.clone().map(System::Pacemaker));
-    systems.push(System::Pacemaker(own));
-    let table = Table::new(former.is_some());
+    systems.extend(baseline.clone().map(System::Pacemaker));
+    systems.push(System::Pacemaker(current_exe));
+    let table = Table::new(baseline.is_some());
     let mut clusters = Vec::new();
     for (number, system) in systems.iter().enumerate() {
-        let place = directory.path().join(number.to_string());
-        clusters.push(Arc::new(Cluster::start(system.clone(), &place).await?));
+        let data_dir = directory.path().join(number.to_string());
+        clusters.push(Arc::new(Cluster::start(system.clone(), &data_dir).await?));
     }
     let ours = clusters.len() - 1;
     let term = clusters[ours].term().await?;
-    table.head();
+    table.print_header();
     writes::compare(&clusters, rounds, time, &table).await?;
     let elections = clusters[ours].term().await? - term;
     println!("elections of paasmaker while it was under load: {elections}");

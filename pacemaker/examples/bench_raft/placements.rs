@@ -10,7 +10,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::Fallible;
-use crate::cluster::{Cluster, System, TRIES, pause};
+use crate::cluster::{Cluster, System, TRIES, delay};
 use crate::table::Table;
 
 /// Nodes that take instances.
@@ -35,8 +35,8 @@ pub(crate) async fn compare(
             let value = match system {
                 System::Etcd => f64::NAN,
                 System::Pacemaker(_) => {
-                    let place = directory.join(format!("placements-{number}-{round}"));
-                    let cluster = Cluster::start(system.clone(), &place).await?;
+                    let data_dir = directory.join(format!("placements-{number}-{round}"));
+                    let cluster = Cluster::start(system.clone(), &data_dir).await?;
                     measure(&cluster, placements).await?
                 }
             };
@@ -55,19 +55,19 @@ async fn measure(cluster: &Cluster, placements: u64) -> Fallible<f64> {
     }
     let digest = Digest::of(PACKAGE);
     let path = format!("/v1/packages/{digest}");
-    let upload = cluster.ask(leader, Method::PUT, &path);
+    let upload = cluster.admin_request(leader, Method::PUT, &path);
     let upload = upload.header(UPLOAD_OFFSET, 0);
     let upload = upload.header(UPLOAD_LENGTH, PACKAGE.len()).body(PACKAGE);
     upload.send().await?.error_for_status()?;
     let started = Instant::now();
     let applications = placements.div_ceil(INSTANCES_EACH);
     for number in 0..applications {
-        let asked = cluster.ask(leader, Method::POST, "/v1/deployments");
+        let request = cluster.admin_request(leader, Method::POST, "/v1/deployments");
         let deployment = json!({
             "workspace": "default", "source": digest, "promote": true,
             "manifest": manifest(number),
         });
-        asked.json(&deployment).send().await?.error_for_status()?;
+        request.json(&deployment).send().await?.error_for_status()?;
     }
     let wanted = applications * INSTANCES_EACH;
     let elapsed = placed(cluster, leader, &hearts, wanted, started).await?;
@@ -81,8 +81,12 @@ async fn register(cluster: &Cluster, leader: usize, number: usize) -> Fallible<u
         "roles": ["heart"], "address": "127.0.0.1", "api": "http://127.0.0.1:1",
         "runtimes": { "paasmaker.runtime.shell": ["1"] },
     });
-    let asked = cluster.ask(leader, Method::POST, "/v1/nodes");
-    let answer = asked.json(&description).send().await?.error_for_status()?;
+    let request = cluster.admin_request(leader, Method::POST, "/v1/nodes");
+    let answer = request
+        .json(&description)
+        .send()
+        .await?
+        .error_for_status()?;
     let answer: Value = answer.json().await?;
     Ok(answer["node"].as_u64().ok_or("no number")?)
 }
@@ -117,7 +121,10 @@ async fn placed(
             let mut sum = 0;
             for heart in hearts {
                 let path = format!("/v1/nodes/{heart}");
-                let view = cluster.ask(leader, Method::GET, &path).send().await?;
+                let view = cluster
+                    .admin_request(leader, Method::GET, &path)
+                    .send()
+                    .await?;
                 let view: Value = view.error_for_status()?.json().await?;
                 sum += view["instances"].as_u64().ok_or("no count")?;
             }
@@ -125,13 +132,16 @@ async fn placed(
                 return Ok(started.elapsed());
             }
         }
-        pause().await;
+        delay().await;
     }
     Err("not everything is placed".into())
 }
 
 async fn planned(cluster: &Cluster, leader: usize) -> Fallible<u64> {
-    let metrics = cluster.ask(leader, Method::GET, "/metrics").send().await?;
+    let metrics = cluster
+        .admin_request(leader, Method::GET, "/metrics")
+        .send()
+        .await?;
     let text = metrics.error_for_status()?.text().await?;
     let line = text
         .lines()

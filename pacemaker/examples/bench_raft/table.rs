@@ -2,22 +2,22 @@
 
 /// The columns.
 pub(crate) struct Table {
-    has_former: bool,
+    has_baseline: bool,
 }
 
 impl Table {
-    pub(crate) fn new(has_former: bool) -> Self {
-        Self { has_former }
+    pub(crate) fn new(has_baseline: bool) -> Self {
+        Self { has_baseline }
     }
 
-    pub(crate) fn head(&self) {
-        let former = if self.has_former {
+    pub(crate) fn print_header(&self) {
+        let baseline = if self.has_baseline {
             format!("{:>12} ", "former")
         } else {
             String::new()
         };
         println!(
-            "{:<28} {:>12} {former}{:>12}  ratio to each",
+            "{:<28} {:>12} {baseline}{:>12}  ratio to each",
             "median of rounds", "etcd", "paasmaker"
         );
     }

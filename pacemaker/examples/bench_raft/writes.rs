@@ -13,17 +13,17 @@ use crate::table::Table;
 const CLIENTS: [usize; 3] = [1, 64, 1_000];
 
 /// What one measurement found.
-struct Measured {
+struct Measurement {
     per_second: f64,
     p50: Duration,
     p99: Duration,
     /// Of all three processes, for each write.
-    processor: Duration,
+    cpu_time: Duration,
 }
 
-async fn measure(cluster: &Arc<Cluster>, clients: usize, time: Duration) -> Fallible<Measured> {
+async fn measure(cluster: &Arc<Cluster>, clients: usize, time: Duration) -> Fallible<Measurement> {
     let leader = cluster.leader().await?;
-    let processor = cluster.processor_time()?;
+    let cpu_time = cluster.cpu_time()?;
     let numbers = Arc::new(AtomicU64::new(0));
     let started = Instant::now();
     let mut running = tokio::task::JoinSet::new();
@@ -33,29 +33,29 @@ async fn measure(cluster: &Arc<Cluster>, clients: usize, time: Duration) -> Fall
             let mut times = Vec::new();
             let mut connection = cluster.connect(leader).await?;
             while started.elapsed() < time {
-                let begun = Instant::now();
+                let started_at = Instant::now();
                 let number = numbers.fetch_add(1, Ordering::Relaxed);
                 if connection.write(&cluster, number).await? {
-                    times.push(begun.elapsed());
+                    times.push(started_at.elapsed());
                 }
             }
             Fallible::Ok(times)
         });
     }
     let mut times = Vec::new();
-    while let Some(of_one) = running.join_next().await {
-        times.extend(of_one??);
+    while let Some(samples) = running.join_next().await {
+        times.extend(samples??);
     }
     let elapsed = started.elapsed();
-    let processor = cluster.processor_time()?.saturating_sub(processor);
+    let cpu_time = cluster.cpu_time()?.saturating_sub(cpu_time);
     times.sort_unstable();
     let at = |share: usize| times.get(times.len() * share / 100).copied();
     let count = u32::try_from(times.len())?;
-    Ok(Measured {
+    Ok(Measurement {
         per_second: f64::from(count) / elapsed.as_secs_f64(),
         p50: at(50).ok_or("nothing was written")?,
         p99: at(99).ok_or("nothing was written")?,
-        processor: processor / count.max(1),
+        cpu_time: cpu_time / count.max(1),
     })
 }
 
@@ -66,16 +66,16 @@ pub(crate) async fn compare(
     time: Duration,
     table: &Table,
 ) -> Fallible<()> {
-    let only = std::env::var("CLIENTS").map(|text| text.parse::<usize>());
-    let only = only.ok().transpose()?;
-    let asked = |clients: &usize| only.is_none_or(|only| only == *clients);
-    let mut found: BTreeMap<(usize, usize), Vec<Measured>> = BTreeMap::new();
+    let filter = std::env::var("CLIENTS").map(|text| text.parse::<usize>());
+    let filter = filter.ok().transpose()?;
+    let is_selected = |clients: &usize| filter.is_none_or(|filter| filter == *clients);
+    let mut found: BTreeMap<(usize, usize), Vec<Measurement>> = BTreeMap::new();
     for round in 0..rounds {
         let mut order: Vec<usize> = (0..clusters.len()).collect();
         if round % 2 == 1 {
             order.reverse();
         }
-        for clients in CLIENTS.into_iter().filter(asked) {
+        for clients in CLIENTS.into_iter().filter(is_selected) {
             for system in &order {
                 let measured = measure(&clusters[*system], clients, time).await?;
                 found.entry((clients, *system)).or_default().push(measured);
@@ -84,9 +84,9 @@ pub(crate) async fn compare(
     }
     for clients in CLIENTS
         .into_iter()
-        .filter(|clients| rounds > 0 && asked(clients))
+        .filter(|clients| rounds > 0 && is_selected(clients))
     {
-        let row = |name: &str, of: &dyn Fn(&Measured) -> f64| {
+        let row = |name: &str, of: &dyn Fn(&Measurement) -> f64| {
             let values = (0..clusters.len())
                 .map(|system| found[&(clients, system)].iter().map(of).collect())
                 .collect::<Vec<_>>();
@@ -95,7 +95,7 @@ pub(crate) async fn compare(
         row("writes/s", &|one| one.per_second);
         row("p50 ms", &|one| one.p50.as_secs_f64() * 1e3);
         row("p99 ms", &|one| one.p99.as_secs_f64() * 1e3);
-        row("cpu µs/write", &|one| one.processor.as_secs_f64() * 1e6);
+        row("cpu µs/write", &|one| one.cpu_time.as_secs_f64() * 1e6);
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ use rcgen::{
 const CERTIFICATE_FILE: &str = "ca.pem";
 const KEY_FILE: &str = "ca.key";
 /// The authority lasts as long as its cluster, and so outlives the machines. It is never replaced.
-const LIFE: Span = Span::seconds(30 * 365 * 24 * 3600);
+const LIFETIME: Span = Span::seconds(30 * 365 * 24 * 3600);
 /// The hostname in the certificate of every node. Prometheus and curl check it, and nodes have no hostname that lasts.
 /// Nodes check only the URI.
 const SERVER_NAME: &str = "paasmaker";
@@ -85,7 +85,7 @@ impl Authority {
     /// When the system provides no random numbers.
     pub fn create(cluster: &str, now: Timestamp) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Sign)?;
-        let mut parameters = lasting(now, LIFE)?;
+        let mut parameters = base_params(now, LIFETIME)?;
         parameters
             .distinguished_name
             .push(DnType::CommonName, format!("Paasmaker cluster {cluster}"));
@@ -184,7 +184,7 @@ impl Authority {
         ttl: Span,
     ) -> Result<String, AuthorityError> {
         let mut request = read_request(signing_request)?;
-        request.params = lasting(now, ttl)?;
+        request.params = base_params(now, ttl)?;
         let uri = subject.to_string().try_into();
         let name = SERVER_NAME.try_into();
         request.params.subject_alt_names = vec![
@@ -258,8 +258,8 @@ fn read_request(signing_request: &str) -> Result<CertificateSigningRequestParams
     Ok(request)
 }
 
-/// A certificate without a subject yet, valid for `life` from now on.
-fn lasting(now: Timestamp, life: Span) -> Result<CertificateParams, AuthorityError> {
+/// A certificate without a subject yet, valid for `lifetime` from now on.
+fn base_params(now: Timestamp, lifetime: Span) -> Result<CertificateParams, AuthorityError> {
     let mut serial = [0; 16];
     getrandom::fill(&mut serial).map_err(AuthorityError::Random)?;
     let at = |time: Timestamp| date_time_ymd(1970, 1, 1) + Duration::from_millis(time.0);
@@ -268,7 +268,7 @@ fn lasting(now: Timestamp, life: Span) -> Result<CertificateParams, AuthorityErr
     parameters.serial_number = Some(SerialNumber::from_slice(&serial));
     // In the past, for machines whose clocks are behind.
     parameters.not_before = at(Timestamp(now.since(Timestamp(BACKDATED.0)).0));
-    parameters.not_after = at(now.after(life));
+    parameters.not_after = at(now.after(lifetime));
     Ok(parameters)
 }
 

@@ -6,7 +6,7 @@ use std::str::FromStr as _;
 use common::digest::Digest;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
-use common::user::PersonName;
+use common::user::UserName;
 use openidconnect::core::{
     CoreClient, CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm,
     CoreJwsSigningAlgorithm,
@@ -35,7 +35,7 @@ struct ExtraClaims {
 
 impl AdditionalClaims for ExtraClaims {}
 
-type Signed = IdToken<
+type SignedToken = IdToken<
     ExtraClaims,
     CoreGenderClaim,
     CoreJweContentEncryptionAlgorithm,
@@ -73,8 +73,8 @@ pub(crate) async fn check(
     id_token: &Secret,
     access_token: Option<&Secret>,
     login: &Digest,
-) -> Result<(PersonName, Claims), LoginRefusal> {
-    let token = Signed::from_str(id_token.reveal()).map_err(refused)?;
+) -> Result<(UserName, Claims), LoginRefusal> {
+    let token = SignedToken::from_str(id_token.reveal()).map_err(refused)?;
     let http = Http::new(&provider.issuer)?;
     let metadata = http.discover(&provider.issuer).await?;
     let client = ClientId::new(provider.client.clone());
@@ -92,13 +92,13 @@ pub(crate) async fn check(
         }
     });
     // Logins without a browser get a token without a nonce.
-    let is_for_this = |nonce: Option<&Nonce>| match nonce {
+    let check_nonce = |nonce: Option<&Nonce>| match nonce {
         Some(nonce) if nonce.secret() != login.as_str() => {
             Err("it is for another login".to_owned())
         }
         Some(_) | None => Ok(()),
     };
-    let signed = token.claims(&verifier, is_for_this).map_err(refused)?;
+    let signed = token.claims(&verifier, check_nonce).map_err(refused)?;
     let mut known = UserClaims {
         email: signed.email().map(|email| email.to_string()),
         is_verified: signed.email_verified().unwrap_or_default(),
@@ -108,10 +108,10 @@ pub(crate) async fn check(
     if let Some(token) = access_token
         && (known.groups.is_none() || known.email.is_none())
     {
-        let more: Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>> =
-            ask(&http, metadata, client, token, signed.subject()).await?;
-        if let Some(more) = more {
-            known.fill(&more, &provider.groups_claim);
+        let user_info: Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>> =
+            fetch_user_info(&http, metadata, client, token, signed.subject()).await?;
+        if let Some(user_info) = user_info {
+            known.fill(&user_info, &provider.groups_claim);
         }
     }
     let subject = format!("{} {}", provider.issuer, signed.subject().as_str());
@@ -127,7 +127,7 @@ pub(crate) async fn check(
 }
 
 /// Requests the claims that are not in the signed token; none if the provider does not support this.
-async fn ask(
+async fn fetch_user_info(
     http: &Http,
     metadata: Metadata,
     client: ClientId,
@@ -136,30 +136,34 @@ async fn ask(
 ) -> Result<Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>>, LoginRefusal> {
     let client = CoreClient::from_provider_metadata(metadata, client, None);
     let token = AccessToken::new(token.reveal().to_owned());
-    let Ok(question) = client.user_info(token, Some(subject.clone())) else {
+    let Ok(request) = client.user_info(token, Some(subject.clone())) else {
         return Ok(None);
     };
-    let answer = question.request_async(http).await;
+    let answer = request.request_async(http).await;
     let answer = answer.map_err(|error| ProviderError::of(&error))?;
     Ok(Some(answer))
 }
 
 impl UserClaims {
-    fn fill(&mut self, more: &UserInfoClaims<ExtraClaims, CoreGenderClaim>, groups_claim: &str) {
+    fn fill(
+        &mut self,
+        user_info: &UserInfoClaims<ExtraClaims, CoreGenderClaim>,
+        groups_claim: &str,
+    ) {
         if self.email.is_none() {
-            self.email = more.email().map(|email| email.to_string());
-            self.is_verified = more.email_verified().unwrap_or_default();
+            self.email = user_info.email().map(|email| email.to_string());
+            self.is_verified = user_info.email_verified().unwrap_or_default();
         }
         if self.short_name.is_none() {
-            self.short_name = more.preferred_username().map(|name| name.to_string());
+            self.short_name = user_info.preferred_username().map(|name| name.to_string());
         }
         if self.groups.is_none() {
-            self.groups = groups(more.additional_claims(), groups_claim);
+            self.groups = groups(user_info.additional_claims(), groups_claim);
         }
     }
 
     /// The user's name here, and whether the provider has verified it.
-    fn name(&self) -> Option<(PersonName, bool)> {
+    fn name(&self) -> Option<(UserName, bool)> {
         let read = |text: &Option<String>| text.as_ref()?.parse().ok();
         let email = read(&self.email).map(|name| (name, self.is_verified));
         email.or_else(|| Some((read(&self.short_name)?, false)))

@@ -8,22 +8,22 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 use tokio::sync::Semaphore;
 
 /// Comparisons at once: each takes 19 MiB and a core for some hundredths of a second.
-const AT_ONCE: usize = 2;
+const CONCURRENCY: usize = 2;
 
 /// The hash that is compared if the user does not exist.
-const NOBODYS: &str = "$argon2id$v=19$m=19456,t=2,p=1$c29tZSBzYWx0IGZvciBub2JvZHk$\
+const DUMMY_HASH: &str = "$argon2id$v=19$m=19456,t=2,p=1$c29tZSBzYWx0IGZvciBub2JvZHk$\
                        LURw4bHnsGmLwAvhJr4LIQf9PlRjsp8L3cSPxIZ3Hyk";
 
 /// Hashes and compares passwords, a few at a time.
 #[derive(Debug)]
 pub(crate) struct Passwords {
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 impl Default for Passwords {
     fn default() -> Self {
         Self {
-            turns: Semaphore::new(AT_ONCE),
+            permits: Semaphore::new(CONCURRENCY),
         }
     }
 }
@@ -36,8 +36,8 @@ pub(crate) struct HashError(String);
 impl Passwords {
     /// The hash to store for a password.
     pub(crate) async fn hash(&self, password: &Secret) -> Result<Secret, HashError> {
-        let text = same_everywhere(password);
-        self.work(move || {
+        let text = normalize(password);
+        self.run_blocking(move || {
             let hash: Result<PasswordHash, _> = Argon2::default().hash_password(text.as_bytes());
             hash.map(|hash| Secret::new(hash.to_string()))
                 .map_err(|error| HashError(error.to_string()))
@@ -46,15 +46,15 @@ impl Passwords {
     }
 
     /// True if the password has this hash. Without a hash, it is false, but takes as long.
-    pub(crate) async fn is_right(
+    pub(crate) async fn verify(
         &self,
         password: &Secret,
         hash: Option<&Secret>,
     ) -> Result<bool, HashError> {
-        let text = same_everywhere(password);
-        let is_somebodys = hash.is_some();
-        let hash = hash.map_or(NOBODYS, Secret::reveal).to_owned();
-        let is_right = self.work(move || {
+        let text = normalize(password);
+        let has_hash = hash.is_some();
+        let hash = hash.map_or(DUMMY_HASH, Secret::reveal).to_owned();
+        let is_valid = self.run_blocking(move || {
             let hash = PasswordHash::new(&hash).map_err(|error| HashError(error.to_string()))?;
             Ok::<bool, HashError>(
                 Argon2::default()
@@ -62,22 +62,22 @@ impl Passwords {
                     .is_ok(),
             )
         });
-        Ok(is_right.await?? && is_somebodys)
+        Ok(is_valid.await?? && has_hash)
     }
 
-    async fn work<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, HashError> {
-        let turn = self.turns.acquire().await;
-        let _turn = turn.map_err(|error| HashError(error.to_string()))?;
-        let done = crate::consensus::thread::spawn_blocking(work).await;
-        done.map_err(|error| HashError(error.to_string()))
+        let permit = self.permits.acquire().await;
+        let _permit = permit.map_err(|error| HashError(error.to_string()))?;
+        let result = crate::consensus::thread::spawn_blocking(work).await;
+        result.map_err(|error| HashError(error.to_string()))
     }
 }
 
 /// Keyboards encode the same letter in different ways.
-pub(crate) fn same_everywhere(password: &Secret) -> String {
+pub(crate) fn normalize(password: &Secret) -> String {
     ComposingNormalizerBorrowed::new_nfkc()
         .normalize(password.reveal())
         .into_owned()
@@ -103,8 +103,8 @@ mod tests {
             ("gr\u{fc}n ist Tee", Some(&hash), false),
             ("Gr\u{fc}n ist Tee", None, false),
         ] {
-            let is_right = passwords.is_right(&secret(typed), known).await.unwrap();
-            assert_eq!(is_right, expected, "{typed}");
+            let is_valid = passwords.verify(&secret(typed), known).await.unwrap();
+            assert_eq!(is_valid, expected, "{typed}");
         }
     }
 }

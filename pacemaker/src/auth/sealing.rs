@@ -13,7 +13,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
 use common::assignment::ServiceCredentials;
 use common::credentials::{self, SEALED};
-use common::manifest::service::free;
+use common::manifest::service::serverless;
 use common::secret::{Hidden, Secret};
 use pacemaker_core::records::settings::Sealed;
 use serde_json::{Value, json};
@@ -42,13 +42,13 @@ pub(crate) struct OpenError(String);
 impl Sealer {
     /// Derives the keys from this secret.
     pub(crate) fn new(secret: &str) -> Self {
-        let derived = |purpose: &str| digest(&SHA256, format!("{purpose} {secret}").as_bytes());
-        let key = UnboundKey::new(&AES_256_GCM, derived("paasmaker settings").as_ref());
+        let derive = |purpose: &str| digest(&SHA256, format!("{purpose} {secret}").as_bytes());
+        let key = UnboundKey::new(&AES_256_GCM, derive("paasmaker settings").as_ref());
         Self {
             key: LessSafeKey::new(key.expect("a digest has the length of a key")),
             nonces: hmac::Key::new(
                 hmac::HMAC_SHA256,
-                derived("paasmaker settings' nonces").as_ref(),
+                derive("paasmaker settings' nonces").as_ref(),
             ),
         }
     }
@@ -126,7 +126,7 @@ impl Sealer {
                 continue;
             };
             let provider = known.get("provider").and_then(Value::as_str);
-            if provider.is_none_or(|provider| free().any(|free| free == provider)) {
+            if provider.is_none_or(|provider| serverless().any(|free| free == provider)) {
                 // Values from a manifest stay as they are.
                 continue;
             }
@@ -168,10 +168,10 @@ impl Sealer {
     ///
     /// If that is in upper case, it is only a seed, so that the log never contains the key itself. The first release
     /// stored the key.
-    pub(crate) fn cron_key(&self, kept: &Secret) -> Secret {
-        let seed = kept.reveal();
+    pub(crate) fn cron_key(&self, stored: &Secret) -> Secret {
+        let seed = stored.reveal();
         if seed.bytes().any(|digit| digit.is_ascii_lowercase()) {
-            return kept.clone();
+            return stored.clone();
         }
         let key = hmac::sign(&self.nonces, format!("cron key {seed}").as_bytes());
         Secret::new(digits(key.as_ref()))

@@ -47,7 +47,7 @@ impl TotpKey {
 mod tests {
     use super::*;
 
-    fn key_of_the_rfc() -> TotpKey {
+    fn rfc_test_key() -> TotpKey {
         TotpKey::parse(&BASE32_NOPAD.encode(b"12345678901234567890")).unwrap()
     }
 
@@ -61,7 +61,7 @@ mod tests {
             (2_000_000_000, "69279037"),
             (20_000_000_000, "65353130"),
         ] {
-            let step = key_of_the_rfc().step_of(&code[2..], Timestamp(seconds * 1000));
+            let step = rfc_test_key().step_of(&code[2..], Timestamp(seconds * 1000));
             assert_eq!(step, Some(seconds / 30), "{code}");
         }
     }
@@ -71,11 +71,11 @@ mod tests {
         let step = 1_234_567_890 / 30;
         let is_accepted = |code, step: u64| {
             let now = Timestamp(step * STEP_MS);
-            key_of_the_rfc().step_of(code, now).is_some()
+            rfc_test_key().step_of(code, now).is_some()
         };
 
-        let around = [step - 2, step - 1, step, step + 1, step + 2];
-        let accepted = around.map(|step| is_accepted("005 924", step));
+        let nearby_steps = [step - 2, step - 1, step, step + 1, step + 2];
+        let accepted = nearby_steps.map(|step| is_accepted("005 924", step));
 
         assert_eq!(accepted, [false, true, true, true, false]);
         for wrong in ["", "5924", "0059240", "005925"] {

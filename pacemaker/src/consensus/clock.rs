@@ -28,17 +28,17 @@ impl Clock {
         wall: Timestamp,
         floor: Timestamp,
     ) -> Timestamp {
-        let told = wall.max(floor);
-        let carried = self.anchor.map(|(since, time)| {
-            let passed = instant.saturating_duration_since(since).as_millis();
-            let passed = passed - passed / SLOWER_BY;
-            time.after(Span(u64::try_from(passed).unwrap_or(u64::MAX)))
+        let reported = wall.max(floor);
+        let projected = self.anchor.map(|(since, time)| {
+            let elapsed = instant.saturating_duration_since(since).as_millis();
+            let elapsed = elapsed - elapsed / SLOWER_BY;
+            time.after(Span(u64::try_from(elapsed).unwrap_or(u64::MAX)))
         });
-        match carried {
-            Some(carried) if carried >= told => carried,
+        match projected {
+            Some(projected) if projected >= reported => projected,
             Some(_) | None => {
-                self.anchor = Some((instant, told));
-                told
+                self.anchor = Some((instant, reported));
+                reported
             }
         }
     }
@@ -54,8 +54,8 @@ mod tests {
     fn time_goes_on_though_the_wall_clock_is_set_back() {
         let mut clock = Clock::default();
         let start = Instant::now();
-        let mut at = |passed, wall, floor| {
-            let instant = start + Duration::from_millis(passed);
+        let mut at = |elapsed, wall, floor| {
+            let instant = start + Duration::from_millis(elapsed);
             clock.read(instant, Timestamp(wall), Timestamp(floor)).0
         };
 

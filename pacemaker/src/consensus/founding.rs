@@ -32,7 +32,7 @@ pub(crate) async fn prepare_cluster(
         }
     }
     if config.founder {
-        found(config, proposer, replica).await?;
+        create_cluster(config, proposer, replica).await?;
     }
     adopt_protocol(proposer).await;
     let configured = [
@@ -61,7 +61,11 @@ async fn adopt_protocol(proposer: &Proposer) {
 }
 
 /// Creates the cluster, unless that has been done.
-async fn found(config: &Config, proposer: &Proposer, replica: &Replica) -> Result<(), Error> {
+async fn create_cluster(
+    config: &Config,
+    proposer: &Proposer,
+    replica: &Replica,
+) -> Result<(), Error> {
     if !replica.read(pacemaker_core::State::is_initialized) {
         let command = Command::InitializeCluster(InitializeCluster {
             id: match &config.cluster {

@@ -94,7 +94,7 @@ impl Identity {
                     format: FORMAT_VERSION,
                     member,
                     node_key: node_key.to_owned(),
-                    incarnation: incarnation()?,
+                    incarnation: new_incarnation()?,
                 });
             }
             Err(source) => return Err(IdentityError::Io { path, source }),
@@ -124,13 +124,13 @@ impl Identity {
             return Err(IdentityError::LogMissing { path });
         }
         if identity.incarnation.is_empty() {
-            identity.incarnation = incarnation()?;
+            identity.incarnation = new_incarnation()?;
         }
         Ok(identity)
     }
 
     /// Writes the identity, once the log exists, and makes every name in the directory durable. Blocks.
-    pub(crate) fn keep(&self, directory: &Path) -> Result<(), IdentityError> {
+    pub(crate) fn save(&self, directory: &Path) -> Result<(), IdentityError> {
         let write = || -> io::Result<()> {
             let text = serde_json::to_vec_pretty(self)?;
             // Starting must not need free space, because the disk may be full.
@@ -154,7 +154,7 @@ pub(crate) fn random_id() -> Result<String, IdentityError> {
 }
 
 /// 64 random bits as hexadecimal.
-fn incarnation() -> Result<String, IdentityError> {
+fn new_incarnation() -> Result<String, IdentityError> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(IdentityError::Random)?;
     Ok(format!("{:016x}", u64::from_be_bytes(bytes)))
@@ -169,14 +169,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
 
-        let made = Identity::load(path, 3, "key", false).unwrap();
-        made.keep(path).unwrap();
+        let created = Identity::load(path, 3, "key", false).unwrap();
+        created.save(path).unwrap();
 
-        assert_eq!(Identity::load(path, 3, "other", true).unwrap(), made);
+        assert_eq!(Identity::load(path, 3, "other", true).unwrap(), created);
         let other = Identity::load(path, 4, "key", true).unwrap_err();
         assert!(matches!(other, IdentityError::OtherMember { found: 3, .. }));
-        let lost = Identity::load(path, 3, "key", false).unwrap_err();
-        assert!(matches!(lost, IdentityError::LogMissing { .. }));
+        let error = Identity::load(path, 3, "key", false).unwrap_err();
+        assert!(matches!(error, IdentityError::LogMissing { .. }));
     }
 
     #[test]

@@ -37,18 +37,18 @@ pub(crate) use self::machines::MachineChecker;
 pub(crate) use self::status::StatusSource;
 
 /// The longest time between two checks, so that peers which could not be reached are tried again.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two checks while the state keeps changing: in a large cluster, listing the nodes takes milliseconds,
 /// which delays writes.
-const CHANGES_PAUSE: Duration = Duration::from_millis(100);
+const CHANGES_DELAY: Duration = Duration::from_millis(100);
 /// How long to wait for a change of the group before leaving it to complete on its own.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a joining pacemaker may take to say which log it has.
-const HELLO_PATIENCE: Duration = Duration::from_secs(1);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member is considered alive if the leader has heard from it within this time.
-const ALIVE: Duration = Duration::from_secs(1);
+const ALIVE_WINDOW: Duration = Duration::from_secs(1);
 /// How long to look for a leader that can remove a member.
-const REMOVE_PATIENCE: Duration = Duration::from_secs(8);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A cloneable handle that reads and changes the membership of the group.
 #[derive(Clone, Debug)]
@@ -97,32 +97,32 @@ impl Members {
     }
 
     /// Records by how many milliseconds a node's clock is ahead of the leader's.
-    pub(crate) fn note_clock(&self, node: NodeId, ahead_ms: i64) {
-        self.clocks.note(node, ahead_ms);
+    pub(crate) fn record_clock(&self, node: NodeId, ahead_ms: i64) {
+        self.clocks.record(node, ahead_ms);
     }
 
     /// Keeps the membership as it should be while this pacemaker leads. Runs until `stop`.
     pub(crate) async fn run(self, stop: CancellationToken) {
         tokio::select! {
-            () = self.keep_membership(&stop) => {}
-            () = self.watch_reach() => {}
+            () = self.run_membership(&stop) => {}
+            () = self.watch_links() => {}
         }
     }
 
-    async fn keep_membership(&self, stop: &CancellationToken) {
+    async fn run_membership(&self, stop: &CancellationToken) {
         let mut changes = self.replica.changes();
-        let mut interval = tokio::time::interval(LOOK_INTERVAL);
+        let mut interval = tokio::time::interval(CHECK_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let looked = Instant::now();
+            let checked_at = Instant::now();
             changes.mark_unchanged();
             let group = self.proposer.group();
-            let making_way = stop.run_until_cancelled(self.make_way(&group));
-            if group.is_leader && making_way.await == Some(true) {
+            let handover = stop.run_until_cancelled(self.yield_if_full(&group));
+            if group.is_leader && handover.await == Some(true) {
                 continue;
             }
             if group.is_leader {
-                let changing = tokio::time::timeout(CHANGE_PATIENCE, self.tick(&group));
+                let changing = tokio::time::timeout(CHANGE_TIMEOUT, self.tick(&group));
                 match stop.run_until_cancelled(changing).await {
                     None => return,
                     Some(Ok(Ok(()))) => {}
@@ -137,7 +137,7 @@ impl Members {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.proposer.group_changed(&group) => {}
-                changed = changed_after(&mut changes, looked + CHANGES_PAUSE), if group.is_leader => {
+                changed = changed_after(&mut changes, checked_at + CHANGES_DELAY), if group.is_leader => {
                     if changed.is_err() {
                         return;
                     }
@@ -153,7 +153,7 @@ impl Members {
             return Ok(());
         }
         if group.is_joint {
-            return self.settle(group).await;
+            return self.finish_change(group).await;
         }
         self.proposer.adopt_protocol(group.term).await?;
         let wanted = self.pacemakers();
@@ -162,40 +162,40 @@ impl Members {
             .iter()
             .filter_map(|member| {
                 let address = wanted.get(&member.number)?;
-                let place = PeerAddress {
+                let peer_address = PeerAddress {
                     address: address.clone(),
-                    ..member.place()
+                    ..member.peer_address()
                 };
-                (place != member.place()).then_some((member.number, place))
+                (peer_address != member.peer_address()).then_some((member.number, peer_address))
             })
             .collect();
         if !moved.is_empty() {
             tracing::info!(?moved, "pacemakers have new addresses");
             return self.proposer.move_members(moved).await;
         }
-        let mut former = Arc::clone(&self.proposer.former().borrow());
-        let is_new = |number: &u64, former: &BTreeSet<u64>| {
-            group.member(*number).is_none() && !former.contains(number)
+        let mut removed = Arc::clone(&self.proposer.removed().borrow());
+        let is_new = |number: &u64, removed: &BTreeSet<u64>| {
+            group.member(*number).is_none() && !removed.contains(number)
         };
-        if wanted.keys().any(|number| is_new(number, &former)) {
+        if wanted.keys().any(|number| is_new(number, &removed)) {
             // A removal is known only once it is applied, a moment after it is committed. If a removed pacemaker were
             // added again, it would be a voter that never answers.
             self.proposer.barrier_as_leader().await?;
-            former = Arc::clone(&self.proposer.former().borrow());
+            removed = Arc::clone(&self.proposer.removed().borrow());
         }
         for (number, address) in &wanted {
-            if is_new(number, &former)
-                && let Some(place) = self.meet(*number, address).await
+            if is_new(number, &removed)
+                && let Some(peer_address) = self.identify(*number, address).await
             {
                 tracing::info!(member = number, address, "adding a pacemaker to the group");
-                return self.proposer.add_learner(*number, place).await;
+                return self.proposer.add_learner(*number, peer_address).await;
             }
         }
         let caught_up = group
             .members
             .iter()
             .filter(|member| !member.is_voter && self.has_caught_up(group, member));
-        let promoted = self.promoted(group, numbers(caught_up)).await;
+        let promoted = self.promotable(group, numbers(caught_up)).await;
         if promoted.is_empty() {
             return Ok(());
         }
@@ -206,28 +206,30 @@ impl Members {
 
     /// The learners that get a vote. They must have caught up with the packages, too, so that what a majority has
     /// stays on a majority.
-    async fn promoted(&self, group: &Group, mut caught_up: BTreeSet<u64>) -> BTreeSet<NodeId> {
+    async fn promotable(&self, group: &Group, mut caught_up: BTreeSet<u64>) -> BTreeSet<NodeId> {
         let voters = nodes(group.voters());
         loop {
-            let promoted =
-                pacemaker_core::nodes::membership::wanted(&voters, &nodes(caught_up.clone()));
-            let mut lacking = BTreeSet::new();
+            let promoted = pacemaker_core::nodes::membership::wanted_voters(
+                &voters,
+                &nodes(caught_up.clone()),
+            );
+            let mut missing = BTreeSet::new();
             for node in &promoted {
                 if !self.fetches.has_all(node.0).await {
-                    lacking.insert(node.0);
+                    missing.insert(node.0);
                 }
             }
-            if lacking.is_empty() {
+            if missing.is_empty() {
                 return promoted;
             }
-            tracing::debug!(?lacking, "pacemakers cannot vote yet: they lack packages");
-            caught_up = caught_up.difference(&lacking).copied().collect();
+            tracing::debug!(?missing, "pacemakers cannot vote yet: they lack packages");
+            caught_up = caught_up.difference(&missing).copied().collect();
         }
     }
 
     /// Completes a change that a former leader left half done. This leader's own changes complete by themselves.
-    async fn settle(&self, group: &Group) -> Result<(), ProposeError> {
-        match self.proposer.settle().await {
+    async fn finish_change(&self, group: &Group) -> Result<(), ProposeError> {
+        match self.proposer.finish_change().await {
             // Another change has just begun.
             Err(ProposeError::Membership(reason)) => {
                 tracing::debug!(
@@ -257,16 +259,16 @@ impl Members {
     }
 
     /// Asks a pacemaker that has joined which log it has.
-    async fn meet(&self, number: u64, address: &str) -> Option<PeerAddress> {
-        let anywhere = PeerAddress {
+    async fn identify(&self, number: u64, address: &str) -> Option<PeerAddress> {
+        let unverified = PeerAddress {
             address: address.to_owned(),
             incarnation: String::new(),
         };
-        let link = self.peers.link(number, &anywhere, Lane::Quick);
-        match link.call(&Request::Ping, HELLO_PATIENCE).await {
+        let link = self.peers.link(number, &unverified, Lane::Quick);
+        match link.call(&Request::Ping, HELLO_TIMEOUT).await {
             Ok(_) => Some(PeerAddress {
                 incarnation: link.hello()?.incarnation,
-                ..anywhere
+                ..unverified
             }),
             Err(error) => {
                 tracing::debug!(%error, "a joining pacemaker does not answer yet");
@@ -277,14 +279,14 @@ impl Members {
 
     /// Removes a member from the group, whichever pacemaker leads.
     pub(crate) async fn remove(&self, node: NodeId) -> Result<(), RemoveError> {
-        let deadline = std::time::Instant::now() + REMOVE_PATIENCE;
+        let deadline = std::time::Instant::now() + REMOVE_TIMEOUT;
         loop {
             let status = self.proposer.status();
             let answer = match status.leader {
-                _ if status.is_leader => self.remove_here(node).await,
+                _ if status.is_leader => self.remove_as_leader(node).await,
                 Some(leader) => {
                     let request = Request::RemoveMember(node);
-                    match self.proposer.ask(leader, &request, deadline).await {
+                    match self.proposer.call(leader, &request, deadline).await {
                         Ok(answer) => answer,
                         Err(error) => {
                             // Removing twice does no harm.
@@ -307,7 +309,7 @@ impl Members {
     }
 
     /// Removes a member from the group if this pacemaker leads.
-    pub(crate) async fn remove_here(&self, node: NodeId) -> PeerResponse {
+    pub(crate) async fn remove_as_leader(&self, node: NodeId) -> PeerResponse {
         let group = self.proposer.group();
         if !group.is_leader {
             return PeerResponse::NotLeader(group.leader);
@@ -321,8 +323,8 @@ impl Members {
             if let Err(error) = self.proposer.barrier().await {
                 return PeerResponse::Unknown(error.to_string());
             }
-            let is_former = self.proposer.former().borrow().contains(&node.0);
-            return if is_former {
+            let is_removed = self.proposer.removed().borrow().contains(&node.0);
+            return if is_removed {
                 PeerResponse::Done
             } else {
                 PeerResponse::Refused(String::new())
@@ -334,25 +336,28 @@ impl Members {
                 "node {node} is the only pacemaker that can vote: add another one first"
             ));
         }
-        let live = self.live(&group).await;
+        let live = self.live_members(&group).await;
         if !pacemaker_core::nodes::membership::may_remove(&voters, &live, node) {
             return PeerResponse::Refused(format!(
                 "without node {node}, the remaining pacemakers would have no majority, and nothing could be changed: start those that are down first"
             ));
         }
         let is_voter = voters.contains(&node);
-        let instead = if is_voter {
-            let standing_by = group.members.iter().filter(|member| {
+        let replacements = if is_voter {
+            let candidates = group.members.iter().filter(|member| {
                 !member.is_voter && member.number != node.0 && self.has_caught_up(&group, member)
             });
             let rest = voters.iter().filter(|voter| **voter != node).copied();
-            pacemaker_core::nodes::membership::wanted(&rest.collect(), &nodes(numbers(standing_by)))
+            pacemaker_core::nodes::membership::wanted_voters(
+                &rest.collect(),
+                &nodes(numbers(candidates)),
+            )
         } else {
             BTreeSet::new()
         };
-        let instead = instead.into_iter().map(|node| node.0).collect();
-        let expelling = self.proposer.expel(node.0, instead);
-        match tokio::time::timeout_at(Instant::now() + CHANGE_PATIENCE, expelling).await {
+        let replacements = replacements.into_iter().map(|node| node.0).collect();
+        let removal = self.proposer.remove_member(node.0, replacements);
+        match tokio::time::timeout_at(Instant::now() + CHANGE_TIMEOUT, removal).await {
             Ok(Ok(())) => PeerResponse::Done,
             Ok(Err(ProposeError::Membership(reason))) => {
                 tracing::info!(
@@ -369,15 +374,15 @@ impl Members {
 
 impl Members {
     /// The members that answer right now: a recent heartbeat is not enough to give up a vote for.
-    pub(crate) async fn live(&self, group: &Group) -> BTreeSet<NodeId> {
-        let deadline = std::time::Instant::now() + HELLO_PATIENCE;
-        let asking = group.members.iter().map(|member| async move {
+    pub(crate) async fn live_members(&self, group: &Group) -> BTreeSet<NodeId> {
+        let deadline = std::time::Instant::now() + HELLO_TIMEOUT;
+        let requests = group.members.iter().map(|member| async move {
             let number = member.number;
-            let is_own = number == group.own;
-            let answer = self.proposer.ask(number, &Request::Ping, deadline);
-            (is_own || answer.await.is_ok()).then_some(NodeId(number))
+            let is_self = number == group.own;
+            let answer = self.proposer.call(number, &Request::Ping, deadline);
+            (is_self || answer.await.is_ok()).then_some(NodeId(number))
         });
-        let answers = futures_util::future::join_all(asking).await;
+        let answers = futures_util::future::join_all(requests).await;
         answers.into_iter().flatten().collect()
     }
 }
@@ -392,7 +397,7 @@ async fn changed_after(
 }
 
 fn is_alive(member: &Member) -> bool {
-    member.heard.is_some_and(|heard| heard < ALIVE)
+    member.heard.is_some_and(|heard| heard < ALIVE_WINDOW)
 }
 
 fn numbers<'a>(members: impl Iterator<Item = &'a Member>) -> BTreeSet<u64> {

@@ -40,7 +40,7 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Group {
     /// The member whose view this is.
-    pub(crate) me: u64,
+    pub(crate) local_id: u64,
     /// The newest term that it knows.
     pub(crate) term: u64,
     /// The leader, if known.
@@ -63,7 +63,7 @@ pub(crate) struct Peer {
 impl From<peer::Group> for Group {
     fn from(group: peer::Group) -> Self {
         Self {
-            me: group.own,
+            local_id: group.own,
             term: group.term,
             leader: group.leader,
             voters: group.voter_sets,
@@ -81,7 +81,7 @@ impl Group {
     pub(crate) fn others(&self) -> Vec<Peer> {
         self.members
             .iter()
-            .filter(|(member, _)| **member != self.me)
+            .filter(|(member, _)| **member != self.local_id)
             .map(|(member, address)| Peer {
                 member: *member,
                 address: address.clone(),
@@ -105,7 +105,7 @@ impl Group {
 /// A cloneable handle to the other pacemakers.
 #[derive(Clone)]
 pub(crate) struct Pacemakers {
-    look: Arc<dyn Fn() -> Group + Send + Sync>,
+    get_group: Arc<dyn Fn() -> Group + Send + Sync>,
     connections: Connections,
     /// Sent if there are no certificates. Marked as sensitive, so that it is never printed.
     authorization: Option<HeaderValue>,
@@ -118,10 +118,10 @@ impl fmt::Debug for Pacemakers {
 }
 
 impl Pacemakers {
-    /// `look` returns the current group. The other pacemakers recognize this one by its certificate, or else by the
+    /// `get_group` returns the current group. The other pacemakers recognize this one by its certificate, or else by the
     /// token.
     pub(crate) fn new(
-        look: impl Fn() -> Group + Send + Sync + 'static,
+        get_group: impl Fn() -> Group + Send + Sync + 'static,
         connections: Connections,
         node_token: &str,
     ) -> Self {
@@ -132,7 +132,7 @@ impl Pacemakers {
             value
         });
         Self {
-            look: Arc::new(look),
+            get_group: Arc::new(get_group),
             connections,
             authorization,
         }
@@ -140,7 +140,7 @@ impl Pacemakers {
 
     /// The group as it is now.
     pub(crate) fn group(&self) -> Group {
-        (self.look)()
+        (self.get_group)()
     }
 
     /// Begins a request to a peer.
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn majority_is_one_of_every_set_of_voters() {
-        let check = |voters: &[&[u64]], stored: &[u64], is_enough: bool| {
+        let check = |voters: &[&[u64]], stored: &[u64], expected: bool| {
             let group = Group {
                 voters: voters
                     .iter()
@@ -196,7 +196,7 @@ mod tests {
             let stored = stored.iter().copied().collect();
             assert_eq!(
                 group.has_majority(&stored),
-                is_enough,
+                expected,
                 "{voters:?} {stored:?}"
             );
         };

@@ -16,7 +16,7 @@ use crate::leader::{Leader, ReportError};
 use crate::raft::{AppendStream, Proposer, SnapshotReceiver};
 
 /// The most requests of one connection in progress. Beyond that, reading waits.
-const AT_ONCE: usize = 4_096;
+const IN_FLIGHT_MAX: usize = 4_096;
 /// The most answers that wait to be written.
 const ANSWERS_LENGTH: usize = 1_024;
 
@@ -38,12 +38,12 @@ pub(crate) async fn serve(
     stop: CancellationToken,
 ) {
     let (reader, writer) = tokio::io::split(stream);
-    let (answers, waiting) = mpsc::channel(ANSWERS_LENGTH);
+    let (answers, queued) = mpsc::channel(ANSWERS_LENGTH);
     let ended = tokio::select! {
         biased;
         () = stop.cancelled() => Ok(()),
         ended = read(reader, service, answers) => ended,
-        ended = write(writer, waiting) => ended,
+        ended = write(writer, queued) => ended,
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection from a pacemaker ended");
@@ -58,13 +58,13 @@ async fn read(
     let answers = ResponseSender(answers);
     let service = Arc::new(service);
     let mut buffer = BytesMut::new();
-    let mut working = JoinSet::new();
+    let mut tasks = JoinSet::new();
     let mut appends = AppendStream::new(service.proposer.clone(), answers.clone());
     let mut snapshots = SnapshotReceiver::default();
     while let Some((number, bytes)) = frame::next(&mut reader, &mut buffer).await? {
-        while working.try_join_next().is_some() {}
-        if working.len() >= AT_ONCE {
-            working.join_next().await;
+        while tasks.try_join_next().is_some() {}
+        if tasks.len() >= IN_FLIGHT_MAX {
+            tasks.join_next().await;
         }
         let request = match frame::body(&bytes) {
             Ok(request) => request,
@@ -77,13 +77,13 @@ async fn read(
         };
         match request {
             Request::Ping => answers.send(number, &PeerResponse::Done).await,
-            Request::Append(append) if append.stream != 0 => appends.take(number, append).await,
-            Request::Snapshot(chunk) => match snapshots.take(&chunk) {
+            Request::Append(append) if append.stream != 0 => appends.receive(number, append).await,
+            Request::Snapshot(chunk) => match snapshots.receive(&chunk) {
                 Ok(None) => answers.send(number, &PeerResponse::Done).await,
                 Ok(Some(snapshot)) => {
                     let (service, answers) = (Arc::clone(&service), answers.clone());
-                    working.spawn(async move {
-                        let answer = service.proposer.take_snapshot(snapshot).await;
+                    tasks.spawn(async move {
+                        let answer = service.proposer.install_snapshot(snapshot).await;
                         answers.send(number, &answer).await;
                     });
                 }
@@ -91,8 +91,8 @@ async fn read(
             },
             request => {
                 let (service, answers) = (Arc::clone(&service), answers.clone());
-                working.spawn(async move {
-                    let answer = service.answer(request).await;
+                tasks.spawn(async move {
+                    let answer = service.handle(request).await;
                     answers.send(number, &answer).await;
                 });
             }
@@ -103,10 +103,10 @@ async fn read(
 
 async fn write(
     mut writer: impl AsyncWrite + Unpin,
-    mut waiting: mpsc::Receiver<Bytes>,
+    mut queued: mpsc::Receiver<Bytes>,
 ) -> io::Result<()> {
-    while let Some(first) = waiting.recv().await {
-        let bytes = frame::gather(first, || waiting.try_recv().ok());
+    while let Some(first) = queued.recv().await {
+        let bytes = frame::coalesce(first, || queued.try_recv().ok());
         writer.write_all(&bytes).await?;
         writer.flush().await?;
     }
@@ -114,26 +114,26 @@ async fn write(
 }
 
 impl Service {
-    async fn answer(&self, request: Request) -> PeerResponse {
+    async fn handle(&self, request: Request) -> PeerResponse {
         match request {
-            Request::Append(append) => self.proposer.append_alone(append).await,
+            Request::Append(append) => self.proposer.append_single(append).await,
             Request::Vote(ballot) => self.proposer.vote(ballot).await,
             Request::PreVote(ballot) => self.proposer.pre_vote(ballot).await,
             Request::TransferLeader(transfer) => self.proposer.take_over(transfer).await,
             Request::Propose(SharedCommand(command)) => self.propose(command).await,
             Request::ReadIndex => self.proposer.read_index().await,
-            Request::Report(report) => match self.leader.report_here(*report).await {
+            Request::Report(report) => match self.leader.report_locally(*report).await {
                 Ok(()) => PeerResponse::Done,
                 Err(error) => self.refuse(&error),
             },
-            Request::Sightings => match self.leader.sightings_here().await {
-                Ok(sightings) => PeerResponse::Sightings(Box::new(sightings)),
+            Request::Sightings => match self.leader.local_reports().await {
+                Ok(reports) => PeerResponse::Sightings(Box::new(reports)),
                 Err(error) => self.refuse(&error),
             },
-            Request::RemoveMember(node) => self.members.remove_here(node).await,
-            Request::Status => PeerResponse::Status(Box::new(self.members.own_status())),
+            Request::RemoveMember(node) => self.members.remove_as_leader(node).await,
+            Request::Status => PeerResponse::Status(Box::new(self.members.local_status())),
             Request::Group => PeerResponse::Group(Box::new(self.proposer.group())),
-            Request::Heard => PeerResponse::Heard(self.leader.heard()),
+            Request::Heard => PeerResponse::Heard(self.leader.report_ages()),
             Request::Ping => PeerResponse::Done,
             Request::Snapshot(_) => {
                 PeerResponse::Refused("a part of a snapshot came out of order".to_owned())

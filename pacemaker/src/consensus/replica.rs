@@ -2,7 +2,7 @@
 //!
 //! Owns the only [`State`]. The state machine writes it; everything else reads it in closures, and never holds the
 //! lock across an await. Reading all of a large state takes milliseconds, and Raft's thread has heartbeats to answer
-//! meanwhile: see [`Replica::apply_soon`].
+//! meanwhile: see [`Replica::try_apply`].
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
@@ -20,12 +20,12 @@ use super::clock::Clock;
 
 /// How long Raft's thread waits for readers of the state: longer than nearly all of them take, and far shorter than
 /// the time between two heartbeats.
-const READERS_PATIENCE: Duration = Duration::from_millis(1);
+const READERS_TIMEOUT: Duration = Duration::from_millis(1);
 
 /// The state, with notifications of its changes.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    held: RwLock<ReplicaState>,
+    inner: RwLock<ReplicaState>,
     applied: watch::Sender<Generation>,
     clock: Mutex<Clock>,
     changed: watch::Sender<Generation>,
@@ -57,7 +57,7 @@ pub(crate) struct ApplyPanicked(pub(crate) Generation);
 impl Default for Replica {
     fn default() -> Self {
         Self {
-            held: RwLock::default(),
+            inner: RwLock::default(),
             applied: watch::Sender::new(Generation(0)),
             clock: Mutex::default(),
             changed: watch::Sender::new(Generation(0)),
@@ -70,16 +70,16 @@ impl Default for Replica {
 }
 
 impl Replica {
-    /// Reads the state. `look` must be short, because it delays changes.
-    pub(crate) fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.held.read().state)
+    /// Reads the state. `read` must be short, because it delays changes.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.inner.read().state)
     }
 
-    /// Waits until `look` finds something in the state, and returns it.
-    pub(crate) async fn wait_for<T>(&self, look: impl Fn(&State) -> Option<T>) -> T {
+    /// Waits until `read` finds something in the state, and returns it.
+    pub(crate) async fn wait_for<T>(&self, read: impl Fn(&State) -> Option<T>) -> T {
         let mut changes = self.changes();
         loop {
-            if let Some(found) = self.read(&look) {
+            if let Some(found) = self.read(&read) {
                 return found;
             }
             // As in `applied_up_to`.
@@ -91,12 +91,12 @@ impl Replica {
 
     /// Copies the state for a snapshot. This takes long if the state is large.
     pub(crate) fn copy(&self) -> ReplicaState {
-        self.held.read().clone()
+        self.inner.read().clone()
     }
 
     /// The newest time that was applied.
     pub(crate) fn newest_time(&self) -> Timestamp {
-        self.held.read().now
+        self.inner.read().now
     }
 
     /// Notifies whenever a command has changed the state.
@@ -116,9 +116,9 @@ impl Replica {
 
     /// Resolves when a later protocol version than this is in force.
     pub(crate) async fn protocol_after(&self, protocol: ProtocolVersion) {
-        let mut in_force = self.protocol();
+        let mut active = self.protocol();
         // As in `applied_up_to`.
-        if in_force.wait_for(|newer| *newer > protocol).await.is_err() {
+        if active.wait_for(|newer| *newer > protocol).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
@@ -140,40 +140,40 @@ impl Replica {
     /// The wall clock, but never before a time that has been applied, and never standing still.
     pub(crate) fn now(&self) -> Timestamp {
         // Does not queue behind a writer that waits for slow readers, because Raft's thread calls this, too.
-        let floor = self.held.read_recursive().now;
+        let floor = self.inner.read_recursive().now;
         let mut clock = self.clock.lock().expect("reading the clock cannot panic");
         clock.read(Instant::now(), wall_clock(), floor)
     }
 
-    /// Applies one command. Afterwards, [`Replica::advance`] and [`Replica::tell`] notify the tasks that wait for it.
+    /// Applies one command. Afterwards, [`Replica::advance`] and [`Replica::notify`] notify the tasks that wait for it.
     /// Blocks while anything reads the state.
     pub(crate) fn apply(&self, command: &Command, now: Timestamp, index: Generation) -> Applied {
-        self.apply_to(&mut self.held.write(), command, now, index)
+        self.apply_to(&mut self.inner.write(), command, now, index)
     }
 
     /// Applies one command unless something reads the state for longer than a millisecond. In that case, it returns
     /// `None`, and nothing has been applied.
-    pub(crate) fn apply_soon(
+    pub(crate) fn try_apply(
         &self,
         command: &Command,
         now: Timestamp,
         index: Generation,
     ) -> Option<Applied> {
-        let mut held = self.held.try_write_for(READERS_PATIENCE)?;
-        Some(self.apply_to(&mut held, command, now, index))
+        let mut inner = self.inner.try_write_for(READERS_TIMEOUT)?;
+        Some(self.apply_to(&mut inner, command, now, index))
     }
 
     #[cfg_attr(not(test), expect(clippy::unused_self, reason = "tests make it panic"))]
     fn apply_to(
         &self,
-        held: &mut ReplicaState,
+        inner: &mut ReplicaState,
         command: &Command,
         now: Timestamp,
         index: Generation,
     ) -> Applied {
-        let now = held.now.max(now);
-        held.now = now;
-        let state = &mut held.state;
+        let now = inner.now.max(now);
+        inner.now = now;
+        let state = &mut inner.state;
         let ctx = ApplyContext { now, index };
         let apply = || {
             #[cfg(test)]
@@ -189,32 +189,33 @@ impl Replica {
     /// Records how far the log has been applied, and notifies the tasks that wait for that.
     pub(crate) fn advance(&self, index: Generation) {
         self.applied.send_if_modified(|applied| {
-            let is_further = *applied < index;
+            let is_newer = *applied < index;
             *applied = index.max(*applied);
-            is_further
+            is_newer
         });
     }
 
     /// Notifies the tasks that wait for a change of the state.
-    pub(crate) fn tell(&self, index: Generation) {
+    pub(crate) fn notify(&self, index: Generation) {
         self.changed.send_replace(index);
         let (crons, protocol) = {
-            let state = &self.held.read_recursive().state;
+            let state = &self.inner.read_recursive().state;
             (state.crons_generation(), state.protocol())
         };
-        let others = |told: &mut Generation| std::mem::replace(told, crons) != crons;
+        let others = |published: &mut Generation| std::mem::replace(published, crons) != crons;
         self.crons_changed.send_if_modified(others);
-        let is_later = |told: &mut ProtocolVersion| std::mem::replace(told, protocol) != protocol;
-        self.protocol.send_if_modified(is_later);
+        let is_newer =
+            |published: &mut ProtocolVersion| std::mem::replace(published, protocol) != protocol;
+        self.protocol.send_if_modified(is_newer);
     }
 
     /// Replaces the state with the content of a snapshot. Blocks while anything reads the state, and until the old
     /// state is dropped.
-    pub(crate) fn replace(&self, held: ReplicaState, index: Generation) {
-        let former = std::mem::replace(&mut *self.held.write(), held);
+    pub(crate) fn replace(&self, inner: ReplicaState, index: Generation) {
+        let previous = std::mem::replace(&mut *self.inner.write(), inner);
         self.advance(index);
-        self.tell(index);
-        drop(former);
+        self.notify(index);
+        drop(previous);
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::statistics::{NodeSeries, SeriesOf, StatisticsQuery};
+use common::api::statistics::{NodeSeries, SeriesGrouping, StatisticsQuery};
 use common::id::{ApplicationId, InstanceTypeName};
 use common::node::{Node, NodeState};
 use common::statistics::{Subject, Window};
@@ -31,7 +31,7 @@ const NUMBER_MAX_BYTES: usize = 32;
 const MEMORY_PERCENT: u64 = 85;
 
 /// The memory assumed for an instance that has neither a limit nor a larger measurement.
-const MEMORY_LEAST_BYTES: u64 = 32 << 20;
+const MEMORY_MIN_BYTES: u64 = 32 << 20;
 
 /// Scales instance types.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ impl Duty for Autoscaling {
     type Key = ();
     type Task = Scalers;
 
-    const LOOK_PAUSE: Duration = INTERVAL;
+    const POLL_DELAY: Duration = INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), Scalers)> {
         Vec::from_iter((!state.scaled_types().is_empty()).then(Default::default))
@@ -62,8 +62,10 @@ impl Duty for Autoscaling {
         }
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
         let backlogs = join_all(types.iter().map(backlog));
-        let (measured, backlogs) =
-            tokio::join!(self.measure(Some(SeriesOf::InstanceType), &nodes), backlogs);
+        let (measured, backlogs) = tokio::join!(
+            self.measure(Some(SeriesGrouping::InstanceType), &nodes),
+            backlogs
+        );
         let mut before = std::mem::take(scalers);
         let mut machines = None;
         for (scaled, backlog) in types.iter().zip(backlogs) {
@@ -83,10 +85,10 @@ impl Duty for Autoscaling {
                 .0
                 .min(scaled.scale.max)
                 .saturating_sub(scaled.running);
-            let room = take_room(machines, scaled, memory, wanted);
+            let headroom = reserve_memory(machines, scaled, memory, wanted);
             if let Some(command) = self
                 .replica
-                .read(|state| state.autoscale(scaled, decision.0, decision.1, room))
+                .read(|state| state.autoscale(scaled, decision.0, decision.1, headroom))
             {
                 tracing::info!(application = %command.application, instance_type = %command.instance_type, quantity = command.quantity, reason = command.reason, "scaling an instance type");
                 // The next round decides again.
@@ -102,7 +104,7 @@ impl Duty for Autoscaling {
 }
 
 impl Autoscaling {
-    async fn measure(&self, by: Option<SeriesOf>, nodes: &[Node]) -> Arc<MergedStatistics> {
+    async fn measure(&self, by: Option<SeriesGrouping>, nodes: &[Node]) -> Arc<MergedStatistics> {
         let seconds = Some(WINDOW.duration().as_secs());
         let query = StatisticsQuery {
             last: seconds,
@@ -114,7 +116,7 @@ impl Autoscaling {
             by,
             application: None,
         };
-        self.statistics.ask(subjects, nodes.to_vec()).await
+        self.statistics.query(subjects, nodes.to_vec()).await
     }
 }
 
@@ -144,24 +146,29 @@ fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>
     let memory = scaled
         .memory
         .unwrap_or_else(|| point.memory / u64::from(scaled.running.max(1)));
-    (demand, memory.max(MEMORY_LEAST_BYTES))
+    (demand, memory.max(MEMORY_MIN_BYTES))
 }
 
 /// Reserves memory for up to `wanted` instances, so that no other type counts on it. Returns how many fit.
-fn take_room(machines: &mut [NodeSeries], scaled: &ScaledType, memory: u64, wanted: u32) -> u32 {
-    let mut left = u64::from(wanted);
+fn reserve_memory(
+    machines: &mut [NodeSeries],
+    scaled: &ScaledType,
+    memory: u64,
+    wanted: u32,
+) -> u32 {
+    let mut remaining = u64::from(wanted);
     for machine in machines
         .iter_mut()
         .filter(|machine| scaled.nodes.contains(&machine.node))
     {
         if let Some(point) = machine.points.first_mut().filter(|point| point.memory > 0) {
             let free = (machine.memory_size / 100 * MEMORY_PERCENT).saturating_sub(point.memory);
-            let taken = left.min(free / memory);
+            let taken = remaining.min(free / memory);
             point.memory += taken * memory;
-            left -= taken;
+            remaining -= taken;
         }
     }
-    wanted - u32::try_from(left).unwrap_or(wanted)
+    wanted - u32::try_from(remaining).unwrap_or(wanted)
 }
 
 /// The number that the `url` of a type returns; none without one, or without a valid response.
@@ -174,12 +181,12 @@ async fn backlog(scaled: &ScaledType) -> Option<u64> {
         .timeout(INTERVAL);
     let body = async {
         let (mut response, mut body) = (request.send().await?.error_for_status()?, Vec::new());
-        while let Some(piece) = response
+        while let Some(chunk) = response
             .chunk()
             .await?
             .filter(|_| body.len() <= NUMBER_MAX_BYTES)
         {
-            body.extend(piece);
+            body.extend(chunk);
         }
         Ok::<_, reqwest::Error>(body)
     };

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::statistics::{SeriesOf, StatisticsQuery};
+use common::api::statistics::{SeriesGrouping, StatisticsQuery};
 use common::id::ApplicationId;
 use common::node::NodeState;
-use common::statistics::{Amount, Subject, Window};
+use common::statistics::{PeriodMetrics, Subject, Window};
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::applications::weights::{WINDOW, regression};
-use pacemaker_core::command::{Command, FailTrial};
-use pacemaker_core::records::rules::Trial;
+use pacemaker_core::command::{Command, FailCanary};
+use pacemaker_core::records::rules::Canary;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::consensus::replica::Replica;
@@ -26,17 +26,17 @@ const STATISTICS_LAG: u64 = 2;
 
 /// Watches releases with a weight.
 #[derive(Clone, Debug)]
-pub(crate) struct Trials {
+pub(crate) struct Canaries {
     pub(crate) proposer: Proposer,
     pub(crate) replica: Arc<Replica>,
     pub(crate) statistics: Arc<Rounds>,
 }
 
-impl Duty for Trials {
+impl Duty for Canaries {
     type Key = ApplicationId;
     type Task = ApplicationId;
 
-    const LOOK_PAUSE: Duration = INTERVAL;
+    const POLL_DELAY: Duration = INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
         let all = state.applications().values();
@@ -46,13 +46,13 @@ impl Duty for Trials {
     }
 
     async fn attempt(&self, &mut application: &mut ApplicationId) -> AttemptOutcome {
-        if let Some((trial, crashes)) = self.replica.read(|state| state.trial(application))
-            && let Some(reason) = self.compare(application, trial).await.or(crashes)
+        if let Some((canary, crashes)) = self.replica.read(|state| state.canary(application))
+            && let Some(reason) = self.compare(application, canary).await.or(crashes)
         {
-            tracing::info!(%application, version = %trial.version, reason, "rolling back a release with a weight");
-            let command = Command::FailTrial(FailTrial {
+            tracing::info!(%application, version = %canary.version, reason, "rolling back a release with a weight");
+            let command = Command::FailCanary(FailCanary {
                 application,
-                trial,
+                trial: canary,
                 reason,
             });
             if let Err(error) = propose_as_platform(&self.proposer, command).await {
@@ -63,10 +63,10 @@ impl Duty for Trials {
     }
 }
 
-impl Trials {
+impl Canaries {
     /// Compares the requests since the release got its weight, so that an earlier trial does not count.
-    async fn compare(&self, application: ApplicationId, trial: Trial) -> Option<String> {
-        let age = self.replica.now().since(trial.since).min(WINDOW);
+    async fn compare(&self, application: ApplicationId, canary: Canary) -> Option<String> {
+        let age = self.replica.now().since(canary.since).min(WINDOW);
         let seconds = age
             .duration()
             .as_secs()
@@ -79,22 +79,22 @@ impl Trials {
         };
         let subjects = Subjects {
             window: Window::of(&query, wall_clock()),
-            by: Some(SeriesOf::Version),
+            by: Some(SeriesGrouping::Version),
             application: Some(application),
         };
         let mut nodes = self.replica.read(State::nodes);
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
-        let measured = self.statistics.ask(subjects, nodes).await;
-        let [new, current] = [trial.version, trial.baseline].map(|version| {
+        let measured = self.statistics.query(subjects, nodes).await;
+        let [new, current] = [canary.version, canary.baseline].map(|version| {
             let subject = Subject {
                 application,
                 instance_type: None,
                 version: Some(version),
                 instance: None,
             };
-            let mut sum = Amount::default();
+            let mut sum = PeriodMetrics::default();
             for (_, amount) in measured.applications.get(&subject).into_iter().flatten() {
-                sum.then(amount);
+                sum.add_period(amount);
             }
             point(&sum, seconds)
         });

@@ -28,16 +28,16 @@ use common::time::{Span, Timestamp};
 use host::{Backoff, error_chain};
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteAccount, Rejection, RemoveCertificate};
+use pacemaker_core::command::{Command, RecordAccount, Rejection, RemoveCertificate};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::context::ClusterContext;
 
-pub(crate) use self::acme::read_customer_key;
+pub(crate) use self::acme::read_eab_key;
 use self::limits::Limits;
 pub(crate) use self::renewal_information::RenewalInformation;
-pub(crate) use self::sealed::{for_routers, known, seal_customer_key, seal_key};
+pub(crate) use self::sealed::{for_routers, seal_certificate, seal_eab_key, seal_key};
 use super::runner::{AttemptOutcome, Duty};
 use crate::raft::Proposer;
 use pacemaker_core::records::certificates::{Account, Acme, Authority};
@@ -54,10 +54,10 @@ const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::f
 
 /// Gets and renews certificates; clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct CertificateKeeper {
+pub(crate) struct CertificateIssuer {
     proposer: Proposer,
     context: ClusterContext,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     limits: Arc<Mutex<Limits>>,
     /// The last changes to certificates and routes that were seen, and when.
     seen: Option<(Generation, Generation, u64)>,
@@ -73,11 +73,11 @@ pub(crate) enum CertificateTask {
     Removal(String, Timestamp),
 }
 
-impl Duty for CertificateKeeper {
+impl Duty for CertificateIssuer {
     type Key = CertificateTask;
     /// A task, and the pauses between its attempts.
     type Task = (CertificateTask, Backoff);
-    const LOOK_PAUSE: Duration = Duration::from_millis(300);
+    const POLL_DELAY: Duration = Duration::from_millis(300);
 
     fn due(&mut self, state: &State) -> Vec<(CertificateTask, Self::Task)> {
         let (certificates, now) = (state.certificates(), wall_clock());
@@ -87,8 +87,8 @@ impl Duty for CertificateKeeper {
         if std::mem::replace(&mut self.seen, seen) == seen {
             return Vec::new();
         }
-        let outlived = state.outlived_certificates(now).into_iter();
-        let removals = outlived.map(|(name, until)| CertificateTask::Removal(name, until));
+        let obsolete = state.obsolete_certificates(now).into_iter();
+        let removals = obsolete.map(|(name, until)| CertificateTask::Removal(name, until));
         let mut due: Vec<CertificateTask> = removals.collect();
         match &certificates.authority {
             Some(Authority::Acme(acme)) if acme.account.is_none() => {
@@ -108,7 +108,7 @@ impl Duty for CertificateKeeper {
     async fn attempt(&self, (task, backoff): &mut Self::Task) -> AttemptOutcome {
         let is_done = match task {
             CertificateTask::Account(acme) => self.make_account(acme).await,
-            CertificateTask::Hostname(name) => self.see_to(name).await,
+            CertificateTask::Hostname(name) => self.ensure_certificate(name).await,
             CertificateTask::Removal(name, until) => {
                 let (name, until) = (name.clone(), Some(*until));
                 let removal = RemoveCertificate { name, until };
@@ -126,12 +126,12 @@ impl Duty for CertificateKeeper {
     }
 }
 
-impl CertificateKeeper {
+impl CertificateIssuer {
     pub(crate) fn new(proposer: &Proposer, context: &ClusterContext) -> Self {
         Self {
             proposer: proposer.clone(),
             context: context.clone(),
-            places: Arc::new(Semaphore::new(LOOKUPS_AT_ONCE)),
+            permits: Arc::new(Semaphore::new(LOOKUPS_AT_ONCE)),
             limits: Arc::default(),
             seen: None,
         }
@@ -154,8 +154,8 @@ impl CertificateKeeper {
                     error,
                     "could not create an account at the authority: trying again"
                 );
-                let why = format!("could not create an account there yet: {error}");
-                self.note_lookup(&acme.directory, why, None).await;
+                let reason = format!("could not create an account there yet: {error}");
+                self.record_lookup(&acme.directory, reason, None).await;
                 return false;
             }
         };
@@ -164,17 +164,16 @@ impl CertificateKeeper {
             thumbprint,
         };
         let directory = acme.directory.clone();
-        let note = Command::NoteAccount(NoteAccount { directory, account });
-        if let Err(rejection) = self.propose(note).await {
+        let command = Command::RecordAccount(RecordAccount { directory, account });
+        if let Err(rejection) = self.propose(command).await {
             tracing::debug!(%rejection, "dropped a new account: the cluster now uses another authority");
         }
         true
     }
 
     async fn create_account(&self, acme: &Acme) -> Result<(String, String), String> {
-        let customer = acme.customer.as_ref();
-        let key =
-            customer.map(|customer| sealed::open_customer_key(&self.context.sealer, customer));
+        let external = acme.customer.as_ref();
+        let key = external.map(|external| sealed::open_eab_key(&self.context.sealer, external));
         let key = key.transpose().map_err(|error| error_chain(&error))?;
         let created = acme::create_account(acme, key.as_ref()).await;
         created.map_err(|error| error_chain(&error))

@@ -40,7 +40,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::crons::attempt::{Attempt, Caller};
-use super::crons::choice::Choice;
+use super::crons::choice::Balancer;
 use super::crons::in_flight::InFlight;
 use super::crons::send_by::SendBy;
 use crate::consensus::peer::Member;
@@ -62,11 +62,11 @@ const MINUTE_MS: u64 = 60_000;
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after each pass. If many crons are due at once, they start over several passes, so that the API and the
 /// applications can run in between.
-const PAUSE: Duration = Duration::from_millis(20);
+const DELAY: Duration = Duration::from_millis(20);
 /// A pacemaker that has been silent for this long will not report its runs.
 const GONE_AFTER: Duration = Duration::from_secs(30);
 /// The pause after a failed proposal, and before earlier runs are abandoned again.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// What the cron loop needs.
 #[derive(Debug)]
@@ -88,16 +88,16 @@ pub(crate) struct CronParts {
 pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: DropGuard) {
     let caller = Caller {
         wall: parts.wall,
-        choice: Choice::default(),
+        balancer: Balancer::default(),
         logs: parts.logs.clone(),
         context: parts.context.clone(),
         one_offs: parts.one_offs.clone(),
         crash: parts.crash,
     };
     let (in_flight, reports) = InFlight::new(caller, parts.metrics.clone());
-    let telling = reports::tell(parts.proposer.clone(), reports);
+    let reporting = reports::submit(parts.proposer.clone(), reports);
     let mut crons = CronLoop {
-        me: NodeId(parts.proposer.own()),
+        me: NodeId(parts.proposer.local_id()),
         parts,
         planner: CronPlanner::default(),
         leading: None,
@@ -117,7 +117,7 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
     };
     tokio::select! {
         () = working => {}
-        () = telling => {}
+        () = reporting => {}
     }
 }
 
@@ -142,11 +142,11 @@ impl CronLoop {
             let key = format!("crons-abandoned-{}-{}", self.me, self.parts.incarnation);
             let command =
                 Command::AbandonCronRuns(AbandonCronRuns { runner: self.me }).with_key(key);
-            let is_begun = match proposer.barrier().await {
+            let is_started = match proposer.barrier().await {
                 Ok(()) => self.parts.replica.read(State::is_initialized),
                 Err(_) => false,
             };
-            if is_begun {
+            if is_started {
                 match proposer.propose(command).await {
                     Ok(Ok(_)) => return,
                     Ok(Err(rejection)) => {
@@ -157,7 +157,7 @@ impl CronLoop {
                     }
                 }
             }
-            tokio::time::sleep_until(Instant::now() + RETRY_PAUSE).await;
+            tokio::time::sleep_until(Instant::now() + RETRY_DELAY).await;
         }
     }
 
@@ -180,17 +180,17 @@ impl CronLoop {
             }
             changes.mark_unchanged();
             let now = self.parts.wall.now();
-            self.in_flight.compare(&self.parts.replica, self.me, now);
+            self.in_flight.reconcile(&self.parts.replica, self.me, now);
             self.lead().await;
             deadline = self.tick().await;
-            tokio::time::sleep_until(Instant::now() + PAUSE).await;
+            tokio::time::sleep_until(Instant::now() + DELAY).await;
         }
     }
 
     /// Notices when this pacemaker's leadership begins or ends.
     async fn lead(&mut self) {
         let status = self.parts.proposer.status();
-        if self.leading.is_some_and(|(led, _)| led == status) {
+        if self.leading.is_some_and(|(led_for, _)| led_for == status) {
             return;
         }
         self.leading = None;
@@ -214,7 +214,7 @@ impl CronLoop {
             // A leader that has not caught up yet will do so soon.
             let is_leader = self.parts.proposer.status().is_leader;
             return if is_leader {
-                Instant::now() + RETRY_PAUSE
+                Instant::now() + RETRY_DELAY
             } else {
                 latest
             };
@@ -224,8 +224,8 @@ impl CronLoop {
         if wall.0 % MINUTE_MS < clock.shown(AFTER_MINUTE).0 {
             return Instant::now() + AFTER_MINUTE;
         }
-        let gone = self.gone(since);
-        let plan = |state: &State| self.planner.plan(state, wall, self.me, &gone);
+        let dead_nodes = self.dead_runners(since);
+        let plan = |state: &State| self.planner.plan(state, wall, self.me, &dead_nodes);
         let decisions = self.parts.replica.read(plan);
         if decisions.is_empty() {
             let next = self.planner.next_deadline();
@@ -235,7 +235,7 @@ impl CronLoop {
         self.parts.crash.at(CrashPoint::BeforeCronRecord);
         match self.decide(status.term, wall, decisions).await {
             Ok(()) => Instant::now(),
-            Err(()) => Instant::now() + RETRY_PAUSE,
+            Err(()) => Instant::now() + RETRY_DELAY,
         }
     }
 
@@ -248,7 +248,7 @@ impl CronLoop {
         decisions: Vec<CronDecision>,
     ) -> Result<(), ()> {
         let send_by = SendBy::begin(self.parts.wall, wall);
-        let unfired = unfired(&decisions);
+        let unfired = count_unfired(&decisions);
         let command = Command::DecideCrons(DecideCrons {
             runner: self.me,
             at: wall,
@@ -287,7 +287,10 @@ impl CronLoop {
                 one.await.unwrap_or_default();
             }
         };
-        if tokio::time::timeout(send_by.left(), closing).await.is_err() {
+        if tokio::time::timeout(send_by.remaining(), closing)
+            .await
+            .is_err()
+        {
             tracing::warn!("could not close the request of a replaced cron run in time");
         }
     }
@@ -318,9 +321,9 @@ impl CronLoop {
         let (metrics, unsent) = (self.parts.metrics.clone(), Arc::clone(&self.unsent));
         let may_send = move || {
             let status = proposer.status();
-            let may_send = status.is_leader && status.term == term && proposer.leads_a_majority();
+            let may_send = status.is_leader && status.term == term && proposer.has_quorum();
             if let Some(due) = due.filter(|_| may_send) {
-                let late = wall.real(wall.now().since(due));
+                let late = wall.real_duration(wall.now().since(due));
                 metrics.cron_lateness_seconds.observe(late.as_secs_f64());
             }
             drop(unsent);
@@ -344,26 +347,26 @@ impl CronLoop {
     }
 
     /// The pacemakers that will not report their runs, as far as the leader can tell.
-    fn gone(&self, leading_since: Instant) -> BTreeSet<NodeId> {
+    fn dead_runners(&self, leading_since: Instant) -> BTreeSet<NodeId> {
         let others = |state: &State| state.cron_runners().filter(|one| *one != self.me).collect();
         let mut others: BTreeSet<NodeId> = self.parts.replica.read(others);
         if !others.is_empty() {
-            let (group, led) = (self.parts.proposer.group(), leading_since.elapsed());
-            others.retain(|runner| silence_of(*runner, &group.members, led) > GONE_AFTER);
+            let (group, led_for) = (self.parts.proposer.group(), leading_since.elapsed());
+            others.retain(|runner| silence_of(*runner, &group.members, led_for) > GONE_AFTER);
         }
         others
     }
 }
 
 /// How long a pacemaker has been silent. If it is not in the group, this is the time for which this leader has led.
-fn silence_of(runner: NodeId, members: &[Member], led: Duration) -> Duration {
+fn silence_of(runner: NodeId, members: &[Member], led_for: Duration) -> Duration {
     let mut members = members.iter();
     let member = members.find(|member| member.number == runner.0);
-    member.and_then(|member| member.heard).unwrap_or(led)
+    member.and_then(|member| member.heard).unwrap_or(led_for)
 }
 
 /// The numbers of skipped and of missed slots.
-fn unfired(decisions: &[CronDecision]) -> [(&'static str, u64); 2] {
+fn count_unfired(decisions: &[CronDecision]) -> [(&'static str, u64); 2] {
     let (mut skipped, mut missed) = (0, 0);
     for decision in decisions {
         match decision {

@@ -12,7 +12,7 @@ use crate::consensus::replica::Replica;
 use crate::raft::Proposer;
 
 /// The time between two looks at the disks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The same after versions were dropped. By then, every pacemaker has deleted their packages.
 const FREED_WITHIN: Duration = Duration::from_secs(45);
 
@@ -39,20 +39,20 @@ impl Duty for CrowdedDisks {
     type Task = ();
 
     /// The one task never ends, so there is nothing to look for.
-    const LOOK_PAUSE: Duration = LOOK_INTERVAL;
+    const POLL_DELAY: Duration = POLL_INTERVAL;
 
     fn due(&mut self, _: &State) -> Vec<((), ())> {
         vec![((), ())]
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
-        let excess = self.members.excess_of_disks().await;
+        let excess = self.members.disk_excess().await;
         let now = self.replica.now();
         let old = self
             .replica
             .read(|state| state.versions_to_drop(excess, now));
-        let pause = if old.is_empty() {
-            LOOK_INTERVAL
+        let delay = if old.is_empty() {
+            POLL_INTERVAL
         } else {
             FREED_WITHIN
         };
@@ -65,6 +65,6 @@ impl Duty for CrowdedDisks {
                 tracing::warn!(%application, reason, "could not drop old releases");
             }
         }
-        AttemptOutcome::RetryAfter(pause)
+        AttemptOutcome::RetryAfter(delay)
     }
 }

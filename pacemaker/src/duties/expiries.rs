@@ -12,7 +12,7 @@ use crate::consensus::replica::Replica;
 use crate::raft::Proposer;
 
 /// The pause after a deletion was refused, or began and may fail in its final backup.
-const RETRY_PAUSE: Duration = Duration::from_secs(3600);
+const RETRY_DELAY: Duration = Duration::from_secs(3600);
 
 /// Lets applications expire.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ impl Duty for Expiries {
     /// None once it has been proposed.
     type Task = Option<Expire>;
 
-    const LOOK_PAUSE: Duration = Duration::from_secs(60);
+    const POLL_DELAY: Duration = Duration::from_secs(60);
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Option<Expire>)> {
         let due = state.due_expiries(self.replica.now()).into_iter();
@@ -41,6 +41,6 @@ impl Duty for Expiries {
         if let Err(reason) = propose_as_platform(&self.proposer, Command::Expire(expire)).await {
             tracing::warn!(application = %expire.application, reason, "could not let an application expire");
         }
-        AttemptOutcome::RetryAfter(RETRY_PAUSE)
+        AttemptOutcome::RetryAfter(RETRY_DELAY)
     }
 }

@@ -20,14 +20,14 @@ use crate::context::ClusterContext;
 pub(crate) use updates::ImageUpdates;
 
 /// The time limit for all registries together. Clients wait 15 seconds for the response to a deployment.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Why the images of a version cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ResolveError {
     #[error("could not use the image {0}: {1}")]
     Registry(String, RegistryError),
-    #[error("the registries did not respond within {}s: the pacemakers must be able to reach them", PATIENCE.as_secs())]
+    #[error("the registries did not respond within {}s: the pacemakers must be able to reach them", TIMEOUT.as_secs())]
     Silent,
     #[error(
         "an image can have at most {VOLUMES_MAX} volumes, and next to volumes, no service can be named `{VOLUMES}`"
@@ -71,7 +71,7 @@ pub(crate) async fn resolve(
         let found = lookup.await;
         found.map_err(|error| ResolveError::Registry(name, error))
     });
-    let found = tokio::time::timeout(PATIENCE, try_join_all(lookups.collect::<Vec<_>>())).await;
+    let found = tokio::time::timeout(TIMEOUT, try_join_all(lookups.collect::<Vec<_>>())).await;
     for (key, config, digest) in found
         .map_err(|_| ResolveError::Silent)??
         .into_iter()

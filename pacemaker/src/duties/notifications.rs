@@ -10,5 +10,5 @@ mod worst_case;
 
 pub(crate) use self::channels::{ADDRESS, MAIL_PASSWORD, Sender, check_mail_server, receiver_of};
 pub(crate) use self::delivery::Deliveries;
-pub(crate) use self::watching::{Sources, Watching};
-pub(crate) use self::worst_case::WorstCase;
+pub(crate) use self::watching::{AlertMonitor, Sources};
+pub(crate) use self::worst_case::OutageMonitor;

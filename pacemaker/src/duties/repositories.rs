@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::repository::{FetchOrder, Fetched, Keys};
+use common::repository::{FetchTask, Fetched, Keys};
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Span;
@@ -21,7 +21,7 @@ use futures_util::stream;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::applications::DueFetch;
-use pacemaker_core::command::{self, Command, CreateToken, NoteFetch, Rejection, RevokeToken};
+use pacemaker_core::command::{self, Command, CreateToken, RecordFetch, Rejection, RevokeToken};
 use pacemaker_core::records::repositories::BRANCH;
 use pacemaker_core::records::settings::Sealed;
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ use self::previews::preview_of;
 use super::runner::{AttemptOutcome, Duty};
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
-use crate::nodes::one_off::{NotRun, OneOffs};
+use crate::nodes::one_off::{OneOffError, OneOffs};
 use crate::nodes::task::DelegatedTask;
 use crate::raft::{ProposeError, Proposer};
 
@@ -39,13 +39,13 @@ pub(crate) use self::previews::AbandonedPreviews;
 /// The name under which the secrets of a repository are sealed.
 const SEALED: &str = "PM_REPOSITORY";
 /// The variable that tells a task what to fetch.
-const ORDER: &str = "PM_FETCH";
+const FETCH_VARIABLE: &str = "PM_FETCH";
 /// The pause before a fetch is tried again if no node could run it.
-const RETRY_PAUSE: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// How often a fetch is tried before the failure is reported.
 const TRIES: u32 = 10;
 /// The lifetime of a task's token: longer than any deployment.
-const TOKEN_LIFE: Span = Span::seconds(24 * 3600);
+const TOKEN_TTL: Span = Span::seconds(24 * 3600);
 
 /// The secrets of a repository.
 #[derive(Debug, Serialize, Deserialize)]
@@ -90,7 +90,7 @@ struct Outcome {
 #[derive(Debug, thiserror::Error)]
 enum RetryReason {
     #[error(transparent)]
-    DelegatedTask(#[from] NotRun),
+    DelegatedTask(#[from] OneOffError),
     #[error(transparent)]
     Proposal(#[from] ProposeError),
     #[error("{0}")]
@@ -108,7 +108,7 @@ impl Duty for Repositories {
     /// A fetch, and how often it was tried.
     type Task = (DueFetch, u32);
     /// Each ends in a build, and a heart runs two builds at a time by default.
-    const AT_ONCE: usize = 4;
+    const CONCURRENCY: usize = 4;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
         let due = state.due_fetches().into_iter();
@@ -117,22 +117,22 @@ impl Duty for Repositories {
     }
 
     async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
-        let error = match self.once(due).await {
+        let error = match self.fetch_once(due).await {
             // This continues when something has changed. Others have their turn in the meantime.
             Ok(()) | Err(RetryReason::Removing) => return AttemptOutcome::Done,
             Err(error) => error,
         };
         *tries += 1;
-        let why = host::error_chain(&error);
-        tracing::debug!(application = %due.application, why, "could not fetch a repository: trying again");
+        let reason = host::error_chain(&error);
+        tracing::debug!(application = %due.application, reason, "could not fetch a repository: trying again");
         let lost = Outcome {
-            failure: Some(why),
+            failure: Some(reason),
             ..Outcome::default()
         };
-        if *tries >= TRIES && self.note(due, lost).await.is_ok() {
+        if *tries >= TRIES && self.record(due, lost).await.is_ok() {
             return AttemptOutcome::Done;
         }
-        AttemptOutcome::RetryAfter(RETRY_PAUSE)
+        AttemptOutcome::RetryAfter(RETRY_DELAY)
     }
 }
 
@@ -145,25 +145,25 @@ impl Repositories {
         }
     }
 
-    async fn once(&self, due: &DueFetch) -> Result<(), RetryReason> {
-        let Some((workspace, name)) = self.place(due) else {
+    async fn fetch_once(&self, due: &DueFetch) -> Result<(), RetryReason> {
+        let Some((workspace, name)) = self.target(due) else {
             return Ok(());
         };
         if due.wanted.is_closed {
-            if self.is_own(due, &workspace) {
+            if self.owns_preview(due, &workspace) {
                 self.remove_workspace(&workspace).await?;
             }
-            return self.note(due, Outcome::default()).await;
+            return self.record(due, Outcome::default()).await;
         }
         if due.pull_request != BRANCH {
-            self.make_preview(due, &workspace, &name).await?;
+            self.create_preview(due, &workspace, &name).await?;
         }
         let outcome = self.fetch(due, workspace, name).await?;
-        self.note(due, outcome).await
+        self.record(due, outcome).await
     }
 
     /// The workspace and name under which it is deployed; none if it is not wanted now.
-    fn place(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
+    fn target(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
         self.context.replica.read(|state| {
             state.repository(due.application).ok()?;
             let application = state.applications().get(&due.application)?;
@@ -194,11 +194,11 @@ impl Repositories {
         workspace: WorkspaceStub,
         application: ApplicationName,
     ) -> Result<Outcome, RetryReason> {
-        let order = self.context.replica.read(|state| {
+        let request = self.context.replica.read(|state| {
             let repository = state.repository(due.application).ok()?;
             let secrets = Secrets::open(&repository.secrets, &self.context)?;
             let branch = due.wanted.branch.as_ref().or(repository.branch.as_ref());
-            Some(FetchOrder {
+            Some(FetchTask {
                 url: repository.url.clone(),
                 branch: branch.cloned(),
                 folder: repository.folder.clone(),
@@ -206,19 +206,19 @@ impl Repositories {
                 forge: due.wanted.forge,
             })
         });
-        let Some(order) = order else {
-            let why = "could not decrypt its keys: connect the repository again";
+        let Some(request) = request else {
+            let reason = "could not decrypt its keys: connect the repository again";
             return Ok(Outcome {
-                failure: Some(why.to_owned()),
+                failure: Some(reason.to_owned()),
                 ..Outcome::default()
             });
         };
-        let url = order.url.clone();
+        let url = request.url.clone();
         // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
-        let guard = (!order.folder.is_default()).then(|| "--folder".to_owned());
-        let order =
-            serde_json::to_string(&order).map_err(|error| RetryReason::Lost(error.to_string()))?;
-        let token = self.let_in(&workspace, &application).await?;
+        let guard = (!request.folder.is_default()).then(|| "--folder".to_owned());
+        let request = serde_json::to_string(&request)
+            .map_err(|error| RetryReason::Lost(error.to_string()))?;
+        let token = self.issue_token(&workspace, &application).await?;
         let arguments = ["git", "fetch", application.as_str()];
         let task = DelegatedTask {
             arguments: arguments
@@ -226,71 +226,74 @@ impl Repositories {
                 .into_iter()
                 .chain(guard)
                 .collect(),
-            secrets: BTreeMap::from([("PM_TOKEN", token.clone()), (ORDER, Secret::new(order))]),
+            secrets: BTreeMap::from([
+                ("PM_TOKEN", token.clone()),
+                (FETCH_VARIABLE, Secret::new(request)),
+            ]),
             workspace,
             application,
         };
         let outcome = tokio::select! {
-            outcome = self.follow(task) => outcome,
-            () = self.disconnected(due.application, &url) => {
+            outcome = self.run_task(task) => outcome,
+            () = self.until_disconnected(due.application, &url) => {
                 Err(RetryReason::Lost("the repository was disconnected".to_owned()))
             }
         };
-        self.let_out(&token).await;
+        self.revoke_token(&token).await;
         outcome
     }
 
     /// Resolves when the application is disconnected from this address.
-    async fn disconnected(&self, application: ApplicationId, url: &str) {
-        let look = |state: &State| {
+    async fn until_disconnected(&self, application: ApplicationId, url: &str) {
+        let check = |state: &State| {
             let repository = state.repository(application);
             let is_connected = repository.is_ok_and(|repository| repository.url == url);
             (!is_connected).then_some(())
         };
-        self.context.replica.wait_for(look).await;
+        self.context.replica.wait_for(check).await;
     }
 
-    async fn follow(&self, task: DelegatedTask) -> Result<Outcome, RetryReason> {
-        let done = self.one_offs.run_task(task, stream::empty()).await?;
-        let done = done.finish().await;
-        let Some(code) = done.end.code else {
-            return Err(RetryReason::Lost(done.end.message.unwrap_or_default()));
+    async fn run_task(&self, task: DelegatedTask) -> Result<Outcome, RetryReason> {
+        let result = self.one_offs.run_task(task, stream::empty()).await?;
+        let result = result.finish().await;
+        let Some(code) = result.end.code else {
+            return Err(RetryReason::Lost(result.end.message.unwrap_or_default()));
         };
-        let errors = String::from_utf8_lossy(&done.errors).trim().to_owned();
+        let errors = String::from_utf8_lossy(&result.errors).trim().to_owned();
         Ok(Outcome {
             // This is also known if the commit could not be deployed, unless the task failed earlier.
-            fetched: serde_json::from_slice(&done.output).unwrap_or_default(),
+            fetched: serde_json::from_slice(&result.output).unwrap_or_default(),
             failure: Some(errors).filter(|_| code != 0),
         })
     }
 
     /// Creates the token with which a task can deploy this application, and no other.
-    async fn let_in(
+    async fn issue_token(
         &self,
         workspace: &WorkspaceStub,
         application: &ApplicationName,
     ) -> Result<Secret, RetryReason> {
-        let place = |state: &State| state.place_of_deployment(workspace, application);
-        let scope = self.context.replica.read(place);
+        let find_scope = |state: &State| state.deployment_scope(workspace, application);
+        let scope = self.context.replica.read(find_scope);
         let scope =
             scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
-        let no_chance = || RetryReason::Lost("could not generate random bytes".to_owned());
-        let (token, mark) = (random_key(), random_key());
-        let (token, mark) = token.zip(mark).ok_or_else(no_chance)?;
-        let mark: String = mark.chars().take(6).collect();
+        let no_entropy = || RetryReason::Lost("could not generate random bytes".to_owned());
+        let (token, suffix) = (random_key(), random_key());
+        let (token, suffix) = token.zip(suffix).ok_or_else(no_entropy)?;
+        let suffix: String = suffix.chars().take(6).collect();
         let command = Command::CreateToken(CreateToken {
-            name: format!("repository of {application} {mark}"),
+            name: format!("repository of {application} {suffix}"),
             hash: Digest::of(token.as_bytes()),
             role: UserRole::Developer,
             scope,
-            expires: Some(wall_clock().after(TOKEN_LIFE)),
+            expires: Some(wall_clock().after(TOKEN_TTL)),
             owner: None,
         });
         self.propose(command).await?;
         Ok(Secret::new(token))
     }
 
-    async fn let_out(&self, token: &Secret) {
+    async fn revoke_token(&self, token: &Secret) {
         let hash = Digest::of(token.reveal().as_bytes());
         let find = |state: &State| Some(state.access_token(hash.as_str())?.id);
         let Some(token) = self.context.replica.read(find) else {
@@ -304,9 +307,9 @@ impl Repositories {
         }
     }
 
-    async fn note(&self, due: &DueFetch, outcome: Outcome) -> Result<(), RetryReason> {
+    async fn record(&self, due: &DueFetch, outcome: Outcome) -> Result<(), RetryReason> {
         let Outcome { fetched, failure } = outcome;
-        let command = Command::NoteFetch(NoteFetch {
+        let command = Command::RecordFetch(RecordFetch {
             application: due.application,
             pull_request: due.pull_request,
             asked: due.wanted.asked,

@@ -23,11 +23,11 @@ use crate::consensus::replica::Replica;
 use crate::raft::Proposer;
 
 /// The longest time between two looks at the state: some tasks become due without a change.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause before a new leader tries again to catch up with earlier ones.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
 /// The pause after a panic: long, because it probably happens again.
-const PANIC_PAUSE: Duration = Duration::from_secs(60);
+const PANIC_DELAY: Duration = Duration::from_secs(60);
 
 /// Work of one kind that the leader does.
 pub(crate) trait Duty: Clone + Send + Sync + 'static {
@@ -37,9 +37,9 @@ pub(crate) trait Duty: Clone + Send + Sync + 'static {
     type Task: Send + 'static;
 
     /// The most tasks at once, including those that wait for another attempt.
-    const AT_ONCE: usize = usize::MAX;
+    const CONCURRENCY: usize = usize::MAX;
     /// The time between a change and the next look at the state, which changes constantly under load.
-    const LOOK_PAUSE: Duration = Duration::from_millis(100);
+    const POLL_DELAY: Duration = Duration::from_millis(100);
 
     /// Called on a new clone whenever this pacemaker begins to lead.
     fn begin(&mut self, _term: u64) {}
@@ -104,12 +104,12 @@ impl DutyLoop {
         // What earlier leaders have done must not be done again.
         while let Err(error) = self.proposer.barrier_as_leader().await {
             tracing::debug!(%error, "could not catch up with earlier leaders yet: trying again");
-            tokio::time::sleep_until(Instant::now() + CATCH_UP_PAUSE).await;
+            tokio::time::sleep_until(Instant::now() + CATCH_UP_DELAY).await;
         }
         duty.begin(term);
         // The panic hook has logged the bug. Afterwards, the duty begins again.
         if contain(work(duty, &self.replica)).await.is_err() {
-            tokio::time::sleep_until(Instant::now() + PANIC_PAUSE).await;
+            tokio::time::sleep_until(Instant::now() + PANIC_DELAY).await;
         }
     }
 }
@@ -117,7 +117,7 @@ impl DutyLoop {
 /// Starts the tasks that are due, and stops all of them when it is dropped.
 async fn work<D: Duty>(mut duty: D, replica: &Replica) {
     let mut changes = replica.changes();
-    let mut clock = tokio::time::interval(LOOK_INTERVAL);
+    let mut clock = tokio::time::interval(POLL_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut tasks = JoinSet::new();
     let mut running = BTreeSet::new();
@@ -127,7 +127,7 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
             running.remove(&key);
         }
         for (key, task) in replica.read(|state| duty.due(state)) {
-            if running.len() < D::AT_ONCE && running.insert(key.clone()) {
+            if running.len() < D::CONCURRENCY && running.insert(key.clone()) {
                 tasks.spawn(complete(duty.clone(), task).map(|()| key));
             }
         }
@@ -138,21 +138,21 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
             _ = changes.changed() => {}
             _ = clock.tick() => {}
         }
-        tokio::time::sleep_until(Instant::now() + D::LOOK_PAUSE).await;
+        tokio::time::sleep_until(Instant::now() + D::POLL_DELAY).await;
     }
 }
 
 async fn complete<D: Duty>(duty: D, mut task: D::Task) {
     loop {
-        let pause = match contain(duty.attempt(&mut task)).await {
+        let delay = match contain(duty.attempt(&mut task)).await {
             Ok(AttemptOutcome::Done) => return,
-            Ok(AttemptOutcome::RetryAfter(pause)) => pause,
+            Ok(AttemptOutcome::RetryAfter(delay)) => delay,
             Err(_) => {
                 tracing::error!("a task of the leader panicked: trying again in a minute");
-                PANIC_PAUSE
+                PANIC_DELAY
             }
         };
-        tokio::time::sleep_until(Instant::now() + pause).await;
+        tokio::time::sleep_until(Instant::now() + delay).await;
     }
 }
 
@@ -169,7 +169,7 @@ mod tests {
     impl Duty for FailingDuty {
         type Key = usize;
         type Task = usize;
-        const AT_ONCE: usize = 2;
+        const CONCURRENCY: usize = 2;
 
         fn due(&mut self, _: &State) -> Vec<(usize, usize)> {
             let attempts = self.0.iter().enumerate();
@@ -180,7 +180,7 @@ mod tests {
         async fn attempt(&self, task: &mut usize) -> AttemptOutcome {
             match self.0[*task].fetch_add(1, Ordering::Relaxed) {
                 0 => panic!("a defect"),
-                1 => AttemptOutcome::RetryAfter(PANIC_PAUSE),
+                1 => AttemptOutcome::RetryAfter(PANIC_DELAY),
                 _ => AttemptOutcome::Done,
             }
         }
@@ -198,11 +198,11 @@ mod tests {
         let replica = Replica::default();
         let mut working = std::pin::pin!(work(duty.clone(), &replica));
 
-        let early = tokio::time::timeout(PANIC_PAUSE / 2, &mut working).await;
+        let early = tokio::time::timeout(PANIC_DELAY / 2, &mut working).await;
         assert!(early.is_err());
         assert_eq!(attempts(), [1, 1, 0], "only two at once");
 
-        let late = tokio::time::timeout(PANIC_PAUSE * 10, &mut working).await;
+        let late = tokio::time::timeout(PANIC_DELAY * 10, &mut working).await;
         assert!(late.is_err());
         assert_eq!(attempts(), [3, 3, 3], "none after it was done");
     }

@@ -18,15 +18,15 @@ use crate::raft::Proposer;
 /// For how many TTLs another node must have been available. A machine that comes and goes gets no instances.
 const SETTLED_TTLS: u32 = 10;
 /// The least time between two attempts for the same type, because its replacement may fail again.
-const RETRY_PAUSE: Duration = Duration::from_secs(10 * 60);
+const RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 /// The time between two looks at a move in progress.
-const MOVE_PAUSE: Duration = Duration::from_millis(500);
+const MOVE_DELAY: Duration = Duration::from_millis(500);
 /// The timeout for a move, before the next type gets its turn: longer than the usual `start_timeout`.
-const MOVE_PATIENCE: Duration = Duration::from_secs(10 * 60);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// Spreads crowded types, one instance at a time.
 #[derive(Clone, Debug)]
-pub(crate) struct Spreading {
+pub(crate) struct SpreadDuty {
     proposer: Proposer,
     leader: Leader,
     replica: Arc<Replica>,
@@ -39,7 +39,7 @@ pub(crate) struct Spreading {
 /// The spreading of one type, with the instance that was last moved, and when.
 pub(crate) type SpreadingTask = (TypeKey, Option<(InstanceId, Instant)>);
 
-impl Spreading {
+impl SpreadDuty {
     pub(crate) fn new(proposer: &Proposer, leader: &Leader, replica: &Arc<Replica>) -> Self {
         Self {
             proposer: proposer.clone(),
@@ -51,13 +51,13 @@ impl Spreading {
     }
 }
 
-impl Duty for Spreading {
+impl Duty for SpreadDuty {
     type Key = TypeKey;
     type Task = SpreadingTask;
 
-    const AT_ONCE: usize = 1;
+    const CONCURRENCY: usize = 1;
     /// Each look examines all instances.
-    const LOOK_PAUSE: Duration = Duration::from_secs(2);
+    const POLL_DELAY: Duration = Duration::from_secs(2);
 
     fn due(&mut self, state: &State) -> Vec<(TypeKey, SpreadingTask)> {
         let now = Instant::now();
@@ -66,7 +66,7 @@ impl Duty for Spreading {
         let crowded = crowded.map(|key| (self.due_at.get(&key).copied().unwrap_or(settled), key));
         self.due_at = crowded.map(|(at, key)| (key, at)).collect();
         let mut tried = self.tried.lock().unwrap_or_else(PoisonError::into_inner);
-        tried.retain(|_, at| at.elapsed() < RETRY_PAUSE);
+        tried.retain(|_, at| at.elapsed() < RETRY_DELAY);
         let due = self
             .due_at
             .iter()
@@ -78,14 +78,14 @@ impl Duty for Spreading {
     async fn attempt(&self, (key, last): &mut SpreadingTask) -> AttemptOutcome {
         if let Some((instance, since)) = *last {
             match self.replica.read(|state| state.move_progress(instance)) {
-                MoveProgress::Moving if since.elapsed() < MOVE_PATIENCE => {
-                    return AttemptOutcome::RetryAfter(MOVE_PAUSE);
+                MoveProgress::Moving if since.elapsed() < MOVE_TIMEOUT => {
+                    return AttemptOutcome::RetryAfter(MOVE_DELAY);
                 }
                 MoveProgress::Moving | MoveProgress::Staying => return AttemptOutcome::Done,
                 MoveProgress::Moved => {}
             }
         }
-        let Ok(sightings) = self.leader.sightings_here().await else {
+        let Ok(reports) = self.leader.local_reports().await else {
             return AttemptOutcome::Done;
         };
         // Also if nothing can move now, so that the other types get their turn.
@@ -96,7 +96,7 @@ impl Duty for Spreading {
             .insert(key.clone(), now);
         let Some(next) = self
             .replica
-            .read(|state| state.next_spreading_move(key, &sightings))
+            .read(|state| state.next_spreading_move(key, &reports))
         else {
             return AttemptOutcome::Done;
         };
@@ -108,6 +108,6 @@ impl Duty for Spreading {
         }
         tracing::info!(%instance, %to, "moving an instance, because all of its type were on one node");
         *last = Some((instance, now));
-        AttemptOutcome::RetryAfter(MOVE_PAUSE)
+        AttemptOutcome::RetryAfter(MOVE_DELAY)
     }
 }

@@ -9,11 +9,11 @@ use common::id::ApplicationId;
 use common::time::Timestamp;
 use futures_util::future::join_all;
 use host::bugs::contain;
-use pacemaker_client::supervisor::ask;
+use pacemaker_client::supervisor::call;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::records::services::ServiceReference;
-use pacemaker_core::services::standby::{ReplicationStep, ServerSightings};
+use pacemaker_core::services::standby::{ReplicationStep, ServerNodeReports};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -21,15 +21,15 @@ use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::context::ClusterContext;
 use crate::raft::Proposer;
 use crate::services::password;
-use crate::storage::backups::BackupKeeper;
+use crate::storage::backups::BackupRunner;
 
 /// The time limit for a server's response. A round that waits this long still fits into a lease twice.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 /// The pause between two rounds.
-const ROUND_PAUSE: Duration = Duration::from_millis(250);
+const ROUND_DELAY: Duration = Duration::from_millis(250);
 /// The same for a short time after a decision, because clients may be waiting.
-const SHORT_PAUSE: Duration = Duration::from_millis(30);
-const SHORT_PAUSES_FOR: Duration = Duration::from_secs(1);
+const SHORT_DELAY: Duration = Duration::from_millis(30);
+const SHORT_DELAYS_FOR: Duration = Duration::from_secs(1);
 
 /// The longest time for which the archive may delay a standby.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -39,34 +39,34 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) struct Standbys {
     pub(crate) proposer: Proposer,
     pub(crate) context: ClusterContext,
-    pub(crate) backups: BackupKeeper,
+    pub(crate) backups: BackupRunner,
 }
 
 /// The watch over one database.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct WatchState {
     server: ApplicationId,
-    seen: ServerSightings,
-    began: Instant,
-    decided: Instant,
+    seen: ServerNodeReports,
+    started: Instant,
+    decided_at: Instant,
     /// The round of the archive that precedes a confirmation, with its epoch.
     archiving: Option<(u64, JoinHandle<()>)>,
 }
 
 impl Duty for Standbys {
     type Key = ApplicationId;
-    type Task = Watch;
+    type Task = WatchState;
 
     /// Each look examines all applications.
-    const LOOK_PAUSE: Duration = Duration::from_millis(500);
+    const POLL_DELAY: Duration = Duration::from_millis(500);
 
-    fn due(&mut self, state: &State) -> Vec<(ApplicationId, Watch)> {
+    fn due(&mut self, state: &State) -> Vec<(ApplicationId, WatchState)> {
         let now = Instant::now();
-        let watch = |server| Watch {
+        let watch = |server| WatchState {
             server,
-            seen: ServerSightings::default(),
-            began: now,
-            decided: now,
+            seen: ServerNodeReports::default(),
+            started: now,
+            decided_at: now,
             archiving: None,
         };
         state
@@ -76,7 +76,7 @@ impl Duty for Standbys {
             .collect()
     }
 
-    async fn attempt(&self, watch: &mut Watch) -> AttemptOutcome {
+    async fn attempt(&self, watch: &mut WatchState) -> AttemptOutcome {
         let (
             ClusterContext {
                 replica, sealer, ..
@@ -99,29 +99,29 @@ impl Duty for Standbys {
         let password = &password(sealer, served.application, &served.service);
         let responses = instructions.iter().map(|one| async move {
             let status = async {
-                ask(one.address?, password, &one.request, RESPONSE_LIMIT)
+                call(one.address?, password, &one.request, RESPONSE_LIMIT)
                     .await
                     .ok()
             };
             (one.node, status.await)
         });
         let responses = join_all(responses).await;
-        let now = u64::try_from(watch.began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        watch.seen.note(Timestamp(now), responses);
+        let now = u64::try_from(watch.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        watch.seen.record(Timestamp(now), responses);
         let Some(command) = replica.read(|state| state.replication_step(server, &watch.seen))
         else {
-            let is_recent = watch.decided.elapsed() < SHORT_PAUSES_FOR;
-            return AttemptOutcome::RetryAfter(if is_recent { SHORT_PAUSE } else { ROUND_PAUSE });
+            let is_recent = watch.decided_at.elapsed() < SHORT_DELAYS_FOR;
+            return AttemptOutcome::RetryAfter(if is_recent { SHORT_DELAY } else { ROUND_DELAY });
         };
         let step = command.step.clone();
         if step == ReplicationStep::Confirm && !self.has_archived(watch, served, command.epoch) {
-            return AttemptOutcome::RetryAfter(SHORT_PAUSE);
+            return AttemptOutcome::RetryAfter(SHORT_DELAY);
         }
         if let Err(reason) =
             propose_as_platform(&self.proposer, Command::StepReplication(command)).await
         {
             tracing::debug!(%server, reason, "could not record a decision about a standby");
-            return AttemptOutcome::RetryAfter(ROUND_PAUSE);
+            return AttemptOutcome::RetryAfter(ROUND_DELAY);
         }
         tracing::info!(%server, ?step, "recorded a decision about the standby of a database");
         if matches!(
@@ -130,7 +130,7 @@ impl Duty for Standbys {
         ) {
             watch.seen.restart_clocks();
         }
-        watch.decided = Instant::now();
+        watch.decided_at = Instant::now();
         AttemptOutcome::RetryAfter(Duration::ZERO)
     }
 }
@@ -138,7 +138,7 @@ impl Duty for Standbys {
 impl Standbys {
     /// A new standby lacks the log from before its copy, so that is archived before it may take over. Returns false while
     /// this is in progress.
-    fn has_archived(&self, watch: &mut Watch, served: ServiceReference, epoch: u64) -> bool {
+    fn has_archived(&self, watch: &mut WatchState, served: ServiceReference, epoch: u64) -> bool {
         watch.archiving.take_if(|(begun, _)| *begun != epoch);
         let (_, task) = watch.archiving.get_or_insert_with(|| {
 let (backups, now) = (self.backups.clone(), self.context.replica.now());

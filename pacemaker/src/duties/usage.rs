@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::disks::{DiskMeasurement, NodeDisk, OF_NODE};
-use common::api::statistics::{POINTS_MAX, SeriesOf};
+use common::api::disks::{DiskMeasurement, MEASURE_NODE, NodeDisk};
+use common::api::statistics::{POINTS_MAX, SeriesGrouping};
 use common::api::usage::Consumption;
 use common::node::Node;
 use common::protocol::ProtocolVersion;
@@ -24,10 +24,10 @@ use crate::nodes::requests::NodeRequests;
 use crate::raft::Proposer;
 
 /// The timeout for the disks of all nodes together: less than that of a request.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Nodes that are asked at once.
-const ASKED_AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 
 /// The time between the end of an hour and its record, in which nodes may restart.
 const DELAY: Span = Span::seconds(10 * 60);
@@ -46,7 +46,7 @@ impl Duty for Meter {
     /// The disks, once they have been measured for all hours that are due.
     type Task = Option<Vec<NodeDisk>>;
 
-    const LOOK_PAUSE: Duration = Duration::from_secs(60);
+    const POLL_DELAY: Duration = Duration::from_secs(60);
 
     fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
         Vec::from_iter(due_hour(state).map(|_| ((), None)))
@@ -62,7 +62,7 @@ impl Duty for Meter {
             *disks = Some(self.disks().await);
         }
         let amounts = self
-            .between(from, from.after(HOUR), disks.get_or_insert_default())
+            .usage_between(from, from.after(HOUR), disks.get_or_insert_default())
             .await;
         match self
             .proposer
@@ -75,7 +75,7 @@ impl Duty for Meter {
                     ?outcome,
                     "could not record the usage of an hour: trying again"
                 );
-                AttemptOutcome::RetryAfter(Self::LOOK_PAUSE)
+                AttemptOutcome::RetryAfter(Self::POLL_DELAY)
             }
         }
     }
@@ -90,7 +90,7 @@ fn due_hour(state: &State) -> Option<Timestamp> {
 
 impl Meter {
     /// The usage from the start of a minute until a later time. The disks count for the whole period.
-    pub(crate) async fn between(
+    pub(crate) async fn usage_between(
         &self,
         from: Timestamp,
         until: Timestamp,
@@ -104,12 +104,12 @@ impl Meter {
         };
         let subjects = Subjects {
             window,
-            by: Some(SeriesOf::Application),
+            by: Some(SeriesGrouping::Application),
             application: None,
         };
         let measured = self
             .statistics
-            .ask(subjects, self.replica.read(State::nodes))
+            .query(subjects, self.replica.read(State::nodes))
             .await;
         let mut amounts = Amounts::new();
         for (subject, steps) in &measured.applications {
@@ -141,12 +141,12 @@ impl Meter {
 
     /// The use of each node's disk. Every node measures its data directory, and the state says whose the parts are.
     pub(crate) async fn disks(&self) -> Vec<NodeDisk> {
-        let deadline = Instant::now() + PATIENCE;
-        let asked = stream::iter(self.replica.read(State::nodes)).map(|node| async move {
+        let deadline = Instant::now() + TIMEOUT;
+        let requests = stream::iter(self.replica.read(State::nodes)).map(|node| async move {
             let measured = measure(&self.nodes, &node, deadline).await;
             (node, measured)
         });
-        let measured = asked.buffered(ASKED_AT_ONCE).collect().await;
+        let measured = requests.buffered(CONCURRENCY).collect().await;
         self.replica.read(|state| state.disks(measured))
     }
 }
@@ -157,18 +157,18 @@ async fn measure(
     node: &Node,
     deadline: Instant,
 ) -> Result<DiskMeasurement, String> {
-    let request = nodes.get(node, OF_NODE.path)?;
+    let request = nodes.get(node, MEASURE_NODE.path)?;
     let request = request.timeout(deadline.saturating_duration_since(Instant::now()));
     let answer = async { request.send().await?.error_for_status()?.json().await };
     answer.await.map_err(|error: reqwest::Error| {
         tracing::debug!(node = node.id.0, %error, "could not get the disk usage of a node");
-        let why = if error.status() == Some(http::StatusCode::NOT_FOUND) {
+        let reason = if error.status() == Some(http::StatusCode::NOT_FOUND) {
             "its pm is too old"
         } else if error.is_timeout() && !error.is_connect() {
             "it is still counting files: try again in a moment"
         } else {
             "it does not answer"
         };
-        why.to_owned()
+        reason.to_owned()
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::api::account::{AccountSession, AccountView, END_OTHER_SESSIONS, END_SESSION, VIEW};
 use common::id::TokenId;
-use common::user::PersonName;
+use common::user::UserName;
 use futures_util::future::try_join_all;
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
@@ -25,10 +25,10 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 /// The user and the session of a request. Tokens for programs have no access to the account of their creator.
-pub(super) fn session_of(caller: &Caller) -> ApiResult<(&PersonName, TokenId)> {
+pub(super) fn session_of(caller: &Caller) -> ApiResult<(&UserName, TokenId)> {
     let holder = caller.user().map(|user| &user.holder);
     let login = holder.filter(|holder| holder.is_login);
-    let session = login.and_then(|holder| holder.person.as_ref().zip(holder.token));
+    let session = login.and_then(|holder| holder.user.as_ref().zip(holder.token));
     session.ok_or_else(|| {
         Failure::new(
             StatusCode::CONFLICT,
@@ -43,8 +43,8 @@ fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
     let (name, current) = session_of(caller)?;
     let now = wall_clock();
     Ok(api.replica.read(|state| {
-        let person = state.people().persons.get(name);
-        let all = state.people().sessions.values();
+        let user = state.users().persons.get(name);
+        let all = state.users().sessions.values();
         let mut sessions: Vec<AccountSession> = all
             .filter(|session| session.person == *name && now < session.expires)
             .map(|session| AccountSession {
@@ -58,8 +58,8 @@ fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
             .collect();
         sessions.sort_by_key(|session| Reverse(session.id));
         AccountView {
-            has_password: person.is_some_and(|person| person.password.is_some()),
-            has_second_factor: person.is_some_and(|person| person.second_factor.is_some()),
+            has_password: user.is_some_and(|user| user.password.is_some()),
+            has_second_factor: user.is_some_and(|user| user.second_factor.is_some()),
             sessions,
         }
     }))
@@ -81,12 +81,12 @@ async fn end_other_sessions(api: Arc<Api>, call: Call) -> ApiResult<()> {
 async fn end(
     api: &Api,
     caller: &Caller,
-    is_chosen: impl Fn(&AccountSession) -> bool,
+    is_selected: impl Fn(&AccountSession) -> bool,
 ) -> ApiResult<()> {
     // A session may have begun a moment ago, through another pacemaker.
     api.proposer.barrier().await?;
     let mut sessions = account(api, caller)?.sessions;
-    sessions.retain(is_chosen);
+    sessions.retain(is_selected);
     let mut proposals = Vec::new();
     for AccountSession { id, .. } in sessions {
         proposals.push(api.propose(Command::LogOut(LogOut { session: id })));

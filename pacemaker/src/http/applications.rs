@@ -57,10 +57,10 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
     };
     api.replica.read(|state| {
         views.retain(|view| {
-            let place = Scope::Application(view.id);
-            call.caller.may(state, UserRole::Viewer, place)
+            let scope = Scope::Application(view.id);
+            call.caller.has_role(state, UserRole::Viewer, scope)
         });
-        hide_others(state, &call.caller, &mut views);
+        redact_origins(state, &call.caller, &mut views);
     });
     views.retain(|view| {
         filter
@@ -78,9 +78,9 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ApplicationView> {
-    let mut view = look_up(&api, &call.caller, call.path)?;
+    let mut view = find_view(&api, &call.caller, call.path)?;
     add_failing_backups(&api, std::slice::from_mut(&mut view));
-    if call.is_known_here {
+    if call.is_local_read {
         return Ok(view);
     }
     add_usage(&api, std::slice::from_mut(&mut view)).await;
@@ -97,13 +97,13 @@ fn add_failing_backups(api: &Api, views: &mut [ApplicationView]) {
 }
 
 /// Hides the names of other applications whose services these use, unless the caller may see them.
-fn hide_others(state: &State, caller: &Caller, views: &mut [ApplicationView]) {
+fn redact_origins(state: &State, caller: &Caller, views: &mut [ApplicationView]) {
     for view in views {
         let application = state.applications().get(&view.id);
         for service in &mut view.services {
             let origin = application.and_then(|one| one.borrowed.get(&service.name));
-            let place = origin.map(|origin| Scope::Application(origin.application));
-            if place.is_some_and(|place| !caller.may(state, UserRole::Viewer, place)) {
+            let scope = origin.map(|origin| Scope::Application(origin.application));
+            if scope.is_some_and(|scope| !caller.has_role(state, UserRole::Viewer, scope)) {
                 let hidden = |_| ApplicationName::parse(HIDDEN).ok();
                 service.of = service.of.take().and_then(hidden);
                 service.server = None;
@@ -114,24 +114,24 @@ fn hide_others(state: &State, caller: &Caller, views: &mut [ApplicationView]) {
 
 /// Adds the usage that nodes report for instances. Without a leader, the rest of the view is still useful.
 async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
-    let Ok(sightings) = api.leader.sightings().await else {
+    let Ok(node_reports) = api.leader.node_reports().await else {
         return;
     };
     let versions = views.iter_mut().flat_map(|view| &mut view.versions);
     let types = versions.flat_map(|version| &mut version.instance_types);
     for instance in types.flat_map(|one| &mut one.instances) {
-        let heart = sightings.hearts.get(&instance.node);
+        let heart = node_reports.hearts.get(&instance.node);
         let mut reports = heart.iter().flat_map(|heart| &heart.report.instances);
         let report = reports.find(|report| report.id == instance.id);
         instance.usage = report.and_then(|report| report.usage.clone());
     }
 }
 
-fn look_up(api: &Api, caller: &Caller, application: ApplicationId) -> ApiResult<ApplicationView> {
+fn find_view(api: &Api, caller: &Caller, application: ApplicationId) -> ApiResult<ApplicationView> {
     api.replica
         .read(|state| {
             let mut view = state.application_view(application, api.routers)?;
-            hide_others(state, caller, std::slice::from_mut(&mut view));
+            redact_origins(state, caller, std::slice::from_mut(&mut view));
             Some(view)
         })
         .ok_or_else(|| {
@@ -143,30 +143,30 @@ fn look_up(api: &Api, caller: &Caller, application: ApplicationId) -> ApiResult<
 }
 
 /// Proposes a command that starts a job.
-async fn begin(api: &Api, key: Key, command: Command) -> ApiResult<JobStarted> {
+async fn start_job(api: &Api, key: Key, command: Command) -> ApiResult<JobStarted> {
     job_started(&api.propose(key.once(command)).await?, Vec::new())
 }
 
 async fn remove(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
     let command = Command::DeleteApplication(DeleteApplication { application });
-    begin(&api, call.key, command).await
+    start_job(&api, call.key, command).await
 }
 
 async fn remove_without_backup(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
     let deletion = DeleteWithoutBackup(DeleteApplication { application });
-    begin(&api, call.key, Command::DeleteWithoutBackup(deletion)).await
+    start_job(&api, call.key, Command::DeleteWithoutBackup(deletion)).await
 }
 
 async fn roll_back(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
-    begin(&api, call.key, Command::Rollback(Rollback { application })).await
+    start_job(&api, call.key, Command::Rollback(Rollback { application })).await
 }
 
 async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
-    begin(&api, call.key, Command::Restart(Restart { application })).await
+    start_job(&api, call.key, Command::Restart(Restart { application })).await
 }
 
 async fn scale(
@@ -178,7 +178,7 @@ async fn scale(
         quantities: call.body.quantities,
     }));
     api.propose(command).await?;
-    look_up(&api, &call.caller, call.path)
+    find_view(&api, &call.caller, call.path)
 }
 
 async fn act_on_version(
@@ -196,5 +196,5 @@ async fn act_on_version(
         VersionAction::Promote => Command::PromoteVersion(PromoteVersion(target)),
         VersionAction::Deregister => Command::DeregisterVersion(DeregisterVersion(target)),
     };
-    begin(&api, call.key, command).await
+    start_job(&api, call.key, command).await
 }

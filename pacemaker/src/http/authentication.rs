@@ -26,7 +26,7 @@ use common::rights::UserRole;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, StatusCode};
 use pacemaker_client::tls::{PeerIdentity, wall_clock};
-use pacemaker_core::command::{Command, NoteTokenUse};
+use pacemaker_core::command::{Command, RecordTokenUse};
 use pacemaker_core::records::cluster::TokenRole;
 use pacemaker_core::records::users::Scope;
 
@@ -37,12 +37,12 @@ use crate::monitoring::metrics::RequestLabel;
 
 pub(crate) use self::attempts::Attempts;
 pub(crate) use self::caller::{Caller, removed};
-pub(crate) use self::guesses::Guesses;
+pub(crate) use self::guesses::LoginThrottle;
 use self::resource::Resource;
 pub(crate) use self::user::{TokenUses, User};
 
 /// How long a request may take if its endpoint does not wait on purpose.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Guards one endpoint.
 #[derive(Clone, Debug)]
@@ -55,17 +55,21 @@ pub(crate) struct Gate {
 }
 
 /// Passes a request on to its endpoint, or refuses it.
-pub(crate) async fn pass(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn middleware(
+    State(gate): State<Gate>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let method = method_name(request.method());
-    let asked = RequestParts::of(&request);
-    let asked_from = asked.address;
-    let response = match gate.check(asked).await {
+    let parts = RequestParts::from_request(&request);
+    let client_ip = parts.address;
+    let response = match gate.check(parts).await {
         Err(failure) if gate.is_for_git() => failure.for_git(),
         Err(failure) => failure.into_response(),
         Ok(caller) => {
             request.extensions_mut().insert(caller.clone());
-            request.extensions_mut().insert(Sender(asked_from));
-            gate.answer(&caller, next.run(request)).await
+            request.extensions_mut().insert(Sender(client_ip));
+            gate.run_handler(&caller, next.run(request)).await
         }
     };
     gate.api
@@ -102,20 +106,24 @@ impl Gate {
         self.route.starts_with(git::PREFIX)
     }
 
-    async fn answer(&self, caller: &Caller, answering: impl Future<Output = Response>) -> Response {
+    async fn run_handler(
+        &self,
+        caller: &Caller,
+        handler: impl Future<Output = Response>,
+    ) -> Response {
         match (self.waits, caller) {
-            (false, _) => tokio::time::timeout(ANSWER_PATIENCE, answering)
+            (false, _) => tokio::time::timeout(ANSWER_TIMEOUT, handler)
                 .await
-                .unwrap_or_else(|_| too_slow().into_response()),
-            (true, Caller::Nobody | Caller::AnyNode) => answering.await,
+                .unwrap_or_else(|_| timed_out().into_response()),
+            (true, Caller::Nobody | Caller::AnyNode) => handler.await,
             (true, Caller::Node(_) | Caller::User(_)) => {
-                revocation::until_revoked(&self.api.replica, caller, answering).await
+                revocation::until_revoked(&self.api.replica, caller, handler).await
             }
         }
     }
 
-    async fn check(&self, asked: RequestParts) -> Result<Caller, Failure> {
-        let identity = asked.identity.as_ref();
+    async fn check(&self, parts: RequestParts) -> Result<Caller, Failure> {
+        let identity = parts.identity.as_ref();
         match self.access {
             Access::Public => return Ok(Caller::Nobody),
             Access::Peer => return self.check_peer(identity),
@@ -135,48 +143,48 @@ impl Gate {
                 "This pacemaker was removed from the cluster; use another one.",
             ));
         }
-        self.api.check_reached()?;
+        self.api.check_reachable()?;
         if !self.api.is_ready() {
             return Err(Failure::unavailable(
                 "not_ready",
-                if self.api.proposer.is_led() {
+                if self.api.proposer.has_leader() {
                     "This pacemaker has just started and is catching up with its log."
                 } else {
                     "This pacemaker has just started and is waiting for a leader. If that lasts, most pacemakers are down or unreachable, or have slow disks or wrong clocks: see pm.log."
                 },
             ));
         }
-        let caller = match (identity, &asked.token) {
-            (Some(identity), None) => self.known(identity)?,
-            (_, Some(token)) => self.bearer(token, asked.address).await?,
+        let caller = match (identity, &parts.token) {
+            (Some(identity), None) => self.identify_node(identity)?,
+            (_, Some(token)) => self.bearer(token, parts.address).await?,
             (None, None) => {
                 return Err(Failure::unauthenticated(
                     "Send `Authorization: Bearer <token>`, or present a node's certificate.",
                 ));
             }
         };
-        if let Err(failure) = self.admit(&caller, &asked.path).await {
+        if let Err(failure) = self.authorize(&caller, &parts.path).await {
             tracing::warn!(
                 ?caller,
-                method = asked.method,
+                method = parts.method,
                 route = self.route,
                 "refused a request: the caller has no right to it"
             );
             return Err(failure);
         }
         if let Caller::User(user) = &caller {
-            self.note_use(user);
+            self.record_use(user);
         }
         Ok(caller)
     }
 
-    fn note_use(&self, user: &User) {
-        let Some(token) = self.api.uses.is_due(user, wall_clock()) else {
+    fn record_use(&self, user: &User) {
+        let Some(token) = self.api.token_uses.is_due(user, wall_clock()) else {
             return;
         };
         let proposer = self.api.proposer.clone();
         tokio::spawn(async move {
-            let command = Command::NoteTokenUse(NoteTokenUse { token });
+            let command = Command::RecordTokenUse(RecordTokenUse { token });
             if let Err(error) = proposer.propose(command).await {
                 tracing::debug!(%error, "could not record the use of a token");
             }
@@ -184,7 +192,7 @@ impl Gate {
     }
 
     /// Refuses a caller without the right to use this endpoint.
-    async fn admit(&self, caller: &Caller, path: &str) -> ApiResult<()> {
+    async fn authorize(&self, caller: &Caller, path: &str) -> ApiResult<()> {
         let is_allowed = match (self.access, caller) {
             (Access::Public, _)
             | (Access::Known, Caller::Node(_) | Caller::AnyNode | Caller::User(_))
@@ -201,16 +209,19 @@ impl Gate {
                 Access::Anywhere(role) | Access::RolesAnd(_, role) | Access::Keepers(role),
                 Caller::User(user),
             ) => {
-                if user.holder.rights.has_somewhere(role) {
+                if user.holder.rights.has_in_any_scope(role) {
                     return Ok(());
                 }
-                return Err(self.api.replica.read(|state| user.lacks(state, role, None)));
+                return Err(self
+                    .api
+                    .replica
+                    .read(|state| user.missing_role(state, role, None)));
             }
             (Access::User(role), Caller::User(user)) => {
-                return self.admit_to(user, role, path).await;
+                return self.authorize_user(user, role, path).await;
             }
             (Access::Node | Access::Roles(_), Caller::User(user)) => {
-                return self.admit_to(user, UserRole::Admin, "").await;
+                return self.authorize_user(user, UserRole::Admin, "").await;
             }
             (Access::Peer, _)
             | (Access::Renewal, Caller::User(_) | Caller::AnyNode)
@@ -226,42 +237,42 @@ impl Gate {
     }
 
     /// Checks the user's role for what the path names. What a user may not even see is reported as not found.
-    async fn admit_to(&self, user: &User, role: UserRole, path: &str) -> ApiResult<()> {
+    async fn authorize_user(&self, user: &User, role: UserRole, path: &str) -> ApiResult<()> {
         let rights = &user.holder.rights;
-        let judge = || {
+        let check_role = || {
             self.api.replica.read(|state| {
-                let place = match resource::named(state, self.route, path) {
+                let scope = match resource::from_path(state, self.route, path) {
                     Resource::Nothing => Scope::Cluster,
-                    Resource::Place(place) if state.allows(rights, UserRole::Viewer, place) => {
-                        place
+                    Resource::Place(scope) if state.allows(rights, UserRole::Viewer, scope) => {
+                        scope
                     }
                     // The endpoint says what does not exist.
-                    Resource::Unknown if rights.see_everything() => Scope::Cluster,
-                    Resource::Place(_) | Resource::Unknown => return Err(user::not_seen()),
+                    Resource::Unknown if rights.can_see_all() => Scope::Cluster,
+                    Resource::Place(_) | Resource::Unknown => return Err(user::not_visible()),
                 };
-                if state.allows(rights, role, place) {
+                if state.allows(rights, role, scope) {
                     return Ok(());
                 }
-                Err(user.lacks(state, role, Some(place)))
+                Err(user.missing_role(state, role, Some(scope)))
             })
         };
-        let first = judge();
-        if first.is_ok() || rights.see_everything() {
+        let first = check_role();
+        if first.is_ok() || rights.can_see_all() {
             return first;
         }
         // It may have been created a moment ago, through another pacemaker.
         self.api.catch_up().await;
-        judge()
+        check_role()
     }
 
     /// The node that a certificate identifies, if it still belongs to the cluster.
-    fn known(&self, identity: &PeerIdentity) -> Result<Caller, Failure> {
+    fn identify_node(&self, identity: &PeerIdentity) -> Result<Caller, Failure> {
         let now = wall_clock();
         if self.access != Access::Renewal && identity.is_expired_at(now) {
             return Err(caller::expired(identity));
         }
         caller::check_not_removed(&self.api.replica, identity.node)?;
-        self.api.certificates.note(identity);
+        self.api.certificates.record(identity);
         Ok(Caller::Node(identity.clone()))
     }
 
@@ -302,24 +313,24 @@ impl Gate {
             .filter(|token| token.len() <= TOKEN_MAX_CHARACTERS)
             .ok_or_else(|| Failure::unauthenticated("Send `Authorization: Bearer <token>`."))?;
         let hash = token_hash(&token);
-        let look_up = || {
+        let lookup = || {
             self.api.replica.read(|state| {
                 if state.token_role(&hash) == Some(TokenRole::Node) {
                     return Some(Caller::AnyNode);
                 }
-                let user = User::of(state, &hash, address)?;
+                let user = User::from_token(state, &hash, address)?;
                 Some(Caller::User(Arc::new(user)))
             })
         };
-        let mut known = look_up();
+        let mut known = lookup();
         if known.is_none() {
             self.api.attempts.take()?;
             // It may have been created a moment ago, through another pacemaker.
             self.api.catch_up().await;
-            known = look_up();
+            known = lookup();
         }
         match known {
-            Some(Caller::User(user)) if user.has_ended(wall_clock()) => Err(user::ended(&user)),
+            Some(Caller::User(user)) if user.has_expired(wall_clock()) => Err(user::ended(&user)),
             Some(caller) => Ok(caller),
             None => Err(Failure::unauthenticated(
                 "The token is not known; log in again.",
@@ -342,7 +353,7 @@ struct RequestParts {
 }
 
 impl RequestParts {
-    fn of(request: &Request) -> Self {
+    fn from_request(request: &Request) -> Self {
         let address = request.extensions().get::<ConnectInfo<SocketAddr>>();
         Self {
             identity: request.extensions().get().cloned(),
@@ -354,7 +365,7 @@ impl RequestParts {
     }
 }
 
-fn too_slow() -> Failure {
+fn timed_out() -> Failure {
     Failure::new(
         StatusCode::SERVICE_UNAVAILABLE,
         "timeout",

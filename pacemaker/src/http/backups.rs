@@ -8,7 +8,7 @@ use axum::extract::{Request, State as Extracted};
 use axum::routing::post;
 use common::api::NoQuery;
 use common::api::backups::{
-    BACK_UP_SET, BackupOccasion, BackupUploaded, RESTORE_SET, RestoreSetRequest, SetAccepted,
+    BACK_UP_SET, BackupReason, BackupUploaded, RESTORE_SET, RestoreSetRequest, SetAccepted,
     SetRequest, TEMPORARY, TemporaryRequest, UPLOAD,
 };
 use common::api::services::OrderAccepted;
@@ -42,7 +42,7 @@ async fn temporary(
     call: Call<Service, NoQuery, TemporaryRequest>,
 ) -> ApiResult<OrderAccepted> {
     let (application, service) = call.path;
-    let command = make_for(call.body.occasion, (application, service.clone()));
+    let command = backup_command(call.body.occasion, (application, service.clone()));
     api.propose(call.key.once(command)).await?;
     Ok(last_order(&api, application, &service))
 }
@@ -95,33 +95,35 @@ async fn upload(
         .read(|state| state.check_upload(application, &service))?;
     let content = request.into_body().into_data_stream();
     let content = Box::pin(content.map_err(io::Error::other));
-    let keeper = api.backups();
-    let stored = keeper.store_upload(application, service.clone(), content);
-    let command = stored.await.map_err(|error| not_copied(&service, &error))?;
+    let backups = api.backups();
+    let stored = backups.store_upload(application, service.clone(), content);
+    let command = stored
+        .await
+        .map_err(|error| copy_failed(&service, &error))?;
     let digest = command.content.digest.clone();
     propose_as(&api, &caller, Command::AddUpload(command)).await?;
     let number = api.replica.read(|state| {
-        let kept = state.backups_of(application, &service)?.kept.iter();
-        let same = kept.filter(|backup| backup.content.digest == digest);
-        same.map(|backup| backup.number).max()
+        let retained = state.backups_of(application, &service)?.kept.iter();
+        let matching = retained.filter(|backup| backup.content.digest == digest);
+        matching.map(|backup| backup.number).max()
     });
     let number = number.ok_or_else(|| deleted(&service))?;
     Ok(Json(BackupUploaded { number }))
 }
 
 /// Makes the final backup of a service that is about to be deleted, and waits for it.
-pub(super) async fn make_final(
+pub(super) async fn final_backup(
     api: &Api,
     caller: &Caller,
     (application, service): Service,
 ) -> ApiResult<()> {
-    let command = make_for(BackupOccasion::Deletion, (application, service.clone()));
+    let command = backup_command(BackupReason::Deletion, (application, service.clone()));
     propose_as(api, caller, command).await?;
     let order = last_order(api, application, &service).order;
     wait_for_order(api, application, &service, order).await
 }
 
-fn make_for(occasion: BackupOccasion, (application, service): Service) -> Command {
+fn backup_command(occasion: BackupReason, (application, service): Service) -> Command {
     Command::OrderBackup(OrderBackup {
         application,
         service,
@@ -133,8 +135,8 @@ fn make_for(occasion: BackupOccasion, (application, service): Service) -> Comman
 /// Proposes a command in the caller's name, without the request's idempotency key.
 pub(super) async fn propose_as(api: &Api, caller: &Caller, command: Command) -> ApiResult<()> {
     let key = random_key().ok_or_else(|| {
-        let why = io::Error::other("could not generate random bytes");
-        Failure::internal("recording who copies data", &why)
+        let reason = io::Error::other("could not generate random bytes");
+        Failure::internal("recording who copies data", &reason)
     })?;
     let command = command.with_key(key).with_author(caller.author());
     api.propose(command).await.map(|_| ())
@@ -173,28 +175,28 @@ pub(super) async fn wait_for_order(
         let ended = api.replica.read(ended).ok_or_else(|| deleted(service))?;
         if let Some(ended) = ended.filter(|ended| ended.order >= order) {
             let failure = ended.failure.map(io::Error::other);
-            return failure.map_or(Ok(()), |why| Err(not_copied(service, &why)));
+            return failure.map_or(Ok(()), |reason| Err(copy_failed(service, &reason)));
         }
         if changes.changed().await.is_err() {
-            let why = "This pacemaker is stopping, but the work continues.".to_owned();
+            let reason = "This pacemaker is stopping, but the work continues.".to_owned();
             let status = StatusCode::SERVICE_UNAVAILABLE;
             return Err(Failure::new(
                 status,
                 "stopping",
                 "It is not finished yet.",
-                why,
+                reason,
             ));
         }
     }
 }
 
 fn deleted(service: &ServiceName) -> Failure {
-    let why = io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
-    not_copied(service, &why)
+    let reason = io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
+    copy_failed(service, &reason)
 }
 
 /// The status depends on what caused the error.
-pub(super) fn not_copied(service: &ServiceName, error: &io::Error) -> Failure {
+pub(super) fn copy_failed(service: &ServiceName, error: &io::Error) -> Failure {
     let detail = format!("`{service}`: {error}.");
     match error.kind() {
         io::ErrorKind::NotFound => Failure::not_found("service_not_found", detail),

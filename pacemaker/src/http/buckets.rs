@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::buckets::{
-    ADOPT, AdoptRequest, BUCKET, BucketRequest, BucketView, KEEP, UNKNOWN, UnknownBackups,
+    ADOPT, AdoptRequest, BUCKET, BucketRequest, BucketView, SET_BUCKET, UNKNOWN, UnknownBackups,
 };
 use common::api::services::OrderAccepted;
 use common::protocol::ProtocolVersion;
@@ -20,7 +20,7 @@ use crate::http::Api;
 use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::storage::backups::bucket::{SECRET, SHORT, Store};
+use crate::storage::backups::bucket::{SECRET, SHORT_TIMEOUT, Store};
 use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The most unknown backups in a list, which people read. The API's description has the same number.
@@ -29,7 +29,7 @@ const UNKNOWN_SHOWN: usize = 1_000;
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&BUCKET, view),
-        typed(&KEEP, keep),
+        typed(&SET_BUCKET, set_bucket),
         typed(&UNKNOWN, unknown),
         typed(&ADOPT, adopt),
     ]
@@ -49,7 +49,7 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
 }
 
 /// Tries the bucket out first: the first backup would be too late to find out.
-async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResult<()> {
+async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResult<()> {
     let sealer = &api.context.sealer;
     let bucket = call
         .body
@@ -57,9 +57,9 @@ async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResul
         .map(|bucket| parse(bucket, sealer))
         .transpose();
     let mut bucket = bucket.map_err(|reason| Failure::bad_request("bucket_invalid", reason))?;
-    let same = match &mut bucket {
+    let matching = match &mut bucket {
         Some(bucket) => {
-            let (store, keeps_versions) = try_out(bucket, sealer).await.map_err(|error| {
+            let (store, keeps_versions) = verify(bucket, sealer).await.map_err(|error| {
                 Failure::new(
                     StatusCode::BAD_GATEWAY,
                     "server_unusable",
@@ -69,11 +69,14 @@ async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResul
             })?;
             bucket.keeps_versions =
                 keeps_versions && api.replica.read(State::protocol) >= ProtocolVersion::FOURTH;
-            same_buckets(&api, &store).await
+            matching_buckets(&api, &store).await
         }
         None => BTreeSet::new(),
     };
-    let command = Command::KeepBackups(KeepBackups { bucket, same });
+    let command = Command::KeepBackups(KeepBackups {
+        bucket,
+        same: matching,
+    });
     api.propose(call.key.once(command)).await?;
     Ok(())
 }
@@ -90,14 +93,14 @@ fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket
     })
 }
 
-async fn try_out(bucket: &Bucket, sealer: &Sealer) -> io::Result<(Store, bool)> {
-    let store = Store::open(bucket, sealer, SHORT)?;
-    let keeps_versions = store.try_out().await?;
+async fn verify(bucket: &Bucket, sealer: &Sealer) -> io::Result<(Store, bool)> {
+    let store = Store::open(bucket, sealer, SHORT_TIMEOUT)?;
+    let keeps_versions = store.probe().await?;
     Ok((store, keeps_versions))
 }
 
 /// The known buckets that are this one under another address: it has a backup of theirs.
-async fn same_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
+async fn matching_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
     let samples: BTreeMap<u32, String> = api.replica.read(|state| {
         let needed = state.needed_objects().into_iter();
         let needed = needed.filter(|_| state.protocol() >= ProtocolVersion::THIRD);
@@ -105,13 +108,13 @@ async fn same_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
             .map(|(number, key)| (number, key.to_owned()))
             .collect()
     });
-    let mut same = BTreeSet::new();
+    let mut matching = BTreeSet::new();
     for (number, key) in samples {
         if store.written(&key).await.is_some() {
-            same.insert(number);
+            matching.insert(number);
         }
     }
-    same
+    matching
 }
 
 async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResult<OrderAccepted> {
@@ -125,7 +128,7 @@ async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResul
     // Backups of other clusters are theirs to delete.
     if key.starts_with(&format!("{cluster}/")) {
         for (number, bucket) in known {
-            let store = Store::open(&bucket, &api.context.sealer, SHORT).ok();
+            let store = Store::open(&bucket, &api.context.sealer, SHORT_TIMEOUT).ok();
             let written = match store {
                 Some(store) => store.written(&key).await,
                 None => None,
@@ -134,8 +137,8 @@ async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResul
         }
     }
     let (number, at) = found.ok_or_else(|| {
-        let why = format!("No bucket has a backup `{key}` of this cluster.");
-        Failure::not_found("backup_not_found", why)
+        let reason = format!("No bucket has a backup `{key}` of this cluster.");
+        Failure::not_found("backup_not_found", reason)
     })?;
     let command = Command::AdoptBackup(AdoptBackup {
         application,
@@ -162,7 +165,7 @@ async fn unknown(api: Arc<Api>, _: Call) -> ApiResult<UnknownBackups> {
     let known = || api.replica.read(State::known_objects);
     let mut all = UnknownBackups::default();
     for bucket in buckets.values() {
-        let found = match Store::open(bucket, &api.context.sealer, SHORT) {
+        let found = match Store::open(bucket, &api.context.sealer, SHORT_TIMEOUT) {
             Ok(store) => store.unknown(&cluster, known).await,
             Err(error) => Err(error),
         };

@@ -28,7 +28,7 @@ pub(crate) struct Certificates {
 
 impl Certificates {
     /// Remembers when a certificate expires.
-    pub(crate) fn note(&self, identity: &PeerIdentity) {
+    pub(crate) fn record(&self, identity: &PeerIdentity) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if seen.len() >= SEEN_MAX && !seen.contains_key(&identity.node) {
             seen.clear();
@@ -66,7 +66,7 @@ async fn renew(
 
 /// Clients that come through a router keep using it, because they may not reach the pacemakers directly.
 async fn list_pacemakers(api: Arc<Api>, call: Call) -> ApiResult<Vec<String>> {
-    Ok(match visitor::is_one(&call.headers) {
+    Ok(match visitor::is_proxied(&call.headers) {
         true => Vec::new(),
         false => pacemakers(&api),
     })

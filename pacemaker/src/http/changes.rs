@@ -16,8 +16,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, call: Call<(), ChangeFilter>) -> ApiResult<Vec<ChangeView>> {
     let limit = list_length(call.query.limit);
     Ok(api.replica.read(|state| {
-        state.changes(call.query, limit, |state, role, place| {
-            call.caller.may(state, role, place)
+        state.changes(call.query, limit, |state, role, location| {
+            call.caller.has_role(state, role, location)
         })
     }))
 }

@@ -3,19 +3,22 @@
 use std::sync::Arc;
 
 use common::api::nodes::CLOCK;
-use common::api::{ClockAnswer, ClockQuestion, NoQuery};
+use common::api::{ClockAnswer, ClockRequest, NoQuery};
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&CLOCK, tell)]
+    vec![typed(&CLOCK, current_time)]
 }
 
-async fn tell(api: Arc<Api>, call: Call<(), NoQuery, ClockQuestion>) -> ApiResult<ClockAnswer> {
+async fn current_time(
+    api: Arc<Api>,
+    call: Call<(), NoQuery, ClockRequest>,
+) -> ApiResult<ClockAnswer> {
     if let (Some(node), Some(ahead_ms)) = (call.caller.node(), call.body.ahead_ms) {
-        api.members.note_clock(node, ahead_ms);
+        api.members.record_clock(node, ahead_ms);
     }
     let now = api.members.leaders_clock().await.ok_or_else(|| {
         Failure::unavailable(

@@ -11,8 +11,8 @@ use common::api::{ClusterStatus, ClusterView};
 use common::id::{HostPattern, NodeId};
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
-use pacemaker_core::command::{Command, ForgetHostname, NoteMemberRemoved, SetHostname};
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::command::{Command, ForgetHostname, RecordMemberRemoved, SetHostname};
+use pacemaker_core::node_reports::NodeReports;
 
 use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw, typed};
@@ -39,14 +39,14 @@ async fn ready(State(api): State<Arc<Api>>) -> ApiResult<&'static str> {
             "This pacemaker was removed from the cluster.",
         ));
     }
-    api.check_reached()?;
+    api.check_reachable()?;
     if !api.is_ready() {
         return Err(Failure::unavailable(
             "not_ready",
             "This pacemaker is catching up with its log.",
         ));
     }
-    if !api.proposer.is_led() {
+    if !api.proposer.has_leader() {
         return Err(Failure::unavailable(
             "no_leader",
             "There is no leader: too few pacemakers can reach each other.",
@@ -65,7 +65,7 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
         Ok(ClusterView {
             id: id.to_owned(),
             hostname: hostname.to_owned(),
-            former_hostnames: state.former_hostnames().map(str::to_owned).collect(),
+            former_hostnames: state.old_hostnames().map(str::to_owned).collect(),
             leader: status
                 .leader
                 .and_then(|leader| node_of(&api, state, leader)),
@@ -82,23 +82,23 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         Failure::unavailable("not_ready", "The cluster has not been created yet.")
     })?;
     // Without a leader, asking would only wait in vain.
-    let sightings = match status.leader {
-        Some(_) => api.leader.sightings().await.unwrap_or_default(),
-        None => Sightings::default(),
+    let reports = match status.leader {
+        Some(_) => api.leader.node_reports().await.unwrap_or_default(),
+        None => NodeReports::default(),
     };
     api.replica.read(|state| {
         let problems = &mut status.problems;
         problems.extend(state.problems_of_data());
         // `pm dev` has no authority, and nobody expects it to survive its machine.
         if api.authority.is_some() {
-            problems.extend(state.problems_of_copies());
+            problems.extend(state.copy_problems());
         }
         problems.extend(state.problems_of_standbys());
         problems.extend(state.problems_of_certificates(wall_clock()));
         problems.extend(state.problems_of_backups(wall_clock()));
-        problems.extend(state.reach_in_words(&sightings));
-        problems.extend(state.problems_of_programs(&sightings));
-        problems.extend(state.problems_of_instances(&sightings));
+        problems.extend(state.describe_network_faults(&reports));
+        problems.extend(state.problems_of_programs(&reports));
+        problems.extend(state.problems_of_instances(&reports));
         problems.extend(state.problems_of_channels());
     });
     Ok(status)
@@ -120,17 +120,17 @@ async fn remove_member(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let by = call.caller.author().map(|by| by.name);
     tracing::info!(node = %call.path, by, "removing a pacemaker from the group");
     let node = call.path;
-    api.members.remove(node).await.map_err(member_removal)?;
+    api.members.remove(node).await.map_err(removal_failure)?;
     // It has been removed, even if this fails.
-    let note = Command::NoteMemberRemoved(NoteMemberRemoved { node });
-    if let Err(error) = api.propose(call.key.anew().once(note)).await {
+    let record = Command::RecordMemberRemoved(RecordMemberRemoved { node });
+    if let Err(error) = api.propose(call.key.without_key().once(record)).await {
         tracing::warn!(%node, ?error, "could not add the removal of a pacemaker to the audit log");
     }
     Ok(())
 }
 
 /// The reason why a pacemaker was not removed from the group.
-pub(crate) fn member_removal(error: RemoveError) -> Failure {
+pub(crate) fn removal_failure(error: RemoveError) -> Failure {
     match error {
         RemoveError::NotMember(_) => Failure::not_found("member_not_found", error.to_string()),
         RemoveError::Refused(reason) => Failure::new(
@@ -150,8 +150,8 @@ fn node_of(api: &Api, state: &pacemaker_core::State, member: u64) -> Option<Node
         return Some(NodeId(member));
     }
     let nodes = state.nodes();
-    let own = nodes
+    let local_node = nodes
         .iter()
         .find(|node| node.description.key == api.node_key);
-    own.map(|node| node.id)
+    local_node.map(|node| node.id)
 }

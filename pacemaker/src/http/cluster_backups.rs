@@ -8,13 +8,13 @@ use axum::extract::State;
 use axum::routing::get;
 use common::api::NoQuery;
 use common::api::cluster_backups::{
-    ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST, ORDER,
+    CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
 };
 use common::api::sessions::PASSWORD_MIN_CHARACTERS;
 use common::secret::Secret;
 use http::StatusCode;
 use pacemaker_core::command::{
-    Command, EndClusterBackups, NoteClusterDownload, OrderClusterBackup,
+    Command, EndClusterBackups, OrderClusterBackup, RecordClusterDownload,
 };
 use pacemaker_core::records::cluster::LockedKey;
 
@@ -30,25 +30,25 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         raw(&DOWNLOAD, get(download)),
         typed(&LIST, list),
-        typed(&ORDER, order),
+        typed(&CREATE, request_backup),
         typed(&END_SCHEDULE, end_schedule),
     ]
 }
 
 fn writer(api: &Api) -> ApiResult<BackupWriter> {
     api.backup_writer().ok_or_else(|| {
-        let why = "To back up the cluster of `pm dev`, stop it and copy its data directory.";
+        let reason = "To back up the cluster of `pm dev`, stop it and copy its data directory.";
         let title = "This cluster cannot be restored from a backup.";
-        Failure::new(StatusCode::CONFLICT, "no_authority", title, why)
+        Failure::new(StatusCode::CONFLICT, "no_authority", title, reason)
     })
 }
 
 async fn download(State(api): State<Arc<Api>>, caller: Caller) -> ApiResult<Body> {
     let writer = writer(&api)?;
     // Once this entry is applied here, so is everything that was acknowledged before the request.
-    let note = Command::NoteClusterDownload(NoteClusterDownload {});
-    let note = note.with_key(random_key().unwrap_or_default());
-    api.propose(note.with_author(caller.author())).await?;
+    let record = Command::RecordClusterDownload(RecordClusterDownload {});
+    let record = record.with_key(random_key().unwrap_or_default());
+    api.propose(record.with_author(caller.author())).await?;
     let key = AuthorityKey::Plain(Secret::new(writer.authority.key_pem()));
     let bytes = writer.write(key, Arc::default()).await;
     let bytes = bytes.map_err(|error| Failure::internal("copying the state", &error))?;
@@ -61,22 +61,27 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
         .read(pacemaker_core::State::cluster_backups_view))
 }
 
-async fn order(api: Arc<Api>, call: Call<(), NoQuery, ClusterBackupRequest>) -> ApiResult<()> {
+async fn request_backup(
+    api: Arc<Api>,
+    call: Call<(), NoQuery, ClusterBackupRequest>,
+) -> ApiResult<()> {
     let ClusterBackupRequest { passphrase, every } = call.body;
     let authority = writer(&api)?.authority;
     let key = match passphrase {
-        Some(passphrase) => Some(locked(authority, passphrase).await?),
+        Some(passphrase) => Some(lock_key(authority, passphrase).await?),
         None => None,
     };
     // The salt differs if the request is repeated.
     let command = Command::OrderClusterBackup(OrderClusterBackup { key, every });
-    api.propose(call.key.anew().once(command)).await.map(drop)
+    api.propose(call.key.without_key().once(command))
+        .await
+        .map(drop)
 }
 
-async fn locked(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<LockedKey> {
+async fn lock_key(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<LockedKey> {
     if passphrase.reveal().chars().count() < PASSWORD_MIN_CHARACTERS {
-        let why = format!("A passphrase needs at least {PASSWORD_MIN_CHARACTERS} characters.");
-        return Err(Failure::bad_request("passphrase_invalid", why));
+        let reason = format!("A passphrase needs at least {PASSWORD_MIN_CHARACTERS} characters.");
+        return Err(Failure::bad_request("passphrase_invalid", reason));
     }
     let locking = crate::consensus::thread::spawn_blocking(move || lock(&authority, &passphrase));
     let locked = locking.await.map_err(io::Error::other).flatten();

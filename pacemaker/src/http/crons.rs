@@ -24,7 +24,7 @@ use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, list_length};
-use crate::http::workspaces::odd_outcome;
+use crate::http::workspaces::unexpected_outcome;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -79,7 +79,7 @@ async fn runs(api: Arc<Api>, call: Call<ApplicationId, RunFilter>) -> ApiResult<
 }
 
 async fn view(api: Arc<Api>, call: Call<RunId>) -> ApiResult<CronRunView> {
-    look_up(&api, call.path)
+    find_run(&api, call.path)
 }
 
 async fn start(
@@ -90,9 +90,9 @@ async fn start(
     let cron = find_newest(&api, application, &call.body.cron).await?;
     let command = Command::StartCronRun(StartCronRun { application, cron });
     let Outcome::CronRun(run) = api.propose(call.key.once(command)).await? else {
-        return Err(odd_outcome());
+        return Err(unexpected_outcome());
     };
-    look_up(&api, run)
+    find_run(&api, run)
 }
 
 async fn suspend(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<()> {
@@ -116,18 +116,18 @@ async fn log(
     Path(run): Path<RunId>,
     Query(query): Query<RunLogQuery>,
 ) -> ApiResult<Response> {
-    let view = look_up(&api, run)?;
+    let view = find_run(&api, run)?;
     let Some(node) = view.node else {
-        return Ok(answer(Vec::new(), query.after, view.state.is_final()));
+        return Ok(log_response(Vec::new(), query.after, view.state.is_final()));
     };
-    let kept = if node.0 == api.member {
+    let log = if node.0 == api.member {
         read(&api, run, query.after).await?
     } else {
         fetch(&api, node, run, query.after).await?
     };
-    match kept {
-        Some(bytes) => Ok(answer(bytes, query.after, view.state.is_final())),
-        None if !view.state.is_final() => Ok(answer(Vec::new(), query.after, false)),
+    match log {
+        Some(bytes) => Ok(log_response(bytes, query.after, view.state.is_final())),
+        None if !view.state.is_final() => Ok(log_response(Vec::new(), query.after, false)),
         None => Err(Failure::not_found(
             "cron_log_not_found",
             format!(
@@ -145,7 +145,7 @@ pub(crate) async fn read_replica_log(
     Query(query): Query<RunLogQuery>,
 ) -> ApiResult<Response> {
     match read(&api, run, query.after).await? {
-        Some(bytes) => Ok(answer(bytes, query.after, false)),
+        Some(bytes) => Ok(log_response(bytes, query.after, false)),
         None => Err(Failure::not_found(
             "cron_log_not_found",
             format!("Pacemaker {} has no log of run {run}.", api.member),
@@ -171,8 +171,8 @@ async fn fetch(api: &Api, node: NodeId, run: RunId, after: u64) -> ApiResult<Opt
             format!("The log of run {run} was on pacemaker {node}, which has left the cluster."),
         ));
     };
-    let unreachable = |why: String| {
-        tracing::debug!(%run, node = node.0, why, "could not fetch the log of a cron run");
+    let unreachable = |reason: String| {
+        tracing::debug!(%run, node = node.0, reason, "could not fetch the log of a cron run");
         Failure::unavailable(
             "cron_log_unreachable",
             format!(
@@ -197,13 +197,13 @@ async fn fetch(api: &Api, node: NodeId, run: RunId, after: u64) -> ApiResult<Opt
     }
 }
 
-fn answer(bytes: Vec<u8>, after: u64, is_end: bool) -> Response {
+fn log_response(bytes: Vec<u8>, after: u64, is_end: bool) -> Response {
     let next = after.saturating_add(bytes.len() as u64);
     let mut response = bytes.into_response();
     let headers = response.headers_mut();
     // The application's words: a browser must not take them for a page of ours.
-    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-    headers.insert(CONTENT_TYPE, plain);
+    let text_plain = HeaderValue::from_static("text/plain; charset=utf-8");
+    headers.insert(CONTENT_TYPE, text_plain);
     headers.insert(LOG_OFFSET, HeaderValue::from(next));
     if is_end {
         headers.insert(LOG_END, HeaderValue::from_static("true"));
@@ -212,9 +212,9 @@ fn answer(bytes: Vec<u8>, after: u64, is_end: bool) -> Response {
 }
 
 fn all(api: &Api, application: ApplicationId) -> ApiResult<Vec<CronView>> {
-    let wall = api.wall_clock.now();
+    let wall_time = api.wall_clock.now();
     api.replica
-        .read(|state| state.crons(application, wall))
+        .read(|state| state.crons(application, wall_time))
         .ok_or_else(|| no_application(application))
 }
 
@@ -254,7 +254,7 @@ fn find(api: &Api, application: ApplicationId, text: &str) -> ApiResult<CronKey>
     }
 }
 
-fn look_up(api: &Api, run: RunId) -> ApiResult<CronRunView> {
+fn find_run(api: &Api, run: RunId) -> ApiResult<CronRunView> {
     api.replica
         .read(|state| state.cron_run_view(run))
         .ok_or_else(|| {

@@ -8,7 +8,7 @@ use common::api::{CopyRequest, DeployRequest, JobStarted, NoQuery};
 use common::application::keep::KeptPath;
 use common::application::{Limits, ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
-use common::manifest::{Checked, MANIFEST_MAX_BYTES, Notice};
+use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::secret::Secret;
@@ -23,13 +23,13 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
-use crate::http::workspaces::odd_outcome;
+use crate::http::workspaces::unexpected_outcome;
 use crate::http::{Api, images, keep, packages, suggested_services};
 
 /// What to deploy, and where.
 struct Deployment {
     workspace: WorkspaceStub,
-    what: Deployed,
+    content: Deployed,
     options: DeploymentOptions,
 }
 
@@ -52,9 +52,9 @@ pub(crate) async fn create(
     call: Call<(), NoQuery, DeployRequest>,
 ) -> ApiResult<JobStarted> {
     let body = call.body;
-    let order = Deployment {
+    let deployment = Deployment {
         workspace: body.workspace,
-        what: Deployed {
+        content: Deployed {
             manifest: body.manifest,
             source: body.source,
             package: None,
@@ -73,7 +73,7 @@ pub(crate) async fn create(
             suggested_services: body.suggested_services,
         },
     };
-    deploy(&api, &call.caller, call.key, order).await
+    deploy(&api, &call.caller, call.key, deployment).await
 }
 
 /// Deploys the current version to another workspace, without building it again.
@@ -81,10 +81,10 @@ pub(crate) async fn copy(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, CopyRequest>,
 ) -> ApiResult<JobStarted> {
-    let what = current(&api, call.path)?;
+    let content = current(&api, call.path)?;
     let workspace = call.body.workspace;
     let (add, name) = api.replica.read(|state| {
-        let (_, name) = state.place_in_words(Scope::Application(call.path));
+        let (_, name) = state.scope_names(Scope::Application(call.path));
         (state.services_to_add(call.path, &workspace), name)
     });
     if let Some(name) = name {
@@ -94,16 +94,16 @@ pub(crate) async fn copy(
     for service in add {
         suggested_services::add(&api, &call.caller, service).await?;
     }
-    let order = Deployment {
+    let deployment = Deployment {
         workspace,
-        what,
+        content,
         options: DeploymentOptions {
             promote: true,
             original: Some(call.path).filter(|_| call.body.with_settings),
             ..DeploymentOptions::default()
         },
     };
-    deploy(&api, &call.caller, call.key, order).await
+    deploy(&api, &call.caller, call.key, deployment).await
 }
 
 /// Builds the source of the current version again.
@@ -111,20 +111,20 @@ pub(crate) async fn rebuild(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, RebuildRequest>,
 ) -> ApiResult<JobStarted> {
-    let what = current(&api, call.path)?;
+    let content = current(&api, call.path)?;
     let (workspace, _) = api
         .replica
-        .read(|state| state.place_in_words(Scope::Application(call.path)));
+        .read(|state| state.scope_names(Scope::Application(call.path)));
     let RebuildRequest {
         clean,
         promote,
         pull,
     } = call.body;
-    let order = Deployment {
-        workspace: workspace.ok_or_else(|| super::users::no_place(None, Some(call.path)))?,
-        what: Deployed {
+    let deployment = Deployment {
+        workspace: workspace.ok_or_else(|| super::users::unknown_scope(None, Some(call.path)))?,
+        content: Deployed {
             package: None,
-            ..what
+            ..content
         },
         options: DeploymentOptions {
             promote,
@@ -134,7 +134,7 @@ pub(crate) async fn rebuild(
             ..DeploymentOptions::default()
         },
     };
-    deploy(&api, &call.caller, call.key, order).await
+    deploy(&api, &call.caller, call.key, deployment).await
 }
 
 fn current(api: &Api, application: ApplicationId) -> ApiResult<Deployed> {
@@ -153,14 +153,16 @@ fn check_changed(
     state: &State,
     workspace: &WorkspaceStub,
     name: &ApplicationName,
-    what: &Deployed,
+    content: &Deployed,
 ) -> ApiResult<()> {
     let application = state.deployed_to(workspace, name);
     // A running job may be about to replace the current version.
     let current = application
         .filter(|one| one.job.is_none())
         .and_then(|one| one.current_version());
-    match current.filter(|one| one.source.digest == what.source && one.manifest == what.manifest) {
+    match current
+        .filter(|one| one.source.digest == content.source && one.manifest == content.manifest)
+    {
         Some(current) => Err(Failure::new(
             StatusCode::CONFLICT,
             "unchanged",
@@ -174,7 +176,7 @@ fn check_changed(
     }
 }
 
-async fn read_manifest(text: &str) -> ApiResult<Checked> {
+async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
     if text.len() > MANIFEST_MAX_BYTES {
         return Err(Failure::new(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -192,19 +194,28 @@ async fn read_manifest(text: &str) -> ApiResult<Checked> {
 }
 
 /// Checks the manifest, and proposes the deployment.
-async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiResult<JobStarted> {
-    let (workspace, what, options) = (&order.workspace, &order.what, &order.options);
-    let checked = read_manifest(&what.manifest).await?;
+async fn deploy(
+    api: &Api,
+    caller: &Caller,
+    key: Key,
+    deployment: Deployment,
+) -> ApiResult<JobStarted> {
+    let (workspace, content, options) = (
+        &deployment.workspace,
+        &deployment.content,
+        &deployment.options,
+    );
+    let checked = read_manifest(&content.manifest).await?;
     let name = &checked.spec.application;
     api.replica
         .read(|state| may_deploy(state, caller, workspace, name))?;
     if options.unless_unchanged {
         api.replica
-            .read(|state| check_changed(state, workspace, name, what))?;
+            .read(|state| check_changed(state, workspace, name, content))?;
     }
     api.replica
-        .read(|state| state.check_before_upload(&what.source, &checked.spec))?;
-    packages::check_usable(api, caller, &what.source).await?;
+        .read(|state| state.check_before_upload(&content.source, &checked.spec))?;
+    packages::check_usable(api, caller, &content.source).await?;
     let release = api.replica.read(State::protocol);
     let is_second = release >= ProtocolVersion::SECOND;
     let mut spec = checked.spec;
@@ -212,12 +223,12 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
         .read(|state| keep_quantities(state, workspace, &mut spec, &checked.scaled));
     let mut notices = checked.notices;
 
-    notices.extend(pin_images(api, &mut spec, &order).await?);
-    let paths = paths_to_suggest(api, caller, &mut spec, &order).await?;
-    let (what, options) = (order.what, order.options);
+    notices.extend(pin_images(api, &mut spec, &deployment).await?);
+    let paths = paths_to_suggest(api, caller, &mut spec, &deployment).await?;
+    let (content, options) = (deployment.content, deployment.options);
     let suggested_paths = keep::SuggestedPaths {
         paths: &paths,
-        has_database: !options.suggested_services.is_empty() || what.package.is_some(),
+        has_database: !options.suggested_services.is_empty() || content.package.is_some(),
     };
     if is_second {
         let services = options.suggested_services;
@@ -225,10 +236,12 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
             workspace,
             spec: &spec,
         };
-        notices.extend(suggested_services::complete(api, caller, new, services).await?);
+        notices.extend(suggested_services::add_suggested(api, caller, new, services).await?);
         add_attached(api, workspace, &mut spec);
     }
-    if release >= ProtocolVersion::THIRD && (what.package.is_none() || what.has_fetched_languages) {
+    if release >= ProtocolVersion::THIRD
+        && (content.package.is_none() || content.has_fetched_languages)
+    {
         api.replica
             .read(|state| state.fetch_missing_languages(&mut spec));
     }
@@ -239,18 +252,18 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
         api.replica
             .read(|state| drop_hostnames(state, workspace, &mut spec)),
     );
-    notices.extend(keep::complete(api, workspace, &mut spec, suggested_paths).await?);
-    leave_out_newer(&mut spec, release);
+    notices.extend(keep::add_kept_paths(api, workspace, &mut spec, suggested_paths).await?);
+    drop_unsupported(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
-        workspace: order.workspace,
+        workspace: deployment.workspace,
         spec: Box::new(spec),
-        manifest: what.manifest,
-        source: what.source,
+        manifest: content.manifest,
+        source: content.source,
         promote: options.promote,
         cron_key: Some(cron_key(is_second)?),
-        revision: what.revision.filter(|_| is_second),
-        package: what.package.filter(|_| is_second),
-        origin: what.origin.filter(|_| release >= ProtocolVersion::THIRD),
+        revision: content.revision.filter(|_| is_second),
+        package: content.package.filter(|_| is_second),
+        origin: content.origin.filter(|_| release >= ProtocolVersion::THIRD),
         settings_of: options.original,
     }));
     job_started(&api.propose(command).await?, notices)
@@ -263,7 +276,7 @@ async fn paths_to_suggest(
     spec: &mut VersionSpec,
     Deployment {
         workspace,
-        what,
+        content,
         options,
     }: &Deployment,
 ) -> ApiResult<Vec<KeptPath>> {
@@ -272,12 +285,12 @@ async fn paths_to_suggest(
             api,
             caller,
             NewRelease { workspace, spec },
-            &what.suggested_keep,
+            &content.suggested_keep,
         )
         .await;
     }
-    let kept = spec.keep_also(&what.suggested_keep);
-    kept.map_err(|error| Failure::bad_request("invalid", error.to_string()))?;
+    let result = spec.add_kept_paths(&content.suggested_keep);
+    result.map_err(|error| Failure::bad_request("invalid", error.to_string()))?;
     Ok(Vec::new())
 }
 
@@ -287,17 +300,17 @@ async fn pin_images(
     spec: &mut VersionSpec,
     Deployment {
         workspace,
-        what,
+        content,
         options,
     }: &Deployment,
 ) -> ApiResult<Vec<Notice>> {
     let pinned = if options.pulls {
         Vec::new()
     } else {
-        what.pinned.clone()
+        content.pinned.clone()
     };
-    let notices = images::complete(api, workspace, spec, pinned).await?;
-    let before: BTreeSet<_> = what
+    let notices = images::apply_pinned(api, workspace, spec, pinned).await?;
+    let before: BTreeSet<_> = content
         .pinned
         .iter()
         .filter_map(|one| Some(&one.runtime.image()?.source))
@@ -306,12 +319,12 @@ async fn pin_images(
         && before == spec.image_sources()
         && !before.iter().any(|source| source.is_built())
     {
-        let why = "The current release has no image of which there is a newer one.";
+        let reason = "The current release has no image of which there is a newer one.";
         return Err(Failure::new(
             StatusCode::CONFLICT,
             "unchanged",
             "Nothing has changed.",
-            why,
+            reason,
         ));
     }
     Ok(notices)
@@ -324,11 +337,11 @@ fn drop_hostnames(
     workspace: &WorkspaceStub,
     spec: &mut VersionSpec,
 ) -> Option<Notice> {
-    let own = state
+    let found = state
         .workspaces()
         .into_iter()
         .find(|one| one.stub == *workspace)?;
-    if !own.policy.forbids_domains && !own.tags.contains_key(PREVIEW_OF) {
+    if !found.policy.forbids_domains && !found.tags.contains_key(PREVIEW_OF) {
         return None;
     }
     let dropped: usize = spec
@@ -336,7 +349,7 @@ fn drop_hostnames(
         .iter_mut()
         .map(|one| one.hostnames.drain(..).count() + one.rules.tcp.drain(..).count())
         .sum();
-    (dropped > 0 && own.policy.forbids_domains).then(|| Notice {
+    (dropped > 0 && found.policy.forbids_domains).then(|| Notice {
         line: 1,
         path: HOSTNAMES_KEY.to_owned(),
         message: format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out"),
@@ -360,12 +373,12 @@ fn keep_quantities(
         instance_type.quantity = instance_type
             .scale
             .as_ref()
-            .map_or(quantity, |scale| scale.nearest(quantity));
+            .map_or(quantity, |scale| scale.clamp_quantity(quantity));
     }
 }
 
 /// Removes what some pacemakers do not support yet.
-fn leave_out_newer(spec: &mut VersionSpec, protocol: ProtocolVersion) {
+fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
     if protocol < ProtocolVersion::THIRD {
         // Before that, every exclusive type has a lease.
         for instance_type in &mut spec.instance_types {
@@ -400,8 +413,8 @@ pub(crate) fn may_deploy(
     workspace: &WorkspaceStub,
     name: &ApplicationName,
 ) -> ApiResult<()> {
-    let place = state.place_of_deployment(workspace, name);
-    if caller.may(state, UserRole::Developer, place.unwrap_or(Scope::Cluster)) {
+    let scope = state.deployment_scope(workspace, name);
+    if caller.has_role(state, UserRole::Developer, scope.unwrap_or(Scope::Cluster)) {
         return Ok(());
     }
     // This does not reveal whether the application exists.
@@ -435,7 +448,7 @@ pub(crate) fn job_started(outcome: &Outcome, notices: Vec<Notice>) -> ApiResult<
         version,
     } = outcome
     else {
-        return Err(odd_outcome());
+        return Err(unexpected_outcome());
     };
     Ok(JobStarted {
         job,

@@ -32,19 +32,19 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<DnsZoneView>> {
 async fn set(api: Arc<Api>, call: Call<HostPattern, NoQuery, DnsZoneRequest>) -> ApiResult<()> {
     let (name, sealer) = (call.path, &api.context.sealer);
     if name.is_wildcard() {
-        let why = "Name the zone without `*.`, as the provider lists it.";
-        return Err(Failure::bad_request("zone_invalid", why));
+        let reason = "Name the zone without `*.`, as the provider lists it.";
+        return Err(Failure::bad_request("zone_invalid", reason));
     }
     let zone = DnsZone {
         provider: call.body.provider,
         secret: sealer.seal(SECRET, call.body.secret.reveal().trim()),
         endpoint: call.body.endpoint,
     };
-    let tried = async { Zone::open(name.as_str(), &zone, sealer)?.try_out().await };
-    tried.await.map_err(|error| {
+    let check = async { Zone::open(name.as_str(), &zone, sealer)?.probe().await };
+    check.await.map_err(|error| {
         let (status, title) = (StatusCode::UNPROCESSABLE_ENTITY, "The zone cannot be used.");
-        let why = format!("Could not create and remove a test record at {error}.");
-        Failure::new(status, "zone_unusable", title, why)
+        let reason = format!("Could not create and remove a test record at {error}.");
+        Failure::new(status, "zone_unusable", title, reason)
     })?;
     let zone = Some(zone);
     let command = Command::SetDnsZone(SetDnsZone { name, zone });

@@ -10,7 +10,7 @@ use common::id::{ApplicationId, HostPattern};
 use pacemaker_core::command::{AddDomain, Command, RemoveDomain};
 use pacemaker_core::records::certificates::Authority;
 
-use crate::duties::certificates::lookup::{Resolution, look};
+use crate::duties::certificates::lookup::{Resolution, resolve};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
@@ -34,8 +34,8 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<DomainV
 fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
     let domains = api.replica.read(|state| state.domains_view(application));
     domains.ok_or_else(|| {
-        let why = format!("There is no application {application}.");
-        Failure::not_found("application_not_found", why)
+        let reason = format!("There is no application {application}.");
+        Failure::not_found("application_not_found", reason)
     })
 }
 
@@ -72,8 +72,8 @@ async fn check(
     // Only domains that were added are checked, so that callers cannot make this cluster look up other names.
     let mut domains = find(&api, application)?.into_iter();
     let Some(domain) = domains.find(|one| one.name == name) else {
-        let why = format!("The application has no domain `{name}`.");
-        return Err(Failure::not_found("domain_not_found", why));
+        let reason = format!("The application has no domain `{name}`.");
+        return Err(Failure::not_found("domain_not_found", reason));
     };
     if domain.is_unanswered {
         return Ok(DomainChecked {
@@ -90,17 +90,17 @@ async fn check(
         let cluster = state.cluster().map(|(id, _)| id.to_owned());
         (cluster.unwrap_or_default(), port, state.router_addresses())
     });
-    let found = look(name, port, &cluster).await;
+    let found = resolve(name, port, &cluster).await;
     let mut missing = found.missing(name, port, &routers);
-    let listens = api
+    let ports = api
         .replica
         .read(|state| state.router_ports(api.routers))
         .http;
-    if missing.is_some() && listens != port {
-        let at_router = look(name, listens, &cluster).await;
-        if matches!(at_router.leads, Resolution::Here(_)) {
+    if missing.is_some() && ports != port {
+        let at_router = resolve(name, ports, &cluster).await;
+        if matches!(at_router.resolution, Resolution::Here(_)) {
             missing = Some(format!(
-                "`{name}` leads to a router that listens on port {listens}, but browsers use port {port}: set `router_port: {port}` in paasmaker.yml, or put a proxy in front"
+                "`{name}` leads to a router that listens on port {ports}, but browsers use port {port}: set `router_port: {port}` in paasmaker.yml, or put a proxy in front"
             ));
         }
     }

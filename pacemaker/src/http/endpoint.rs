@@ -30,7 +30,7 @@ pub(crate) struct Route {
 
 impl Route {
     /// Accepts larger bodies than other endpoints do.
-    pub(crate) fn takes_up_to(mut self, bytes: usize) -> Self {
+    pub(crate) fn body_limit(mut self, bytes: usize) -> Self {
         self.handler = self.handler.layer(DefaultBodyLimit::max(bytes));
         self
     }
@@ -49,24 +49,24 @@ pub(crate) struct EndpointDeclaration {
     pub(crate) headers: &'static [(&'static str, bool)],
     /// The query parameters, as the properties of an object.
     pub(crate) query: fn(&mut SchemaGenerator) -> Schema,
-    pub(crate) body: Shape,
-    pub(crate) replies: Vec<Reply>,
+    pub(crate) body: BodyShape,
+    pub(crate) responses: Vec<ResponseSpec>,
 }
 
 /// One of an endpoint's answers, except for errors that all endpoints have in common.
 #[derive(Debug)]
-pub(crate) struct Reply {
+pub(crate) struct ResponseSpec {
     pub(crate) status: u16,
-    pub(crate) body: Shape,
+    pub(crate) body: BodyShape,
     /// Headers that the answer may have.
     pub(crate) headers: &'static [&'static str],
     /// What the answer means, if the status does not say so.
-    pub(crate) meaning: Option<&'static str>,
+    pub(crate) description: Option<&'static str>,
 }
 
 /// The format of a body.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Shape {
+pub(crate) enum BodyShape {
     /// No body.
     Nothing,
     /// JSON of this schema.
@@ -83,63 +83,63 @@ pub(crate) enum Shape {
 
 /// A body whose format is known.
 pub(crate) trait BodyFormat {
-    const SHAPE: Shape;
+    const SHAPE: BodyShape;
     /// True if 204 says that there is nothing newer.
-    const MAY_LACK: bool = false;
+    const IS_OPTIONAL: bool = false;
 }
 
 impl BodyFormat for () {
-    const SHAPE: Shape = Shape::Nothing;
+    const SHAPE: BodyShape = BodyShape::Nothing;
 }
 
 impl<T: JsonSchema> BodyFormat for api::Json<T> {
-    const SHAPE: Shape = Shape::Json(SchemaGenerator::subschema_for::<T>);
+    const SHAPE: BodyShape = BodyShape::Json(SchemaGenerator::subschema_for::<T>);
 }
 
 impl<T: JsonSchema> BodyFormat for Watch<T> {
-    const SHAPE: Shape = Shape::Json(SchemaGenerator::subschema_for::<T>);
-    const MAY_LACK: bool = true;
+    const SHAPE: BodyShape = BodyShape::Json(SchemaGenerator::subschema_for::<T>);
+    const IS_OPTIONAL: bool = true;
 }
 
 impl BodyFormat for AnyJson {
-    const SHAPE: Shape = Shape::AnyJson;
+    const SHAPE: BodyShape = BodyShape::AnyJson;
 }
 
 impl BodyFormat for Text {
-    const SHAPE: Shape = Shape::Text;
+    const SHAPE: BodyShape = BodyShape::Text;
 }
 
 impl BodyFormat for Octets {
-    const SHAPE: Shape = Shape::Octets;
+    const SHAPE: BodyShape = BodyShape::Octets;
 }
 
 impl EndpointDeclaration {
     fn of<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
         endpoint: &'static Endpoint<P, Q, B, A>,
     ) -> Self {
-        let mut replies = vec![Reply {
+        let mut responses = vec![ResponseSpec {
             status: endpoint.status,
             body: A::SHAPE,
             headers: endpoint.answer_headers,
-            meaning: None,
+            description: None,
         }];
-        if A::MAY_LACK {
-            replies.push(Reply {
+        if A::IS_OPTIONAL {
+            responses.push(ResponseSpec {
                 status: StatusCode::NO_CONTENT.as_u16(),
-                body: Shape::Nothing,
+                body: BodyShape::Nothing,
                 headers: &[],
-                meaning: Some("There is nothing newer yet; ask again."),
+                description: Some("There is nothing newer yet; ask again."),
             });
         }
-        replies.extend(endpoint.others.iter().map(|other| Reply {
+        responses.extend(endpoint.others.iter().map(|other| ResponseSpec {
             status: other.status,
             body: match other.content {
-                Content::Nothing => Shape::Nothing,
-                Content::Problem => Shape::Problem,
-                Content::Octets => Shape::Octets,
+                Content::Nothing => BodyShape::Nothing,
+                Content::Problem => BodyShape::Problem,
+                Content::Octets => BodyShape::Octets,
             },
             headers: other.headers,
-            meaning: Some(other.meaning),
+            description: Some(other.meaning),
         }));
         Self {
             method: endpoint.method.as_str(),
@@ -152,13 +152,13 @@ impl EndpointDeclaration {
             headers: endpoint.headers,
             query: Q::json_schema,
             body: B::SHAPE,
-            replies,
+            responses,
         }
     }
 
     /// True if `after` says what the client has, and the answer waits for something newer.
     pub(crate) fn is_watch(&self) -> bool {
-        self.waits && self.replies.iter().any(|reply| reply.status == 204)
+        self.waits && self.responses.iter().any(|reply| reply.status == 204)
     }
 }
 
@@ -176,7 +176,7 @@ pub(crate) struct Call<P = (), Q = api::NoQuery, B = ()> {
     pub(crate) key: Key,
     pub(crate) headers: HeaderMap,
     /// True if the request is answered from the local state, without asking the leader.
-    pub(crate) is_known_here: bool,
+    pub(crate) is_local_read: bool,
 }
 
 /// A body that a typed handler can read.
@@ -268,7 +268,7 @@ where
     };
     let sender = parts.extensions.get().copied().unwrap_or_default();
     let headers = parts.headers.clone();
-    let is_known_here = parts.extensions.get::<LocalRead>().is_some();
+    let is_local_read = parts.extensions.get::<LocalRead>().is_some();
     Ok(Call {
         path,
         query,
@@ -277,7 +277,7 @@ where
         sender,
         key,
         headers,
-        is_known_here,
+        is_local_read,
     })
 }
 

@@ -51,8 +51,8 @@ impl Failure {
     /// Names the application that is in the way, if the caller may see it.
     pub(crate) fn for_caller(mut self, caller: &Caller, state: &State) -> Self {
         let other = self.other.take().map(Scope::Application);
-        let seen = other.filter(|other| caller.may(state, UserRole::Viewer, *other));
-        if let Some((Some(workspace), Some(name))) = seen.map(|one| state.place_in_words(one)) {
+        let seen = other.filter(|other| caller.has_role(state, UserRole::Viewer, *other));
+        if let Some((Some(workspace), Some(name))) = seen.map(|one| state.scope_names(one)) {
             let detail = &mut self.problem.detail;
             detail.push_str(&format!(
                 " (the other application is `{name}` in workspace `{workspace}`)"
@@ -154,8 +154,8 @@ impl Failure {
     pub(crate) fn for_git(self) -> Response {
         let Problem { title, detail, .. } = &*self.problem;
         // A refusal by the state needs no title.
-        let is_whole = detail.starts_with(char::is_lowercase);
-        let title = if is_whole { "" } else { title.as_str() };
+        let omit_title = detail.starts_with(char::is_lowercase);
+        let title = if omit_title { "" } else { title.as_str() };
         let text = format!("{title} {detail}\n").trim_start().to_owned();
         let mut response = self.into_response();
         let headers = response.headers_mut();
@@ -234,7 +234,7 @@ impl From<ProposeError> for Failure {
 fn describe(code: RejectionCode) -> (StatusCode, &'static str) {
     const NOT_FOUND: StatusCode = StatusCode::NOT_FOUND;
     const CONFLICT: StatusCode = StatusCode::CONFLICT;
-    const WRONG: StatusCode = StatusCode::UNPROCESSABLE_ENTITY;
+    const INVALID: StatusCode = StatusCode::UNPROCESSABLE_ENTITY;
     match code {
         RejectionCode::ClusterState => (CONFLICT, "The cluster's state does not allow this."),
         RejectionCode::WorkspaceNotFound => (NOT_FOUND, "There is no such workspace."),
@@ -242,16 +242,16 @@ fn describe(code: RejectionCode) -> (StatusCode, &'static str) {
         RejectionCode::ApplicationNotFound => (NOT_FOUND, "There is no such application."),
         RejectionCode::VersionNotFound => (NOT_FOUND, "There is no such release."),
         RejectionCode::VersionState => (CONFLICT, "The release's state does not allow this."),
-        RejectionCode::InstanceTypeNotFound => (WRONG, "The release has no such instance type."),
+        RejectionCode::InstanceTypeNotFound => (INVALID, "The release has no such instance type."),
         RejectionCode::InstanceNotFound => (NOT_FOUND, "There is no such instance."),
         RejectionCode::NodeNotFound => (NOT_FOUND, "There is no such node."),
         RejectionCode::JobNotFound => (NOT_FOUND, "There is no such job."),
         RejectionCode::CronNotFound => (NOT_FOUND, "There is no such cron."),
-        RejectionCode::PackageNotFound => (WRONG, "The package is not stored."),
+        RejectionCode::PackageNotFound => (INVALID, "The package is not stored."),
         RejectionCode::Busy => (CONFLICT, "Another operation must finish first."),
         RejectionCode::HostnameTaken => (CONFLICT, "The hostname is taken."),
-        RejectionCode::NotOffered => (WRONG, "No node offers what the manifest asks for."),
-        RejectionCode::LimitExceeded => (WRONG, "This would exceed a limit."),
+        RejectionCode::NotOffered => (INVALID, "No node offers what the manifest asks for."),
+        RejectionCode::LimitExceeded => (INVALID, "This would exceed a limit."),
         RejectionCode::NothingToRollBack => (CONFLICT, "There is no release to roll back to."),
         RejectionCode::Stale => (CONFLICT, "The state has changed in the meantime."),
         RejectionCode::TokenRefused => (StatusCode::FORBIDDEN, "The join token was refused."),
@@ -261,7 +261,7 @@ fn describe(code: RejectionCode) -> (StatusCode, &'static str) {
         RejectionCode::ReleaseNotInForce => (CONFLICT, "Not every pacemaker supports this yet."),
         RejectionCode::OnlyCopy => (CONFLICT, "The node has the only copy of some data."),
         RejectionCode::DataLost => (CONFLICT, "The data of a service is missing."),
-        RejectionCode::Invalid => (WRONG, "A value is not allowed."),
+        RejectionCode::Invalid => (INVALID, "A value is not allowed."),
     }
 }
 

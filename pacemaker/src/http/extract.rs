@@ -76,30 +76,30 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
                 "Send JSON with the header `Content-Type: application/json`.",
             )),
             Err(JsonRejection::BytesRejection(error)) => Err(body_failure(&error)),
-            Err(error) => Err(Failure::bad_request("body_invalid", misread(&error))),
+            Err(error) => Err(Failure::bad_request("body_invalid", describe_error(&error))),
         }
     }
 }
 
 /// Says what is wrong with a JSON body, without the library's words.
-fn misread(error: &JsonRejection) -> String {
+fn describe_error(error: &JsonRejection) -> String {
     if matches!(error, JsonRejection::JsonSyntaxError(_)) {
         return "The body is not valid JSON.".to_owned();
     }
-    let mut place = None;
+    let mut location = None;
     let mut cause = error.source();
     while let Some(error) = cause {
         if let Some(error) = error.downcast_ref::<serde_path_to_error::Error<serde_json::Error>>() {
-            place = Some(error.path().to_string()).filter(|path| path != ".");
+            location = Some(error.path().to_string()).filter(|path| path != ".");
         }
         cause = error.source();
     }
-    let place = place.map_or_else(
+    let location = location.map_or_else(
         || "The body".to_owned(),
         |path| format!("`{path}` in the body"),
     );
     format!(
-        "{place} is incomplete or has a value that is not valid; /v1/openapi.json has its schema."
+        "{location} is incomplete or has a value that is not valid; /v1/openapi.json has its schema."
     )
 }
 
@@ -148,15 +148,15 @@ const LIST_DEFAULT: usize = 50;
 const LIST_MAX: usize = 500;
 
 /// The length of a list for a client that asked for this many entries.
-pub(crate) fn list_length(asked: Option<u64>) -> usize {
-    let asked = asked.map(|asked| usize::try_from(asked).unwrap_or(usize::MAX));
-    asked.unwrap_or(LIST_DEFAULT).min(LIST_MAX)
+pub(crate) fn list_length(requested: Option<u64>) -> usize {
+    let requested = requested.map(|requested| usize::try_from(requested).unwrap_or(usize::MAX));
+    requested.unwrap_or(LIST_DEFAULT).min(LIST_MAX)
 }
 
 /// The `Idempotency-Key`, if the client gave one, and the caller.
 #[derive(Debug, Default)]
 pub(crate) struct Key {
-    given: Option<String>,
+    client_key: Option<String>,
     by: Option<Author>,
     /// Separates the caller's keys from those of others.
     token: Option<TokenId>,
@@ -165,24 +165,24 @@ pub(crate) struct Key {
 impl Key {
     /// The key as the client gave it.
     pub(crate) fn text(&self) -> Option<&str> {
-        self.given.as_deref()
+        self.client_key.as_deref()
     }
 
     /// Drops the client's key, for a command that is proposed again when the request is repeated.
-    pub(crate) fn anew(self) -> Self {
+    pub(crate) fn without_key(self) -> Self {
         Self {
-            given: None,
+            client_key: None,
             ..self
         }
     }
 
     /// Adds the author and a key, under which the command takes effect only once.
     pub(crate) fn once(self, command: Command) -> Command {
-        let own = |key: String| match self.token {
+        let scoped = |key: String| match self.token {
             Some(token) => Digest::of(format!("{token} {key}").as_bytes()).to_string(),
             None => key,
         };
-        let key = self.given.map(own).or_else(|| {
+        let key = self.client_key.map(scoped).or_else(|| {
             // A command can only carry its author together with a key.
             self.by.as_ref()?;
             random_key()
@@ -202,14 +202,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Key {
         let token = parts.extensions.get::<Caller>().and_then(Caller::token);
         let Some(value) = parts.headers.get(IDEMPOTENCY_KEY) else {
             return Ok(Self {
-                given: None,
+                client_key: None,
                 by,
                 token,
             });
         };
         match value.to_str() {
             Ok(key) if !key.is_empty() && key.len() <= KEY_MAX_CHARACTERS => Ok(Self {
-                given: Some(key.to_owned()),
+                client_key: Some(key.to_owned()),
                 by,
                 token,
             }),

@@ -15,7 +15,7 @@ use crate::http::Api;
 
 /// How long a read waits for a leader: longer than an election, but not longer than people are willing to wait. In an
 /// outage, the last known state is better than nothing.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes the answers of one endpoint up to date.
 #[derive(Clone, Debug)]
@@ -26,18 +26,18 @@ pub(super) struct ReadBarrier {
 }
 
 /// Waits until everything that was acknowledged anywhere has been applied here, and passes the request on.
-pub(super) async fn pass(
+pub(super) async fn middleware(
     State(fresh): State<ReadBarrier>,
     request: Request,
     next: Next,
 ) -> Response {
     // A watching client says what it has, and never gets anything older.
-    let has_some = request.uri().query().is_some_and(says_what_it_has);
+    let has_cursor = request.uri().query().is_some_and(has_after_param);
     let is_open_page = request.extensions().get::<LocalRead>().is_some();
-    if request.method() != Method::GET || is_open_page || fresh.is_watch && has_some {
+    if request.method() != Method::GET || is_open_page || fresh.is_watch && has_cursor {
         return next.run(request).await;
     }
-    let confirmed = tokio::time::timeout(PATIENCE, fresh.api.proposer.barrier()).await;
+    let confirmed = tokio::time::timeout(TIMEOUT, fresh.api.proposer.barrier()).await;
     let mut response = next.run(request).await;
     if !matches!(confirmed, Ok(Ok(()))) {
         let value = HeaderValue::from_static("no leader confirmed that this is the newest state");
@@ -46,6 +46,6 @@ pub(super) async fn pass(
     response
 }
 
-fn says_what_it_has(query: &str) -> bool {
+fn has_after_param(query: &str) -> bool {
     query.split('&').any(|pair| pair.starts_with("after="))
 }

@@ -43,11 +43,11 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn references(
     State(api): State<Arc<Api>>,
     caller: Caller,
-    Path(place): Path<(WorkspaceStub, String)>,
+    Path(target): Path<(WorkspaceStub, String)>,
     Query(query): Query<ServiceQuery>,
     headers: HeaderMap,
 ) -> Response {
-    let answering = async {
+    let handler = async {
         if query.service.as_deref() != Some(RECEIVE_PACK) {
             return Err(Failure::new(
                 StatusCode::FORBIDDEN,
@@ -60,47 +60,47 @@ async fn references(
             &api,
             &caller,
             PushTarget {
-                workspace: place.0,
-                name: place.1,
+                workspace: target.0,
+                name: target.1,
             },
             &headers,
         )?;
         task.arguments.push("--advertise".to_owned());
-        let mut doing = api.one_offs.run_task(task, stream::empty()).await?;
-        let first = begin(&mut doing).await?;
+        let mut action = api.one_offs.run_task(task, stream::empty()).await?;
+        let first = first_chunk(&mut action).await?;
         let greeting = stream::iter([GREETING.into(), first]);
-        Ok(answer("advertisement", greeting.chain(rest(doing))))
+        Ok(git_response("advertisement", greeting.chain(rest(action))))
     };
-    answering.await.unwrap_or_else(Failure::for_git)
+    handler.await.unwrap_or_else(Failure::for_git)
 }
 
 async fn receive(
     State(api): State<Arc<Api>>,
     caller: Caller,
-    Path(place): Path<(WorkspaceStub, String)>,
+    Path(target): Path<(WorkspaceStub, String)>,
     request: Request,
 ) -> Response {
-    let answering = async {
+    let handler = async {
         let (parts, body) = request.into_parts();
         let task = task(
             &api,
             &caller,
             PushTarget {
-                workspace: place.0,
-                name: place.1,
+                workspace: target.0,
+                name: target.1,
             },
             &parts.headers,
         )?;
         // If the body breaks off, the pack is incomplete, which git notices.
-        let pieces = body.into_data_stream();
-        let pieces = pieces.take_while(|piece| std::future::ready(piece.is_ok()));
-        let pieces = pieces.filter_map(|piece| std::future::ready(piece.ok()));
-        let mut doing = api.one_offs.run_task(task, pieces).await?;
-        let first = begin(&mut doing).await?;
-        let all = stream::iter([first]).chain(rest(doing));
-        Ok(answer("result", all))
+        let chunks = body.into_data_stream();
+        let chunks = chunks.take_while(|piece| std::future::ready(piece.is_ok()));
+        let chunks = chunks.filter_map(|piece| std::future::ready(piece.ok()));
+        let mut action = api.one_offs.run_task(task, chunks).await?;
+        let first = first_chunk(&mut action).await?;
+        let all = stream::iter([first]).chain(rest(action));
+        Ok(git_response("result", all))
     };
-    answering.await.unwrap_or_else(Failure::for_git)
+    handler.await.unwrap_or_else(Failure::for_git)
 }
 
 /// The application in the path of a push.
@@ -145,10 +145,10 @@ fn task(
 }
 
 /// The first bytes of the output. Until they arrive, a failure can still be reported as one.
-async fn begin(doing: &mut RunningTask) -> ApiResult<Bytes> {
+async fn first_chunk(action: &mut RunningTask) -> ApiResult<Bytes> {
     let mut errors = Vec::new();
     loop {
-        match doing.next().await {
+        match action.next().await {
             TaskEvent::Output(bytes) => return Ok(bytes.into()),
             TaskEvent::Errors(bytes) => {
                 errors.extend_from_slice(&bytes);
@@ -157,24 +157,24 @@ async fn begin(doing: &mut RunningTask) -> ApiResult<Bytes> {
             TaskEvent::End(RunEnd { code: Some(0), .. }) => return Ok(Bytes::new()),
             TaskEvent::End(RunEnd { message, .. }) => {
                 let errors = String::from_utf8_lossy(&errors);
-                let why = message.unwrap_or_else(|| errors.trim().to_owned());
+                let reason = message.unwrap_or_else(|| errors.trim().to_owned());
                 let title = "Could not receive the push.";
                 let status = StatusCode::BAD_GATEWAY;
-                return Err(Failure::new(status, "push_failed", title, why));
+                return Err(Failure::new(status, "push_failed", title, reason));
             }
         }
     }
 }
 
 /// The rest of the output, until the task ends.
-fn rest(doing: RunningTask) -> impl Stream<Item = Bytes> + Send {
-    stream::unfold(doing, |mut doing| async move {
+fn rest(action: RunningTask) -> impl Stream<Item = Bytes> + Send {
+    stream::unfold(action, |mut action| async move {
         loop {
-            match doing.next().await {
-                TaskEvent::Output(bytes) => return Some((bytes.into(), doing)),
+            match action.next().await {
+                TaskEvent::Output(bytes) => return Some((bytes.into(), action)),
                 TaskEvent::Errors(bytes) => {
-                    let said = String::from_utf8_lossy(&bytes);
-                    tracing::debug!(%said, "a push wrote to its error output");
+                    let output = String::from_utf8_lossy(&bytes);
+                    tracing::debug!(%output, "a push wrote to its error output");
                 }
                 TaskEvent::End(_) => return None,
             }
@@ -182,7 +182,7 @@ fn rest(doing: RunningTask) -> impl Stream<Item = Bytes> + Send {
     })
 }
 
-fn answer(kind: &str, body: impl Stream<Item = Bytes> + Send + 'static) -> Response {
+fn git_response(kind: &str, body: impl Stream<Item = Bytes> + Send + 'static) -> Response {
     let headers = [
         (CONTENT_TYPE, format!("application/x-{RECEIVE_PACK}-{kind}")),
         (CACHE_CONTROL, "no-cache".to_owned()),

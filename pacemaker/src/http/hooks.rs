@@ -28,14 +28,14 @@ pub(super) const HOOK_MAX_BYTES: usize = 25 * 1024 * 1024;
 const PAYLOAD: &str = "payload";
 
 /// [`HOOK`](common::api::repositories::HOOK).
-pub(super) async fn take(
+pub(super) async fn receive(
     State(api): State<Arc<Api>>,
     Path(application): Path<ApplicationId>,
     headers: HeaderMap,
     Raw(body): Raw,
 ) -> ApiResult<Response> {
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let Some((forge, event)) = Forge::of_headers(header) else {
+    let Some((forge, event)) = Forge::from_headers(header) else {
         return Err(Failure::bad_request(
             "hook_unknown",
             "The headers do not name an event of GitHub, GitLab, Gitea or Forgejo, whose webhooks are supported.",
@@ -72,35 +72,35 @@ pub(super) async fn take(
             ),
         ));
     }
-    let (status, words, wanted) = decide(&repository, event);
+    let (status, message, wanted) = decide(&repository, event);
     if let Some((pull_request, branch, is_closed)) = wanted {
-        let want = WantFetch {
+        let command = WantFetch {
             application,
             pull_request,
             branch,
             is_closed,
             forge: Some(forge),
         };
-        api.propose(Command::WantFetch(want)).await?;
+        api.propose(Command::WantFetch(command)).await?;
     }
-    Ok((status, format!("{words}\n")).into_response())
+    Ok((status, format!("{message}\n")).into_response())
 }
 
 /// The repository of an application, which may have been connected a moment ago.
 async fn find(api: &Api, application: ApplicationId) -> ApiResult<Repository> {
     if !api.is_ready() {
-        let why = "This pacemaker has just started and is catching up with its log.";
-        return Err(Failure::unavailable("not_ready", why));
+        let reason = "This pacemaker has just started and is catching up with its log.";
+        return Err(Failure::unavailable("not_ready", reason));
     }
-    let look = || {
+    let lookup = || {
         api.replica
             .read(|state| state.repository(application).cloned())
     };
-    if look().is_err() {
+    if lookup().is_err() {
         api.attempts.take()?;
         api.catch_up().await;
     }
-    look().map_err(|_| unsigned())
+    lookup().map_err(|_| unsigned())
 }
 
 /// The answer to callers who do not know the secret, whether there is a repository or not.
@@ -152,33 +152,33 @@ fn payload(body: &[u8], is_form: bool) -> Option<Value> {
 }
 
 /// What to fetch: a pull request or the branch, the pull request's branch, and whether it is closed.
-type Wanted = (u64, Option<String>, bool);
+type FetchTarget = (u64, Option<String>, bool);
 
 /// Decides what to answer, and what to fetch.
-fn decide(repository: &Repository, event: Event) -> (StatusCode, String, Option<Wanted>) {
-    let nothing = |words: String| (StatusCode::OK, words, None);
+fn decide(repository: &Repository, event: Event) -> (StatusCode, String, Option<FetchTarget>) {
+    let ignore = |message: String| (StatusCode::OK, message, None);
     match event {
-        Event::Other => nothing("There is nothing to deploy.".to_owned()),
+        Event::Other => ignore("There is nothing to deploy.".to_owned()),
         Event::Push { branch, is_default } => {
             let is_deployed = match &repository.branch {
                 Some(wanted) => *wanted == branch,
                 None => is_default,
             };
             if !is_deployed {
-                return nothing(format!("`{branch}` is not deployed."));
+                return ignore(format!("`{branch}` is not deployed."));
             }
-            let words = format!("`{branch}` will be fetched and deployed.");
-            (StatusCode::ACCEPTED, words, Some((BRANCH, None, false)))
+            let message = format!("`{branch}` will be fetched and deployed.");
+            (StatusCode::ACCEPTED, message, Some((BRANCH, None, false)))
         }
         // Previews that were deployed earlier are still removed when their pull request is closed.
         Event::PullRequest(request) if !repository.has_previews && !request.is_closed => {
-            nothing("Pull requests are not deployed here.".to_owned())
+            ignore("Pull requests are not deployed here.".to_owned())
         }
         Event::PullRequest(PullRequest {
-            is_foreign: true, ..
+            is_from_fork: true, ..
         }) => {
             // Anyone who can open a pull request could read the application's secrets.
-            nothing("Pull requests from other repositories are not deployed.".to_owned())
+            ignore("Pull requests from other repositories are not deployed.".to_owned())
         }
         Event::PullRequest(PullRequest {
             number,
@@ -187,9 +187,9 @@ fn decide(repository: &Repository, event: Event) -> (StatusCode, String, Option<
             ..
         }) => {
             let what = if is_closed { "removed" } else { "deployed" };
-            let words = format!("#{number} will be {what}.");
+            let message = format!("#{number} will be {what}.");
             let wanted = Some((number, Some(branch), is_closed));
-            (StatusCode::ACCEPTED, words, wanted)
+            (StatusCode::ACCEPTED, message, wanted)
         }
     }
 }
@@ -206,7 +206,7 @@ mod tests {
         let signed = |forge, name: &'static str, value: &str| {
             is_signed(
                 forge,
-                |asked| (asked == name).then_some(value),
+                |requested| (requested == name).then_some(value),
                 secret,
                 body,
             )

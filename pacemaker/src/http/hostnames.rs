@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
 use common::api::certificates::{
-    ADD, AuthorityRequest, CertificateView, CertificatesView, LIST, NewAuthority, NewCertificate,
-    NewExternalAccount, OF_ROUTERS, REMOVE, SET_AUTHORITY,
+    ADD, AuthorityRequest, CertificateView, CertificatesView, FOR_ROUTERS, LIST, NewAuthority,
+    NewCertificate, NewExternalAccount, REMOVE, SET_AUTHORITY,
 };
 use common::api::{NoQuery, WatchQuery};
 use common::certificate::Certificates;
@@ -20,7 +20,7 @@ use pacemaker_core::command::{Command, KeepCertificate, RemoveCertificate, SetAu
 use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
 
 use crate::duties::certificates::{
-    for_routers, known, own, pem, read_customer_key, seal_customer_key, seal_key,
+    for_routers, own, pem, read_eab_key, seal_certificate, seal_eab_key, seal_key,
 };
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -34,7 +34,7 @@ const HTTP_PORT: u16 = 80;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        raw(&OF_ROUTERS, get(of_routers)),
+        raw(&FOR_ROUTERS, get(list_for_routers)),
         typed(&LIST, list),
         typed(&ADD, add),
         typed(&REMOVE, remove),
@@ -42,7 +42,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
     ]
 }
 
-async fn of_routers(
+async fn list_for_routers(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Query(query): Query<WatchQuery>,
@@ -62,10 +62,10 @@ async fn of_routers(
 
 /// The certificates as people may see them.
 fn without_keys(mut all: Certificates) -> Certificates {
-    let hidden = || Secret::new(MASK.to_owned());
-    all.tickets = hidden();
+    let mask = || Secret::new(MASK.to_owned());
+    all.tickets = mask();
     for certificate in &mut all.certificates {
-        certificate.key = hidden();
+        certificate.key = mask();
     }
     all
 }
@@ -79,10 +79,10 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewCertificate>) -> ApiResul
     let NewCertificate { chain, key } = call.body;
     let read = pem::read(&chain, key.reveal()).map_err(|error| unusable(&error.to_string()))?;
     let at = wall_clock();
-    if let Some(why) = out_of_time(read.from, read.until, at) {
-        return Err(unusable(&why));
+    if let Some(reason) = validity_error(read.from, read.until, at) {
+        return Err(unusable(&reason));
     }
-    let certificate = known(&api.context.sealer, read, None);
+    let certificate = seal_certificate(&api.context.sealer, read, None);
     let view = certificate.view();
     let command = Command::KeepCertificate(KeepCertificate { certificate, at });
     api.propose(call.key.once(command)).await?;
@@ -90,19 +90,19 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewCertificate>) -> ApiResul
 }
 
 /// Why browsers would refuse a certificate now.
-fn out_of_time(from: Timestamp, until: Timestamp, now: Timestamp) -> Option<String> {
+fn validity_error(from: Timestamp, until: Timestamp, now: Timestamp) -> Option<String> {
     if now < from {
         return Some(format!("it is not valid before {from}"));
     }
     (until <= now).then(|| format!("it expired at {until}"))
 }
 
-fn unusable(why: &str) -> Failure {
+fn unusable(reason: &str) -> Failure {
     Failure::new(
         StatusCode::UNPROCESSABLE_ENTITY,
         "certificate_unusable",
         "The certificate cannot be used.",
-        format!("The certificate cannot be used: {why}."),
+        format!("The certificate cannot be used: {reason}."),
     )
 }
 
@@ -121,19 +121,20 @@ async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>)
             email,
             roots,
             port,
-            customer,
+            customer: new_account,
         }) => {
             if !directory.starts_with("https://") {
-                let why = "The directory of an authority must be a URL that begins with https://.";
-                return Err(Failure::bad_request("authority_invalid", why));
+                let reason =
+                    "The directory of an authority must be a URL that begins with https://.";
+                return Err(Failure::bad_request("authority_invalid", reason));
             }
             Some(Authority::Acme(Acme {
                 directory,
                 email,
                 roots,
                 port: port.unwrap_or(HTTP_PORT),
-                customer: customer
-                    .map(|customer| sealed(&api, customer))
+                customer: new_account
+                    .map(|new_account| seal_account(&api, new_account))
                     .transpose()?,
                 account: None,
             }))
@@ -146,14 +147,14 @@ async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>)
     Ok(())
 }
 
-fn sealed(api: &Api, customer: NewExternalAccount) -> ApiResult<ExternalAccount> {
-    if read_customer_key(customer.key.reveal()).is_none() {
-        let why = "The key is not valid base64url: copy it exactly as the authority shows it.";
-        return Err(Failure::bad_request("authority_invalid", why));
+fn seal_account(api: &Api, new_account: NewExternalAccount) -> ApiResult<ExternalAccount> {
+    if read_eab_key(new_account.key.reveal()).is_none() {
+        let reason = "The key is not valid base64url: copy it exactly as the authority shows it.";
+        return Err(Failure::bad_request("authority_invalid", reason));
     }
     Ok(ExternalAccount {
-        key_id: customer.key_id,
-        key: seal_customer_key(&api.context.sealer, &customer.key),
+        key_id: new_account.key_id,
+        key: seal_eab_key(&api.context.sealer, &new_account.key),
     })
 }
 
@@ -185,13 +186,13 @@ mod tests {
 
     #[test]
     fn certificate_is_refused_before_it_begins_and_after_its_end() {
-        let why = |now: u64| out_of_time(Timestamp(1_000), Timestamp(2_000), Timestamp(now));
+        let reason = |now: u64| validity_error(Timestamp(1_000), Timestamp(2_000), Timestamp(now));
 
         assert_eq!(
-            why(999).unwrap(),
+            reason(999).unwrap(),
             "it is not valid before 1970-01-01T00:00:01Z"
         );
-        assert_eq!(why(1_000), None);
-        assert_eq!(why(2_000).unwrap(), "it expired at 1970-01-01T00:00:02Z");
+        assert_eq!(reason(1_000), None);
+        assert_eq!(reason(2_000).unwrap(), "it expired at 1970-01-01T00:00:02Z");
     }
 }

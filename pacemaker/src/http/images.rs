@@ -1,6 +1,6 @@
 //! The images of a deployment: pins them, and says what follows from them.
 
-use common::application::image::{Ability, NOTICE_KEY, VOLUMES};
+use common::application::image::{Capability, NOTICE_KEY, VOLUMES};
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::WorkspaceStub;
 use common::manifest::Notice;
@@ -12,7 +12,7 @@ use crate::http::error::{ApiResult, Failure};
 
 /// Pins the images of a new version: like those of the `pinned` types if there are any, or else to their current
 /// digests.
-pub(super) async fn complete(
+pub(super) async fn apply_pinned(
     api: &Api,
     workspace: &WorkspaceStub,
     spec: &mut VersionSpec,
@@ -21,12 +21,12 @@ pub(super) async fn complete(
     let mut names = references(spec);
     for known in pinned {
         names.clear();
-        if let Some(own) = spec
+        if let Some(target) = spec
             .instance_types
             .iter_mut()
-            .find(|own| own.name == known.name)
+            .find(|target| target.name == known.name)
         {
-            (own.runtime, own.sandbox, own.standalone) =
+            (target.runtime, target.sandbox, target.standalone) =
                 (known.runtime, known.sandbox, known.standalone);
         }
     }
@@ -50,30 +50,34 @@ pub(super) async fn complete(
             .port
             .map(|port| format!(" on port {port}"))
             .unwrap_or_default();
-        let keeps = if paths.is_empty() {
+        let keep_hint = if paths.is_empty() {
             String::new()
         } else {
             format!(", and keeps {}", paths.join(", "))
         };
         messages.push(format!(
-            "`{}` runs {}{port}{keeps}",
+            "`{}` runs {}{port}{keep_hint}",
             instance_type.name, image.source
         ));
     }
     if spec.images().any(|image| !image.volumes.is_empty()) {
         messages.push(format!(
             "volumes are in the service `{VOLUMES}`: {}",
-            common::application::keep::COST
+            common::application::keep::COST_NOTICE
         ));
     }
     let wants_network = spec
         .instance_types
         .iter()
         .any(InstanceTypeSpec::wants_network);
-    if wants_network && !api.replica.read(|state| state.is_able(Ability::Network)) {
+    if wants_network
+        && !api
+            .replica
+            .read(|state| state.supports(Capability::Network))
+    {
         messages.push(format!(
             "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name. For their own network, a node needs {}",
-            Ability::Network.needs()
+            Capability::Network.needs()
         ));
     }
     let notice = |message| Notice {

@@ -4,34 +4,37 @@ use std::io;
 use std::sync::Arc;
 
 use common::api::NoQuery;
-use common::api::imports::{ABANDON, BEGIN, FINISH, ImportBegun};
+use common::api::imports::{ABANDON, BEGIN, FINISH, ImportStarted};
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use pacemaker_core::State;
 use pacemaker_core::services::BackupTask;
 
 use crate::http::Api;
-use crate::http::backups::{not_copied, wait_for_order};
+use crate::http::backups::{copy_failed, wait_for_order};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::services::{note, order};
-use crate::services::{DataBeside, Transfer};
+use crate::http::services::{record_access, request_backup};
+use crate::services::{SideDatabase, Transfer};
 
 type Import = (ApplicationId, ServiceName, u64);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&BEGIN, begin),
+        typed(&BEGIN, start),
         typed(&FINISH, finish),
         typed(&ABANDON, abandon),
     ]
 }
 
-async fn begin(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<ImportBegun> {
+async fn start(
+    api: Arc<Api>,
+    call: Call<(ApplicationId, ServiceName)>,
+) -> ApiResult<ImportStarted> {
     let (application, service) = call.path;
     let transfer = transfer(&api, application, &service)?;
     let is_import = true;
-    note(
+    record_access(
         &api,
         &call.caller,
         (application, service.clone()),
@@ -40,12 +43,12 @@ async fn begin(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiRe
     .await?;
     let number = api.replica.now().0;
     let database = transfer.prepare(number).await;
-    let database = database.map_err(|error| not_copied(&service, &error))?;
+    let database = database.map_err(|error| copy_failed(&service, &error))?;
     let database = database.ok_or_else(|| {
-        let why = io::Error::other("another import started at the same moment: try again");
-        not_copied(&service, &why)
+        let reason = io::Error::other("another import started at the same moment: try again");
+        copy_failed(&service, &reason)
     })?;
-    Ok(ImportBegun { number, database })
+    Ok(ImportStarted { number, database })
 }
 
 /// Answers when the leader has moved the tables, which happens even if the client disconnects.
@@ -60,27 +63,27 @@ async fn finish(api: Arc<Api>, call: Call<Import>) -> ApiResult<()> {
     // Loading may have taken hours, so a backup in progress must not make the import fail.
     while api.replica.read(is_busy) && changes.changed().await.is_ok() {}
     let task = BackupTask::Import(number);
-    let accepted = order(&api, call.key, (owner, name.clone()), task).await?;
+    let accepted = request_backup(&api, call.key, (owner, name.clone()), task).await?;
     wait_for_order(&api, owner, &name, accepted.order).await
 }
 
 async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {
     let (application, service, number) = call.path;
     let transfer = transfer(&api, application, &service)?;
-    let deleted = transfer.discard(DataBeside::Loaded(number)).await;
-    deleted.map_err(|error| not_copied(&service, &error))
+    let deleted = transfer.discard(SideDatabase::Loaded(number)).await;
+    deleted.map_err(|error| copy_failed(&service, &error))
 }
 
 /// The service, if dumps are loaded next to its data.
 fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<Transfer> {
-    let transfer = Transfer::of(application, service, &api.context);
-    let transfer = transfer.map_err(|error| not_copied(service, &error))?;
+    let transfer = Transfer::new(application, service, &api.context);
+    let transfer = transfer.map_err(|error| copy_failed(service, &error))?;
     let is_new = api.replica.read(State::protocol) >= ProtocolVersion::THIRD;
     if is_new && transfer.merges_databases() {
         return Ok(transfer);
     }
-    let why = format!(
+    let reason = format!(
         "Dumps cannot be loaded next to the data of `{service}`: its client imports into the live data."
     );
-    Err(Failure::bad_request("service_invalid", why))
+    Err(Failure::bad_request("service_invalid", reason))
 }

@@ -30,9 +30,9 @@ use crate::http::watch::watch;
 use crate::storage::blobs::{AppendError, Chunk, ForwardOutcome, ShareError};
 
 /// How long an append waits for a leader: less than its sender waits for the answer.
-const LEADER_PATIENCE: Duration = Duration::from_secs(8);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 /// The pause before looking again for a leader, or for the end of a log.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -48,15 +48,21 @@ async fn list(api: Arc<Api>, call: Call<(), JobFilter>) -> ApiResult<Vec<Job>> {
     let filter = call.query;
     let limit = list_length(filter.limit);
     let jobs = api.replica.read(|state| {
-        let sees = |application| {
-            let place = Scope::Application(application);
-            call.caller.may(state, UserRole::Viewer, place)
+        let can_view = |application| {
+            let scope = Scope::Application(application);
+            call.caller.has_role(state, UserRole::Viewer, scope)
         };
         let is_listed = |kind: JobKind| {
             (kind != JobKind::Run || filter.runs == Some(true))
                 && (!kind.is_about_data() || filter.data == Some(true))
         };
-        state.jobs_seen(filter.application, filter.before, is_listed, limit, sees)
+        state.visible_jobs(
+            filter.application,
+            filter.before,
+            is_listed,
+            limit,
+            can_view,
+        )
     });
     Ok(jobs)
 }
@@ -66,7 +72,7 @@ async fn view(
     Path(job): Path<JobId>,
     Query(query): Query<WatchQuery>,
 ) -> ApiResult<Response> {
-    settle(&api, job).await?;
+    sync_if_unknown(&api, job).await?;
     watch(&api, &query, |api, after| {
         api.replica.read(|state| {
             let generation = state.job_generation(job).ok_or_else(|| missing(job))?;
@@ -91,7 +97,7 @@ async fn read_log(
     Path(job): Path<JobId>,
     Query(query): Query<JobLogQuery>,
 ) -> ApiResult<Response> {
-    settle(&api, job).await?;
+    sync_if_unknown(&api, job).await?;
     let until = Instant::now() + Duration::from_secs(WATCH_SECONDS);
     let mut appended = api.job_logs.follow(job);
     loop {
@@ -100,8 +106,8 @@ async fn read_log(
         let is_final = is_final(&api, job)?;
         let mut chunk = read(&api, job, query.after).await?;
         let mut is_complete = false;
-        let is_wanted_whole = is_final || !query.follow;
-        if chunk.bytes.is_empty() || is_wanted_whole && chunk.is_last {
+        let read_to_end = is_final || !query.follow;
+        if chunk.bytes.is_empty() || read_to_end && chunk.is_last {
             // Other pacemakers have what a builder wrote while this one was down.
             match api.job_logs.refresh(job).await {
                 Ok(()) => is_complete = true,
@@ -113,20 +119,20 @@ async fn read_log(
         }
         let is_end = is_final && is_complete && chunk.is_last;
         if !chunk.bytes.is_empty() || is_end || !query.follow {
-            return Ok(answer(chunk, is_end));
+            return Ok(log_response(chunk, is_end));
         }
         let retry = if is_final {
-            RETRY_PAUSE
+            RETRY_DELAY
         } else {
             until - Instant::now()
         };
         tokio::select! {
             _ = appended.changed() => {}
             () = tokio::time::sleep_until(until.min(Instant::now() + retry)) => {}
-            () = api.shutdown.cancelled() => return Ok(answer(chunk, is_end)),
+            () = api.shutdown.cancelled() => return Ok(log_response(chunk, is_end)),
         }
         if Instant::now() >= until {
-            return Ok(answer(chunk, is_end));
+            return Ok(log_response(chunk, is_end));
         }
     }
 }
@@ -138,15 +144,15 @@ async fn append_log(
     Path(job): Path<JobId>,
     Query(query): Query<AppendQuery>,
     headers: HeaderMap,
-    Raw(piece): Raw,
+    Raw(chunk): Raw,
 ) -> ApiResult<Response> {
-    let until = Instant::now() + LEADER_PATIENCE;
+    let until = Instant::now() + LEADER_TIMEOUT;
     loop {
         let group = api.pacemakers.group();
         match group.leader {
-            Some(leader) if leader == group.me => {
-                let taken = append(&api, job, query.offset, piece.clone()).await;
-                match taken {
+            Some(leader) if leader == group.local_id => {
+                let appended = append(&api, job, query.offset, chunk.clone()).await;
+                match appended {
                     Err(Refusal::Later) => {}
                     Err(Refusal::Failure(failure)) => return Err(failure),
                     Ok(answer) => return Ok(answer),
@@ -155,25 +161,25 @@ async fn append_log(
             _ if headers.contains_key(FORWARDED) => {}
             Some(leader) => {
                 if let Some(peer) = group.other(leader)
-                    && let Some(told) = api
+                    && let Some(outcome) = api
                         .job_logs
-                        .forward(&peer, job, query.offset, piece.clone())
+                        .forward(&peer, job, query.offset, chunk.clone())
                         .await
-                    && told.status != StatusCode::SERVICE_UNAVAILABLE
+                    && outcome.status != StatusCode::SERVICE_UNAVAILABLE
                 {
-                    return Ok(passed_on(told));
+                    return Ok(relay(outcome));
                 }
             }
             None => {}
         }
-        if headers.contains_key(FORWARDED) || Instant::now() + RETRY_PAUSE >= until {
+        if headers.contains_key(FORWARDED) || Instant::now() + RETRY_DELAY >= until {
             return Err(Failure::unavailable(
                 "log_not_taken",
                 "No leader with a majority accepted this piece of the log; send it again.",
             ));
         }
         tokio::select! {
-            () = tokio::time::sleep_until(Instant::now() + RETRY_PAUSE) => {}
+            () = tokio::time::sleep_until(Instant::now() + RETRY_DELAY) => {}
             () = api.shutdown.cancelled() => {}
         }
     }
@@ -187,7 +193,7 @@ pub(crate) async fn read_replica_log(
 ) -> ApiResult<Response> {
     if query.completed {
         let group = api.pacemakers.group();
-        if group.leader != Some(group.me) {
+        if group.leader != Some(group.local_id) {
             return Err(Failure::unavailable(
                 "no_leader",
                 "This pacemaker is not the leader, which has the complete log.",
@@ -201,7 +207,7 @@ pub(crate) async fn read_replica_log(
         .read(job, query.after)
         .await
         .map_err(|error| Failure::internal("reading a job's log", &error))?;
-    let mut response = answer(chunk, false);
+    let mut response = log_response(chunk, false);
     response
         .headers_mut()
         .insert(LOG_LENGTH, HeaderValue::from(length));
@@ -213,11 +219,11 @@ pub(crate) async fn put_replica_log(
     State(api): State<Arc<Api>>,
     Path(job): Path<JobId>,
     Query(query): Query<PutQuery>,
-    Raw(piece): Raw,
+    Raw(chunk): Raw,
 ) -> ApiResult<Response> {
-    let put = api.job_logs.put(job, query.offset, query.term, piece);
+    let put = api.job_logs.put(job, query.offset, query.term, chunk);
     match put.await {
-        Ok(length) => Ok(taken(length)),
+        Ok(length) => Ok(offset_response(length)),
         Err(error) => match refusal(error) {
             Refusal::Failure(failure) => Err(failure),
             Refusal::Later => Err(Failure::new(
@@ -238,8 +244,10 @@ enum Refusal {
     Failure(Failure),
 }
 
-async fn append(api: &Api, job: JobId, offset: u64, piece: Bytes) -> Result<Response, Refusal> {
-    settle(api, job).await.map_err(|_| Refusal::Later)?;
+async fn append(api: &Api, job: JobId, offset: u64, chunk: Bytes) -> Result<Response, Refusal> {
+    sync_if_unknown(api, job)
+        .await
+        .map_err(|_| Refusal::Later)?;
     // A log without a job would never be deleted.
     if is_final(api, job).map_err(Refusal::Failure)? {
         return Err(Refusal::Failure(Failure::new(
@@ -249,8 +257,8 @@ async fn append(api: &Api, job: JobId, offset: u64, piece: Bytes) -> Result<Resp
             format!("Job {job} has ended, and its log is closed."),
         )));
     }
-    match api.job_logs.append(job, offset, piece).await {
-        Ok(next) => Ok(taken(next)),
+    match api.job_logs.append(job, offset, chunk).await {
+        Ok(next) => Ok(offset_response(next)),
         Err(error) => Err(refusal(error)),
     }
 }
@@ -275,15 +283,15 @@ fn refusal(error: ShareError) -> Refusal {
     Refusal::Failure(failure)
 }
 
-fn taken(next: u64) -> Response {
+fn offset_response(next: u64) -> Response {
     (StatusCode::NO_CONTENT, [(LOG_OFFSET, next.to_string())]).into_response()
 }
 
 /// Returns the leader's answer as this pacemaker's own.
-fn passed_on(told: ForwardOutcome) -> Response {
-    let mut response = (told.status, told.body).into_response();
+fn relay(outcome: ForwardOutcome) -> Response {
+    let mut response = (outcome.status, outcome.body).into_response();
     for name in [CONTENT_TYPE, HeaderName::from_static(LOG_OFFSET)] {
-        if let Some(value) = told.headers.get(&name) {
+        if let Some(value) = outcome.headers.get(&name) {
             response.headers_mut().insert(name, value.clone());
         }
     }
@@ -297,7 +305,7 @@ async fn read(api: &Api, job: JobId, after: u64) -> ApiResult<Chunk> {
 }
 
 /// Waits for the newest state if the job is unknown here: another pacemaker may have acknowledged it a moment ago.
-async fn settle(api: &Api, job: JobId) -> ApiResult<()> {
+async fn sync_if_unknown(api: &Api, job: JobId) -> ApiResult<()> {
     if api.replica.read(|state| state.job(job).is_none()) {
         api.proposer.barrier().await?;
     }
@@ -310,7 +318,7 @@ fn is_final(api: &Api, job: JobId) -> ApiResult<bool> {
         .ok_or_else(|| missing(job))
 }
 
-fn answer(chunk: Chunk, is_end: bool) -> Response {
+fn log_response(chunk: Chunk, is_end: bool) -> Response {
     let mut response = chunk.bytes.into_response();
     let headers = response.headers_mut();
     headers.insert(

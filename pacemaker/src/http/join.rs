@@ -14,7 +14,7 @@ use crate::http::certificates::{authority, pacemakers, sign};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::protocol::check_pacemaker;
-use crate::http::workspaces::odd_outcome;
+use crate::http::workspaces::unexpected_outcome;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&JOIN, join)]
@@ -51,7 +51,7 @@ async fn join(api: Arc<Api>, call: Call<(), NoQuery, JoinRequest>) -> ApiResult<
         description: request.description,
     });
     let Outcome::Node(node) = api.propose(command).await? else {
-        return Err(odd_outcome());
+        return Err(unexpected_outcome());
     };
     let (subject, certificate) = sign(&api, authority, node, &request.signing_request)?;
     tracing::info!(node = node.0, name, roles = ?subject.roles, "a node joined the cluster");

@@ -6,7 +6,7 @@ use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
 use common::application::keep::{self, KeptPath, SQLITE_EXTENSIONS};
 use common::application::{HOME, ServiceSpec, VersionSpec};
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 use common::id::{ApplicationId, NodeId, WorkspaceStub};
 use common::manifest::Notice;
 use common::manifest::service::{self, MYSQL, POSTGRES};
@@ -58,7 +58,7 @@ async fn change(
     });
     if !call.body.remove {
         check_hearts(&api).await?;
-        check_room(&api, Some(call.path)).await?;
+        check_space(&api, Some(call.path)).await?;
     }
     let outcome = api.propose(call.key.once(command)).await?;
     let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, Vec::new()));
@@ -67,20 +67,20 @@ async fn change(
     })
 }
 
-fn refusal(why: &str) -> Failure {
+fn refusal(reason: &str) -> Failure {
     Failure::new(
         StatusCode::UNPROCESSABLE_ENTITY,
         "invalid",
         "The path cannot be kept.",
-        format!("The path cannot be kept: {why}."),
+        format!("The path cannot be kept: {reason}."),
     )
 }
 
 /// The live nodes whose hearts would ignore kept paths, and lose what is written there.
 async fn older_hearts(api: &Api) -> ApiResult<Vec<NodeId>> {
-    let sightings = api.leader.sightings().await;
-    let sightings = sightings.map_err(|_| ProposeError::NoLeader)?;
-    let hearts = sightings.hearts.iter();
+    let reports = api.leader.node_reports().await;
+    let reports = reports.map_err(|_| ProposeError::NoLeader)?;
+    let hearts = reports.hearts.iter();
     let older = hearts.filter(|(_, heart)| heart.report.protocol < ProtocolVersion::THIRD);
     let older = older.map(|(node, _)| *node);
     Ok(api
@@ -94,9 +94,9 @@ async fn check_hearts(api: &Api) -> ApiResult<()> {
 }
 
 /// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.
-async fn check_room(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
-    let sightings = api.leader.sightings().await;
-    let sightings = sightings.map_err(|_| ProposeError::NoLeader)?;
+async fn check_space(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
+    let reports = api.leader.node_reports().await;
+    let reports = reports.map_err(|_| ProposeError::NoLeader)?;
     let writers = |state: &State| {
         Some(
             state
@@ -108,7 +108,7 @@ async fn check_room(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
         )
     };
     let writers = api.replica.read(writers).unwrap_or_default();
-    for (node, heart) in &sightings.hearts {
+    for (node, heart) in &reports.hearts {
         let instances = heart
             .report
             .instances
@@ -118,7 +118,9 @@ async fn check_room(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
             .flat_map(|one| &one.usage)
             .flat_map(|usage| &usage.unkept);
         let needed: u64 = unkept.map(|files| files.bytes).sum();
-        if needed > 0 && heart.report.load.disk_available < needed.saturating_add(DISK_KEPT_BYTES) {
+        if needed > 0
+            && heart.report.load.disk_available < needed.saturating_add(DISK_RESERVE_BYTES)
+        {
             return Err(refusal(&format!(
                 "a copy of the {} that its instances have written does not fit on node {node}: free some disk space there",
                 ByteSize(needed)
@@ -136,11 +138,11 @@ fn too_old(node: NodeId) -> Failure {
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
 pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    let keeps = api.replica.read(|state| {
+    let keeps_paths = api.replica.read(|state| {
         let current = state.applications().get(&id)?.current_version()?;
         Some(!current.spec.keep.is_empty())
     });
-    if keeps == Some(true) && older_hearts(api).await?.contains(&node) {
+    if keeps_paths == Some(true) && older_hearts(api).await?.contains(&node) {
         return Err(too_old(node));
     }
     Ok(())
@@ -155,7 +157,7 @@ pub(super) struct SuggestedPaths<'a> {
 
 /// Adds the paths of `pm keep` to a new version, and the `suggested` ones unless the application is better off without
 /// them. Returns notices about the differences from the current version that its manifest does not show.
-pub(super) async fn complete(
+pub(super) async fn add_kept_paths(
     api: &Api,
     workspace: &WorkspaceStub,
     spec: &mut VersionSpec,
@@ -168,7 +170,7 @@ pub(super) async fn complete(
             application.map(|one| one.id),
             application.map_or_else(Vec::new, |one| one.keep.clone()),
             current.map_or_else(Vec::new, |one| one.spec.keep.clone()),
-            obstacle(state, application, spec),
+            blocker(state, application, spec),
         )
     });
     // What is kept already stays so: its data would vanish otherwise.
@@ -187,8 +189,8 @@ pub(super) async fn complete(
         });
         obstacle = None;
     }
-    let kept = spec.keep_also(&[added, known].concat());
-    kept.map_err(|error| refusal(&error.to_string()))?;
+    let result = spec.add_kept_paths(&[added, known].concat());
+    result.map_err(|error| refusal(&error.to_string()))?;
     if spec.keep.iter().any(|path| !path.is_in(&current)) {
         check_hearts(api).await?;
     }
@@ -198,14 +200,14 @@ pub(super) async fn complete(
         messages.push(suggest(api, spec, &new, obstacle).await?);
     }
     if spec.keep.iter().any(|path| !path.is_in(&current)) {
-        check_room(api, id).await?;
+        check_space(api, id).await?;
     }
     let dropped = current.into_iter().filter(|path| !path.is_in(&spec.keep));
     let dropped: Vec<KeptPath> = dropped.collect();
     if !dropped.is_empty() {
         messages.push(format!(
             "this release no longer keeps {}, and starts with the package's files there. The data stays in the service `{}`: `pm keep` with the same paths brings it back",
-            keep::in_words(&dropped),
+            keep::describe(&dropped),
             keep::SERVICE
         ));
     }
@@ -222,21 +224,21 @@ async fn suggest(
     api: &Api,
     spec: &mut VersionSpec,
     new: &[KeptPath],
-    obstacle: Option<&'static str>,
+    blocker: Option<&'static str>,
 ) -> ApiResult<String> {
-    let obstacle = match obstacle {
+    let blocker = match blocker {
         None if !older_hearts(api).await?.is_empty() => Some(NOT_UPGRADED),
-        obstacle => obstacle,
+        blocker => blocker,
     };
-    let paths = keep::in_words(new);
-    Ok(if let Some(obstacle) = obstacle {
-        format!("not keeping {paths}, because {obstacle}; `pm keep` overrides this")
+    let paths = keep::describe(new);
+    Ok(if let Some(blocker) = blocker {
+        format!("not keeping {paths}, because {blocker}; `pm keep` overrides this")
     } else {
-        let kept = spec.keep_also(new);
-        kept.map_err(|error| refusal(&error.to_string()))?;
+        let result = spec.add_kept_paths(new);
+        result.map_err(|error| refusal(&error.to_string()))?;
         format!(
             "keeping {paths} from now on, so later releases do not replace the files there: {}",
-            keep::COST
+            keep::COST_NOTICE
         )
     })
 }
@@ -245,7 +247,7 @@ const NOT_UPGRADED: &str = "some nodes run an older `pm`";
 const HAS_DATABASE: &str = "the application has a database";
 
 /// Why an application should not begin to keep paths that no user asked for.
-fn obstacle(
+fn blocker(
     state: &State,
     application: Option<&Application>,
     spec: &VersionSpec,

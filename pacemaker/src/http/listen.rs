@@ -14,9 +14,9 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 /// Adapts the TLS listener to axum.
-struct Listening(TlsListener);
+struct HttpsListener(TlsListener);
 
-impl Listener for Listening {
+impl Listener for HttpsListener {
     type Io = TlsStream<TcpStream>;
     type Addr = Peer;
 
@@ -36,8 +36,8 @@ impl Listener for Listening {
 #[derive(Clone, Debug)]
 struct ClientIdentity(Option<PeerIdentity>);
 
-impl Connected<IncomingStream<'_, Listening>> for ClientIdentity {
-    fn connect_info(stream: IncomingStream<'_, Listening>) -> Self {
+impl Connected<IncomingStream<'_, HttpsListener>> for ClientIdentity {
+    fn connect_info(stream: IncomingStream<'_, HttpsListener>) -> Self {
         Self(stream.remote_addr().identity.clone())
     }
 }
@@ -50,7 +50,7 @@ pub(crate) async fn serve(
     shutdown: CancellationToken,
 ) -> io::Result<()> {
     let router = router.layer(from_fn(identify));
-    let listener = Listening(TlsListener::new(listener, tls));
+    let listener = HttpsListener(TlsListener::new(listener, tls));
     axum::serve(
         listener,
         router.into_make_service_with_connect_info::<ClientIdentity>(),

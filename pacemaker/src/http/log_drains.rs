@@ -8,7 +8,7 @@ use common::id::{ApplicationId, LogDrainId};
 use common::log_drain::{DrainScheme, STRUCTURED_DATA};
 use common::rights::UserRole;
 use pacemaker_core::command::{AddLogDrain, Command, RemoveLogDrain};
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::users::Scope;
 use reqwest::Url;
 
@@ -27,18 +27,18 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<LogDrainView>> {
     // Without a leader, all nodes are listed as silent.
-    let sightings = if api.proposer.is_led() {
-        api.leader.sightings().await.unwrap_or_default()
+    let reports = if api.proposer.has_leader() {
+        api.leader.node_reports().await.unwrap_or_default()
     } else {
-        Sightings::default()
+        NodeReports::default()
     };
     api.replica.read(|state| {
         state.application_name(call.path).ok_or_else(|| {
-            let why = format!("There is no application {}.", call.path);
-            Failure::not_found("application_not_found", why)
+            let reason = format!("There is no application {}.", call.path);
+            Failure::not_found("application_not_found", reason)
         })?;
         let drains = state.log_drains(call.path).iter();
-        let views = drains.map(|drain| state.log_drain_view(drain, &sightings));
+        let views = drains.map(|drain| state.log_drain_view(drain, &reports));
         Ok(views.collect())
     })
 }
@@ -47,12 +47,13 @@ async fn add(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, NewLogDrain>,
 ) -> ApiResult<LogDrainId> {
-    let invalid = |why: &str| Failure::bad_request("log_drain_invalid", why);
+    let invalid = |reason: &str| Failure::bad_request("log_drain_invalid", reason);
     let text = call.body.url.reveal().trim();
     let (scheme, receiver) = check_url(text).map_err(invalid)?;
-    let is_operator = api
-        .replica
-        .read(|state| call.caller.may(state, UserRole::Operator, Scope::Cluster));
+    let is_operator = api.replica.read(|state| {
+        call.caller
+            .has_role(state, UserRole::Operator, Scope::Cluster)
+    });
     // A verified certificate keeps the hearts from being used to reach internal services.
     if !scheme.has_tls() && !is_operator {
         return Err(invalid(
@@ -70,8 +71,8 @@ async fn add(
         let mut drains = state.log_drains(call.path).iter();
         Some(drains.find(|drain| drain.url == url)?.id)
     });
-    let why = "The log drain was removed in the meantime.";
-    added.ok_or_else(|| Failure::not_found("log_drain_not_found", why))
+    let reason = "The log drain was removed in the meantime.";
+    added.ok_or_else(|| Failure::not_found("log_drain_not_found", reason))
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, LogDrainId)>) -> ApiResult<()> {

@@ -17,7 +17,7 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Json, Path, Query};
 
 /// The most entries in one piece of the response.
-const PIECE_ENTRIES: usize = 256;
+const CHUNK_ENTRIES: usize = 256;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![raw(&SEARCH, get(search))]
@@ -28,7 +28,7 @@ async fn search(
     Path(application): Path<ApplicationId>,
     Query(search): Query<LogSearch>,
 ) -> ApiResult<Response> {
-    check(&search).map_err(|why| Failure::bad_request("search_invalid", why))?;
+    check(&search).map_err(|reason| Failure::bad_request("search_invalid", reason))?;
     if !api
         .replica
         .read(|state| state.applications().contains_key(&application))
@@ -49,10 +49,10 @@ async fn search(
                 Failure::not_found("request_not_found", detail)
             })?,
     };
-    let pieces = entries
-        .ready_chunks(PIECE_ENTRIES)
-        .map(|piece| json_lines(&piece));
-    let body = Body::from_stream(pieces);
+    let chunks = entries
+        .ready_chunks(CHUNK_ENTRIES)
+        .map(|chunk| json_lines(&chunk));
+    let body = Body::from_stream(chunks);
     Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8")], body).into_response())
 }
 
@@ -83,7 +83,7 @@ fn json_lines(entries: &[LogEntry]) -> serde_json::Result<Vec<u8>> {
 /// Searches only the copies on this pacemaker.
 pub(crate) async fn search_copies(
     State(api): State<Arc<Api>>,
-    Json(asked): Json<NodeLogSearch>,
+    Json(request): Json<NodeLogSearch>,
 ) -> Body {
-    Body::from_stream(api.instance_logs.search_copies(asked))
+    Body::from_stream(api.instance_logs.search_copies(request))
 }

@@ -7,7 +7,7 @@ use common::api::NoQuery;
 use common::api::moves::{InstanceMove, InstanceMoveRequest, LOSS, NodeLoss, PLAN, START};
 use common::id::NodeId;
 use pacemaker_core::command::{Command, MoveInstance};
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
@@ -19,8 +19,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {
-    let sightings = sightings(&api).await?;
-    Ok(api.replica.read(|state| state.rebalancing(&sightings)))
+    let reports = node_reports(&api).await?;
+    Ok(api.replica.read(|state| state.rebalancing(&reports)))
 }
 
 async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> ApiResult<()> {
@@ -30,18 +30,18 @@ async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> A
 }
 
 async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
-    let sightings = sightings(&api).await?;
+    let reports = node_reports(&api).await?;
     let group = api.proposer.group();
     let voters = group.voters();
-    let live = api.members.live(&group).await.into_iter();
-    let answering: BTreeSet<NodeId> = live.filter(|node| voters.contains(&node.0)).collect();
-    let loss = api.replica.read(|state| {
-        state.consequences_of_losing(call.path, &sightings, voters.len(), &answering)
-    });
+    let live = api.members.live_members(&group).await.into_iter();
+    let reachable: BTreeSet<NodeId> = live.filter(|node| voters.contains(&node.0)).collect();
+    let loss = api
+        .replica
+        .read(|state| state.consequences_of_losing(call.path, &reports, voters.len(), &reachable));
     loss.ok_or_else(|| missing(call.path))
 }
 
-async fn sightings(api: &Api) -> ApiResult<Sightings> {
-    let sightings = api.leader.sightings().await;
-    sightings.map_err(|error| Failure::unavailable("no_leader", error.to_string()))
+async fn node_reports(api: &Api) -> ApiResult<NodeReports> {
+    let reports = api.leader.node_reports().await;
+    reports.map_err(|error| Failure::unavailable("no_leader", error.to_string()))
 }

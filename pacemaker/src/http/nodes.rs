@@ -31,17 +31,17 @@ use crate::http::extract::{Path, Query};
 use crate::http::protocol::{check_pacemaker, protocol_of};
 use crate::http::visitor;
 use crate::http::watch::watch;
-use crate::http::workspaces::odd_outcome;
+use crate::http::workspaces::unexpected_outcome;
 
 /// How long a heart may take to answer, in addition to the time that it waits on purpose.
-const HEART_PATIENCE: Duration = Duration::from_secs(WATCH_SECONDS + 5);
+const HEART_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 5);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     let mut all = administration::endpoints();
     all.extend([
         typed(&LIST, list),
         typed(&REGISTER, register),
-        typed(&API_PROXY_KEY, visitor::tell_key),
+        typed(&API_PROXY_KEY, visitor::proxy_key),
         raw(&ASSIGNMENT, get(assignment)),
         raw(&instances::LOG, get(instance_log)),
     ]);
@@ -51,13 +51,13 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<NodeEntry>> {
     let nodes = api.replica.read(pacemaker_core::State::nodes);
     // Without a leader, asking would only wait in vain, and the nodes can be listed anyway.
-    let sightings = if api.proposer.is_led() {
-        api.leader.sightings().await.ok()
+    let reports = if api.proposer.has_leader() {
+        api.leader.node_reports().await.ok()
     } else {
         None
     };
     let entry = |node: Node| NodeEntry {
-        protocol: protocol_of(&api, sightings.as_ref(), node.id),
+        protocol: protocol_of(&api, reports.as_ref(), node.id),
         node,
     };
     Ok(nodes.into_iter().map(entry).collect())
@@ -75,7 +75,7 @@ async fn register(
         None => Command::RegisterNode(RegisterNode { description }),
     };
     let Outcome::Node(node) = api.propose(call.key.once(command)).await? else {
-        return Err(odd_outcome());
+        return Err(unexpected_outcome());
     };
     Ok(NodeRegistered { node })
 }
@@ -87,7 +87,7 @@ async fn assignment(
     Query(query): Query<WatchQuery>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    caller.speaks_for(node)?;
+    caller.check_acts_for(node)?;
     // A heart that was silent asks from the beginning, and takes the answer for the truth. If this pacemaker were
     // behind, the heart would start an exclusive instance that already runs elsewhere.
     if query.after == Generation(0) {
@@ -111,7 +111,7 @@ async fn assignment(
             let instances = assignment.instances.iter_mut().map(|one| &mut one.subject);
             let builds = assignment.builds.iter_mut().map(|one| &mut one.subject);
             for subject in instances.chain(builds) {
-                addresses.complete(subject);
+                addresses.complete_urls(subject);
             }
             if caller.user().is_none() {
                 old_hearts::refuse_new_directories(&mut assignment, &headers);
@@ -138,7 +138,7 @@ async fn instance_log(
     State(api): State<Arc<Api>>,
     Path(instance): Path<InstanceId>,
     RawQuery(query): RawQuery,
-    mut asked: HeaderMap,
+    mut request_headers: HeaderMap,
 ) -> ApiResult<Response> {
     let node = api.replica.read(|state| {
         let node = state.log_node(instance).ok_or_else(|| {
@@ -163,9 +163,9 @@ async fn instance_log(
         .map_err(|reason| {
             Failure::internal("making a client for a node", &std::io::Error::other(reason))
         })?
-        .timeout(HEART_PATIENCE);
-    if let Some(most) = asked.remove(LOG_TIMES) {
-        request = request.header(LOG_TIMES, most);
+        .timeout(HEART_TIMEOUT);
+    if let Some(limit) = request_headers.remove(LOG_TIMES) {
+        request = request.header(LOG_TIMES, limit);
     }
     let answer = request
         .send()

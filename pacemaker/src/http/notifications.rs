@@ -13,7 +13,7 @@ use common::rights::UserRole;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    AddChannel, Command, NoteDelivery, RemoveChannel, SetHeartbeat, SetMailServer,
+    AddChannel, Command, RecordDelivery, RemoveChannel, SetHeartbeat, SetMailServer,
 };
 use pacemaker_core::records::notifications::{
     Channel, Delivery, Heartbeat, MailServer, Subscription,
@@ -27,7 +27,7 @@ use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
 /// The timeout for a test message: less than that of a request to the API.
-const TEST_PATIENCE: Duration = Duration::from_secs(8);
+const TEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -43,12 +43,12 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 /// True if the caller has this role for a channel. Users have every role for their own, and otherwise only
 /// administrators see those.
-fn may(state: &State, caller: &Caller, role: UserRole, channel: &Subscription) -> bool {
+fn has_role(state: &State, caller: &Caller, role: UserRole, channel: &Subscription) -> bool {
     let login = caller.user().filter(|user| user.holder.is_login);
     match &channel.user {
-        Some(name) if login.is_some_and(|user| user.holder.person.as_ref() == Some(name)) => true,
-        Some(_) => caller.may(state, UserRole::Admin, Scope::Cluster),
-        None => caller.may(state, role, channel.scope),
+        Some(name) if login.is_some_and(|user| user.holder.user.as_ref() == Some(name)) => true,
+        Some(_) => caller.has_role(state, UserRole::Admin, Scope::Cluster),
+        None => caller.has_role(state, role, channel.scope),
     }
 }
 
@@ -56,13 +56,13 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<ChannelView>> {
     Ok(api.replica.read(|state| {
         let seen = state
             .channels()
-            .filter(|(_, one)| may(state, &call.caller, UserRole::Viewer, &one.subscription));
+            .filter(|(_, one)| has_role(state, &call.caller, UserRole::Viewer, &one.subscription));
         seen.filter_map(|(id, _)| state.channel_view(id)).collect()
     }))
 }
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<ChannelView> {
-    let invalid = |why: &str| Failure::bad_request("channel_invalid", why);
+    let invalid = |reason: &str| Failure::bad_request("channel_invalid", reason);
     let (kind, address) = (call.body.kind, call.body.address.reveal().trim());
     let caller = &call.caller;
     let mut subscription = Subscription {
@@ -76,7 +76,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
         let scope = match &call.body.scope {
             ChannelScope::User => {
                 let login = caller.user().filter(|user| user.holder.is_login);
-                let user = login.and_then(|user| user.holder.person.clone());
+                let user = login.and_then(|user| user.holder.user.clone());
                 subscription.user = Some(user.ok_or_else(|| {
                     invalid(
                         "A token is not a user: choose an application, a workspace or the cluster.",
@@ -85,7 +85,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
                 Some(Scope::Cluster)
             }
             ChannelScope::Cluster => Some(Scope::Cluster),
-            ChannelScope::Workspace(stub) => state.place_of_workspace(stub),
+            ChannelScope::Workspace(stub) => state.workspace_scope(stub),
             ChannelScope::Application(id) => {
                 state.application_name(*id).map(|_| Scope::Application(*id))
             }
@@ -98,17 +98,17 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
         };
         subscription.scope = scope.ok_or_else(unknown)?;
         if subscription.scope != Scope::Cluster
-            && !may(state, caller, UserRole::Viewer, &subscription)
+            && !has_role(state, caller, UserRole::Viewer, &subscription)
         {
             return Err(unknown());
         }
-        if !may(state, caller, UserRole::Developer, &subscription) {
+        if !has_role(state, caller, UserRole::Developer, &subscription) {
             return Err(Failure::forbidden());
         }
         // A verified certificate keeps the pacemakers from being used to reach internal services.
         let is_verified =
             kind == ChannelKind::Email || address.to_ascii_lowercase().starts_with("https://");
-        if !is_verified && !caller.may(state, UserRole::Operator, Scope::Cluster) {
+        if !is_verified && !caller.has_role(state, UserRole::Operator, Scope::Cluster) {
             return Err(invalid(
                 "Only an operator of the whole cluster may add a URL without https.",
             ));
@@ -134,7 +134,8 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
 /// A channel that the caller may change.
 fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
     api.replica.read(|state| {
-        let has = |role, channel: &Channel| may(state, &call.caller, role, &channel.subscription);
+        let has =
+            |role, channel: &Channel| has_role(state, &call.caller, role, &channel.subscription);
         match state
             .channel(call.path)
             .filter(|channel| has(UserRole::Viewer, channel))
@@ -178,16 +179,16 @@ async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
         },
     };
     api.sender()
-        .send(&channel.subscription, &delivery, TEST_PATIENCE)
+        .send(&channel.subscription, &delivery, TEST_TIMEOUT)
         .await
         .map_err(|reason| undelivered(&channel.subscription.receiver, &reason))?;
     if channel.failure.is_some() {
-        let note = NoteDelivery {
+        let record = RecordDelivery {
             channel: call.path,
             done: None,
             failure: None,
         };
-        api.propose(Command::NoteDelivery(note)).await?;
+        api.propose(Command::RecordDelivery(record)).await?;
     }
     Ok(())
 }
@@ -196,10 +197,10 @@ async fn set_mail_server(
     api: Arc<Api>,
     call: Call<(), NoQuery, MailServerRequest>,
 ) -> ApiResult<()> {
-    let invalid = |why: &str| {
+    let invalid = |reason: &str| {
         Failure::bad_request(
             "mail_server_invalid",
-            format!("The mail server cannot be used: {why}."),
+            format!("The mail server cannot be used: {reason}."),
         )
     };
     let MailServerRequest {
@@ -218,7 +219,7 @@ async fn set_mail_server(
         from,
         login: user.zip(password),
     };
-    check_mail_server(&server).map_err(|why| invalid(&why))?;
+    check_mail_server(&server).map_err(|reason| invalid(&reason))?;
     api.propose(call.key.once(Command::SetMailServer(SetMailServer(server))))
         .await
         .map(drop)
@@ -243,7 +244,7 @@ async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>)
             receiver,
         });
         api.sender()
-            .beat(new)
+            .send_heartbeat(new)
             .await
             .map_err(|reason| undelivered(&new.receiver, &reason))?;
     }

@@ -28,17 +28,20 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
-    let (mut offers, seen) = api
-        .replica
-        .read(|state| (state.offer_views(), workspaces::seen(state, &call.caller)));
+    let (mut offers, visible) = api.replica.read(|state| {
+        (
+            state.offer_views(),
+            workspaces::visible(state, &call.caller),
+        )
+    });
     // An offer without workspaces is for all of them. An offer that is only for workspaces that the caller cannot see
     // is left out.
     offers.retain_mut(|offer| {
-        let is_for_all = offer.workspaces.is_empty();
+        let is_global = offer.workspaces.is_empty();
         offer
             .workspaces
-            .retain(|stub| seen.iter().any(|one| one.stub == *stub));
-        is_for_all || !offer.workspaces.is_empty()
+            .retain(|stub| visible.iter().any(|one| one.stub == *stub));
+        is_global || !offer.workspaces.is_empty()
     });
     Ok(offers)
 }
@@ -68,11 +71,11 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         mount_point,
         cluster,
     });
-    let usual = service::kind(plugin.as_str()).map_or(0, |kind| kind.port);
+    let default_port = service::kind(plugin.as_str()).map_or(0, |kind| kind.port);
     let (hostname, port) = match (port, with_port(&hostname)) {
         (Some(port), _) => (hostname, port),
         (None, Some((host, port))) => (host.to_owned(), port),
-        (None, None) => (hostname, usual),
+        (None, None) => (hostname, default_port),
     };
     let offer = Offer {
         plugin,
@@ -134,7 +137,8 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
 fn find(api: &Api, name: &PluginName) -> ApiResult<Offer> {
     let offer = api.replica.read(|state| state.offers().get(name).cloned());
     offer.ok_or_else(|| {
-        let why = format!("There is no offer `{name}`; `pm service offer list` lists all offers.");
-        Failure::not_found("offer_not_found", why)
+        let reason =
+            format!("There is no offer `{name}`; `pm service offer list` lists all offers.");
+        Failure::not_found("offer_not_found", reason)
     })
 }

@@ -15,8 +15,8 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use serde_json::{Map, Value, json};
 
-use crate::http::endpoint::{EndpointDeclaration, Reply, Route, Shape};
-use crate::http::openapi::parameters::{parameters, spelled, told};
+use crate::http::endpoint::{BodyShape, EndpointDeclaration, ResponseSpec, Route};
+use crate::http::openapi::parameters::{canonical_name, describe_header, parameters};
 use crate::http::table::endpoints;
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(build);
@@ -32,7 +32,7 @@ pub(crate) async fn document() -> Json<&'static Value> {
 fn build() -> Value {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into())
-        .with_transform(RecursiveTransform(schemas::tidy));
+        .with_transform(RecursiveTransform(schemas::simplify));
     let mut generator = settings.into_generator();
     let problem = generator.subschema_for::<Problem>();
     let mut paths = Map::new();
@@ -61,7 +61,7 @@ fn build() -> Value {
             "responses": {
                 "Problem": {
                     "description": "An error, RFC 9457.",
-                    "headers": { "Retry-After": told("retry-after") },
+                    "headers": { "Retry-After": describe_header("retry-after") },
                     "content": { PROBLEM_CONTENT_TYPE: { "schema": problem } },
                 },
                 "Refusal": { "description": "An error. Only the status says which one: an answer to HEAD has no body." },
@@ -76,7 +76,7 @@ fn build() -> Value {
 
 fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Value {
     let mut responses = Map::new();
-    for reply in &endpoint.replies {
+    for reply in &endpoint.responses {
         responses.insert(
             reply.status.to_string(),
             response(endpoint, reply, generator),
@@ -140,7 +140,7 @@ fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) ->
 
 fn response(
     endpoint: &EndpointDeclaration,
-    reply: &Reply,
+    reply: &ResponseSpec,
     generator: &mut SchemaGenerator,
 ) -> Value {
     let mut headers = reply.headers.to_vec();
@@ -148,9 +148,11 @@ fn response(
         headers.push(STALE);
     }
     let mut response =
-        json!({ "description": reply.meaning.unwrap_or_else(|| describe(reply.status)) });
+        json!({ "description": reply.description.unwrap_or_else(|| describe(reply.status)) });
     if !headers.is_empty() {
-        let headers = headers.iter().map(|name| (spelled(name), told(name)));
+        let headers = headers
+            .iter()
+            .map(|name| (canonical_name(name), describe_header(name)));
         response["headers"] = headers.collect();
     }
     if let Some(content) = content(reply.body, generator) {
@@ -159,18 +161,18 @@ fn response(
     response
 }
 
-fn content(shape: Shape, generator: &mut SchemaGenerator) -> Option<Value> {
+fn content(shape: BodyShape, generator: &mut SchemaGenerator) -> Option<Value> {
     let (kind, schema) = match shape {
-        Shape::Nothing => return None,
-        Shape::Json(schema) => ("application/json", json!(schema(generator))),
-        Shape::AnyJson => ("application/json", json!({ "type": "object" })),
+        BodyShape::Nothing => return None,
+        BodyShape::Json(schema) => ("application/json", json!(schema(generator))),
+        BodyShape::AnyJson => ("application/json", json!({ "type": "object" })),
         // Generators of clients recognize bytes only by this format.
-        Shape::Octets => (
+        BodyShape::Octets => (
             "application/octet-stream",
             json!({ "type": "string", "format": "binary" }),
         ),
-        Shape::Text => ("text/plain", json!({ "type": "string" })),
-        Shape::Problem => (
+        BodyShape::Text => ("text/plain", json!({ "type": "string" })),
+        BodyShape::Problem => (
             PROBLEM_CONTENT_TYPE,
             json!(generator.subschema_for::<Problem>()),
         ),
@@ -196,10 +198,10 @@ fn id(endpoint: &EndpointDeclaration) -> String {
     for part in endpoint.path.trim_start_matches("/v1/").split('/') {
         if !part.starts_with('{') {
             words.push(part.replace(['-', '.'], "_"));
-        } else if let Some(many) = words.last_mut()
-            && many.ends_with('s')
+        } else if let Some(plural) = words.last_mut()
+            && plural.ends_with('s')
         {
-            many.pop();
+            plural.pop();
         } else {
             words.push(part.trim_matches(['{', '}']).to_owned());
         }

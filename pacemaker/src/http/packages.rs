@@ -33,20 +33,20 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::{Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
-use crate::http::packages::failures::{absent, not_fetched, not_pushed, refusal};
+use crate::http::packages::failures::{fetch_failed, not_found, push_failed, refusal};
 use crate::raft::ProposeError;
 use crate::storage::blobs::{Incoming, UploadProgress};
 
 /// How long the rest of an unwanted body is read, so that its sender gets the answer.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a package is reported to the cluster: the leader does not change more often in a row.
-const TELLINGS_MAX: u32 = 5;
+const ATTEMPTS_MAX: u32 = 5;
 /// The most packages in one answer to a peer that asks what is missing. It asks again.
-const LACKING_MAX: usize = 1_000;
+const MISSING_MAX: usize = 1_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        raw(&LOOK_UP, head(look_up)),
+        raw(&LOOK_UP, head(lookup)),
         raw(&DOWNLOAD, get(download)),
         raw(&UPLOAD, put(upload)),
         typed(&SOURCE, assembly::source),
@@ -54,28 +54,28 @@ pub(crate) fn endpoints() -> Vec<Route> {
     ]
 }
 
-async fn look_up(
+async fn lookup(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Path(digest): Path<Digest>,
 ) -> ApiResult<Response> {
     let file = incoming(&api, &caller, &digest).await;
     if !file.is_shared() {
-        return Err(absent(&digest, arrived(&api, file).await?));
+        return Err(not_found(&digest, received_bytes(&api, file).await?));
     }
     let stored = stored(&api, &digest).await?;
-    match (stored, committed(&api, &digest)) {
-        (None, Some(size)) if api.packages.fetches.is_elsewhere(&digest).await => {
+    match (stored, committed_size(&api, &digest)) {
+        (None, Some(size)) if api.packages.fetches.is_on_peer(&digest).await => {
             renew(&api, &digest, size).await?;
-            Ok(present(size))
+            Ok(size_response(size))
         }
         (Some(size), Some(_)) => {
             renew(&api, &digest, size).await?;
-            Ok(present(size))
+            Ok(size_response(size))
         }
         // The package is complete on this disk, but the log does not say so: an upload of no bytes completes it.
-        (Some(size), None) => Err(absent(&digest, size)),
-        (None, _) => Err(absent(&digest, arrived(&api, &digest).await?)),
+        (Some(size), None) => Err(not_found(&digest, size)),
+        (None, _) => Err(not_found(&digest, received_bytes(&api, &digest).await?)),
     }
 }
 
@@ -85,12 +85,12 @@ pub(crate) async fn check_usable(api: &Api, caller: &Caller, digest: &Digest) ->
     if !may_use(api, caller, digest).await {
         return Err(no_package(digest).into());
     }
-    let is_known = committed(api, digest).is_some();
+    let is_known = committed_size(api, digest).is_some();
     if is_known
         && stored(api, digest).await?.is_none()
-        && !api.packages.fetches.is_elsewhere(digest).await
+        && !api.packages.fetches.is_on_peer(digest).await
     {
-        return Err(absent(digest, arrived(api, digest).await?));
+        return Err(not_found(digest, received_bytes(api, digest).await?));
     }
     Ok(())
 }
@@ -100,27 +100,27 @@ async fn download(
     Path(digest): Path<Digest>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let here = stored(&api, &digest).await?;
-    if here.is_none() && committed(&api, &digest).is_none() {
+    let local_size = stored(&api, &digest).await?;
+    if local_size.is_none() && committed_size(&api, &digest).is_none() {
         // It may have been committed a moment ago, through another pacemaker.
         api.proposer.barrier().await?;
     }
-    let Some(size) = committed(&api, &digest).or(here) else {
-        return Err(absent(&digest, 0));
+    let Some(size) = committed_size(&api, &digest).or(local_size) else {
+        return Err(not_found(&digest, 0));
     };
     let offset = offset_of(&headers, size)?;
-    let kept = read(&api, &digest, size, offset).await?;
+    let content = read(&api, &digest, size, offset).await?;
     let package = PackageReference { digest, size };
-    match kept {
-        Some(bytes) => Ok(answer(&api, bytes, size, offset)),
+    match content {
+        Some(bytes) => Ok(respond(&api, bytes, size, offset)),
         None => {
             let mut bytes = api.packages.fetches.stream(&package, offset);
             let first = match bytes.next().await {
-                Some(Err(error)) => return Err(not_fetched(&error, &package)),
+                Some(Err(error)) => return Err(fetch_failed(&error, &package)),
                 first => first,
             };
             let bytes = stream::iter(first).chain(bytes);
-            Ok(answer(&api, bytes, size, offset))
+            Ok(respond(&api, bytes, size, offset))
         }
     }
 }
@@ -132,15 +132,15 @@ async fn upload(
     request: Request,
 ) -> ApiResult<Response> {
     // The garbage collector must not delete the package between its last byte and the log entry.
-    let kept = api.packages.store.keep(&digest);
+    let gc_guard = api.packages.store.pin(&digest);
     let file = incoming(&api, &caller, &digest).await;
     let uploader = caller.author().filter(|_| !file.is_shared());
-    let received = take(&api, file, request).await?;
+    let received = receive_body(&api, file, request).await?;
     if let UploadProgress::Part(length) = received {
         return Ok(partial(length));
     }
     let was_committed = commit(&api, digest, received, uploader).await?;
-    drop(kept);
+    drop(gc_guard);
     let status = if was_committed {
         StatusCode::OK
     } else {
@@ -150,19 +150,19 @@ async fn upload(
 }
 
 /// HEAD [`REPLICA_PACKAGE`](crate::consensus::peer_requests::REPLICA_PACKAGE).
-pub(crate) async fn replica_look_up(
+pub(crate) async fn replica_lookup(
     State(api): State<Arc<Api>>,
     Path(digest): Path<Digest>,
 ) -> ApiResult<Response> {
-    let kept = api.packages.store.keep(&digest);
+    let gc_guard = api.packages.store.pin(&digest);
     let Some(size) = stored(&api, &digest).await? else {
-        return Err(absent(&digest, arrived(&api, &digest).await?));
+        return Err(not_found(&digest, received_bytes(&api, &digest).await?));
     };
-    if committed(&api, &digest).is_none() {
+    if committed_size(&api, &digest).is_none() {
         make_durable(&api, &digest).await?;
     }
-    drop(kept);
-    Ok(present(size))
+    drop(gc_guard);
+    Ok(size_response(size))
 }
 
 /// GET [`REPLICA_PACKAGE`](crate::consensus::peer_requests::REPLICA_PACKAGE).
@@ -171,14 +171,14 @@ pub(crate) async fn replica_download(
     Path(digest): Path<Digest>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let Some(here) = stored(&api, &digest).await? else {
-        return Err(absent(&digest, 0));
+    let Some(local_size) = stored(&api, &digest).await? else {
+        return Err(not_found(&digest, 0));
     };
-    let size = committed(&api, &digest).unwrap_or(here);
+    let size = committed_size(&api, &digest).unwrap_or(local_size);
     let offset = offset_of(&headers, size)?;
     match read(&api, &digest, size, offset).await? {
-        Some(bytes) => Ok(answer(&api, bytes, size, offset)),
-        None => Err(absent(&digest, 0)),
+        Some(bytes) => Ok(respond(&api, bytes, size, offset)),
+        None => Err(not_found(&digest, 0)),
     }
 }
 
@@ -188,12 +188,12 @@ pub(crate) async fn replica_upload(
     Path(digest): Path<Digest>,
     request: Request,
 ) -> ApiResult<Response> {
-    let kept = api.packages.store.keep(&digest);
-    let received = take(&api, Incoming::from(&digest), request).await?;
+    let gc_guard = api.packages.store.pin(&digest);
+    let received = receive_body(&api, Incoming::from(&digest), request).await?;
     if received == UploadProgress::Already {
         make_durable(&api, &digest).await?;
     }
-    drop(kept);
+    drop(gc_guard);
     Ok(match received {
         UploadProgress::Part(length) => partial(length),
         UploadProgress::Whole => StatusCode::CREATED.into_response(),
@@ -203,14 +203,14 @@ pub(crate) async fn replica_upload(
 
 /// GET [`REPLICA_PACKAGES`](crate::consensus::peer_requests::REPLICA_PACKAGES): the packages that this pacemaker lacks, or some of them
 /// if there are many.
-pub(crate) async fn replica_lacking(State(api): State<Arc<Api>>) -> axum::Json<Vec<Digest>> {
-    let lacking = api.packages.fetches.lacking(&api.replica);
-    let some = lacking.into_iter().take(LACKING_MAX);
-    axum::Json(some.map(|package| package.digest).collect())
+pub(crate) async fn replica_missing(State(api): State<Arc<Api>>) -> axum::Json<Vec<Digest>> {
+    let missing = api.packages.fetches.missing(&api.replica);
+    let batch = missing.into_iter().take(MISSING_MAX);
+    axum::Json(batch.map(|package| package.digest).collect())
 }
 
 /// Receives the body. If it is refused, the rest is read and dropped.
-async fn take(api: &Api, file: Incoming, request: Request) -> ApiResult<UploadProgress> {
+async fn receive_body(api: &Api, file: Incoming, request: Request) -> ApiResult<UploadProgress> {
     let (parts, body) = request.into_parts();
     let mut body = body.into_data_stream();
     let answer = receive(api, file, &parts.headers, &mut body).await;
@@ -240,9 +240,9 @@ async fn receive<E>(
         ));
     }
     let counter = api.metrics.package_bytes_received.clone();
-    let counted = body.inspect(move |piece| {
-        if let Ok(piece) = piece {
-            counter.inc_by(piece.len() as u64);
+    let counted = body.inspect(move |chunk| {
+        if let Ok(chunk) = chunk {
+            counter.inc_by(chunk.len() as u64);
         }
     });
     api.packages
@@ -263,9 +263,9 @@ async fn commit(
     uploader: Option<Author>,
 ) -> ApiResult<bool> {
     let Some(size) = stored(api, &digest).await? else {
-        return Err(absent(&digest, 0));
+        return Err(not_found(&digest, 0));
     };
-    let is_committed = committed(api, &digest) == Some(size);
+    let is_committed = committed_size(api, &digest) == Some(size);
     if is_committed && uploader.is_none() {
         renew(api, &digest, size).await?;
         return Ok(true);
@@ -276,13 +276,13 @@ async fn commit(
     let package = PackageReference { digest, size };
     if !is_committed {
         let pushed = api.packages.pushes.to_majority(&package).await;
-        pushed.map_err(|error| not_pushed(&error, &package))?;
+        pushed.map_err(|error| push_failed(&error, &package))?;
     }
     let mut command = Command::CommitPackage(CommitPackage { package });
     if uploader.is_some() {
         let key = random_key().ok_or_else(|| {
-            let why = io::Error::other("could not generate random bytes");
-            Failure::internal("recording who uploaded a package", &why)
+            let reason = io::Error::other("could not generate random bytes");
+            Failure::internal("recording who uploaded a package", &reason)
         })?;
         command = command.with_key(key).with_author(uploader);
     }
@@ -305,16 +305,16 @@ async fn may_use(api: &Api, caller: &Caller, digest: &Digest) -> bool {
     let Some(user) = caller.user() else {
         return true;
     };
-    let look = || {
+    let check = || {
         api.replica
             .read(|state| state.may_use_package(&user.holder, digest))
     };
-    if look() {
+    if check() {
         return true;
     }
     // It may have been uploaded a moment ago, through another pacemaker.
     api.catch_up().await;
-    look()
+    check()
 }
 
 /// A package that was looked up may be deployed next, so its grace period starts again before it ends.
@@ -340,11 +340,11 @@ async fn renew(api: &Api, digest: &Digest, size: u64) -> ApiResult<()> {
 /// Reports to the cluster that a package is stored. This can be repeated safely, so it is repeated if the answer was
 /// lost.
 async fn propose(api: &Api, command: Command) -> ApiResult<()> {
-    for _ in 0..TELLINGS_MAX {
+    for _ in 0..ATTEMPTS_MAX {
         match api.proposer.propose(command.clone()).await {
             Err(ProposeError::OutcomeUnknown) => {}
-            told => {
-                told??;
+            reported => {
+                reported??;
                 return Ok(());
             }
         }
@@ -353,7 +353,7 @@ async fn propose(api: &Api, command: Command) -> ApiResult<()> {
 }
 
 /// The size of a package, if the cluster knows it.
-fn committed(api: &Api, digest: &Digest) -> Option<u64> {
+fn committed_size(api: &Api, digest: &Digest) -> Option<u64> {
     api.replica
         .read(|state| Some(state.packages().get(digest)?.size))
 }
@@ -366,7 +366,7 @@ async fn stored(api: &Api, digest: &Digest) -> ApiResult<Option<u64>> {
         .map_err(|error| Failure::internal("looking up a package", &error))
 }
 
-async fn arrived(api: &Api, file: impl Into<Incoming>) -> ApiResult<u64> {
+async fn received_bytes(api: &Api, file: impl Into<Incoming>) -> ApiResult<u64> {
     api.packages
         .store
         .partial_size(file)
@@ -395,7 +395,7 @@ async fn read(
         .map_err(|error| Failure::internal("reading a package", &error))
 }
 
-fn present(size: u64) -> Response {
+fn size_response(size: u64) -> Response {
     let mut response = StatusCode::OK.into_response();
     response
         .headers_mut()
@@ -408,16 +408,16 @@ fn partial(length: u64) -> Response {
     (StatusCode::ACCEPTED, header).into_response()
 }
 
-fn answer(
+fn respond(
     api: &Api,
     bytes: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     size: u64,
     offset: u64,
 ) -> Response {
     let sent = api.metrics.package_bytes_sent.clone();
-    let bytes = bytes.inspect(move |piece| {
-        if let Ok(piece) = piece {
-            sent.inc_by(piece.len() as u64);
+    let bytes = bytes.inspect(move |chunk| {
+        if let Ok(chunk) = chunk {
+            sent.inc_by(chunk.len() as u64);
         }
     });
     let mut response = Body::from_stream(bytes).into_response();
@@ -455,7 +455,7 @@ fn offset_of(headers: &HeaderMap, size: u64) -> ApiResult<u64> {
     let Some(range) = headers.get(RANGE) else {
         return Ok(0);
     };
-    beginning(range)
+    range_start(range)
         .filter(|offset| *offset <= size)
         .ok_or_else(|| {
             Failure::new(
@@ -467,7 +467,7 @@ fn offset_of(headers: &HeaderMap, size: u64) -> ApiResult<u64> {
         })
 }
 
-fn beginning(range: &HeaderValue) -> Option<u64> {
+fn range_start(range: &HeaderValue) -> Option<u64> {
     let number = range
         .to_str()
         .ok()?
@@ -480,15 +480,15 @@ fn beginning(range: &HeaderValue) -> Option<u64> {
 /// answer.
 async fn drain<E>(mut body: impl Stream<Item = Result<Bytes, E>> + Unpin) {
     let rest = async {
-        let mut left = PACKAGE_MAX_BYTES;
-        while let Some(Ok(piece)) = body.next().await {
-            left = left.saturating_sub(piece.len() as u64);
-            if left == 0 {
+        let mut remaining = PACKAGE_MAX_BYTES;
+        while let Some(Ok(chunk)) = body.next().await {
+            remaining = remaining.saturating_sub(chunk.len() as u64);
+            if remaining == 0 {
                 return;
             }
         }
     };
-    if tokio::time::timeout(DRAIN_PATIENCE, rest).await.is_err() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, rest).await.is_err() {
         tracing::debug!("the rest of an unwanted body did not arrive in time");
     }
 }

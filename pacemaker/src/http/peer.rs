@@ -31,10 +31,10 @@ pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -
         leader: api.leader.clone(),
         members: api.members.clone(),
     };
-    let mut former = api.proposer.former();
+    let mut removed = api.proposer.removed();
     let (proposer, replica) = (api.proposer.clone(), Arc::clone(&api.replica));
-    let stop = api.parting.clone();
-    let speaking = async move {
+    let stop = api.peer_shutdown.clone();
+    let session = async move {
         let upgraded = stop.run_until_cancelled(upgrading).await;
         let adopted = upgraded.map(|stream| peer::adopt(stream.map_err(io::Error::other)?));
         match adopted {
@@ -42,10 +42,10 @@ pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -
             Some(Ok(stream)) => {
                 let serving = peer_server::serve(stream, service, stop);
                 // The peer is told the reason when it connects again.
-                let expelled = former.wait_for(|former| former.contains(&hello.member));
+                let removal = removed.wait_for(|removed| removed.contains(&hello.member));
                 tokio::select! {
                     () = serving => {}
-                    _ = expelled => {}
+                    _ = removal => {}
                     () = replica.protocol_after(hello.protocol) => {}
                     () = proposer.until_removed() => {}
                 }
@@ -55,12 +55,12 @@ pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -
             }
         }
     };
-    api.connections.spawn_on(speaking, &api.raft_thread);
+    api.connections.spawn_on(session, &api.raft_thread);
     let mut response = StatusCode::SWITCHING_PROTOCOLS.into_response();
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, HeaderValue::from_static(PROTOCOL));
-    api.peers.credentials().introduce(headers);
+    api.peers.credentials().add_headers(headers);
     response
 }
 
@@ -70,12 +70,12 @@ fn admit(
     request: &HeaderMap,
     identity: Option<&PeerIdentity>,
 ) -> Result<Hello, Refusal> {
-    let hello = greet(api, request, identity)?;
+    let hello = handshake(api, request, identity)?;
     let refuse = |code, detail: String| {
         if api
             .peers
             .refusals()
-            .is_news(hello.member, code, Instant::now())
+            .should_log(hello.member, code, Instant::now())
         {
             tracing::warn!(member = hello.member, code, detail, "refused a pacemaker");
         }
@@ -103,20 +103,22 @@ fn admit(
         let detail = "This pacemaker was itself removed from the cluster.".to_owned();
         return refuse("taken_out", detail);
     }
-    if api.proposer.former().borrow().contains(&hello.member) {
+    if api.proposer.removed().borrow().contains(&hello.member) {
         let detail = format!("Member {} was removed from the cluster.", hello.member);
         return refuse(MEMBER_REMOVED, detail);
     }
-    let in_force = api.replica.read(pacemaker_core::State::protocol);
-    if hello.protocol < in_force {
+    let active = api.replica.read(pacemaker_core::State::protocol);
+    if hello.protocol < active {
         let detail = format!(
-            "The pm of member {} supports protocol version {}, but the cluster uses version {in_force}: install the new pm there, and restart its agent.",
+            "The pm of member {} supports protocol version {}, but the cluster uses version {active}: install the new pm there, and restart its agent.",
             hello.member, hello.protocol
         );
         return refuse(RELEASE_TOO_OLD, detail);
     }
-    match api.proposer.place_of(hello.member) {
-        Some(place) if !place.incarnation.is_empty() && place.incarnation != hello.incarnation => {
+    match api.proposer.address_of(hello.member) {
+        Some(location)
+            if !location.incarnation.is_empty() && location.incarnation != hello.incarnation =>
+        {
             let detail = format!(
                 "Member {} has lost its log; it must join again as a new node.",
                 hello.member
@@ -133,7 +135,7 @@ fn admit(
 }
 
 /// Reads how a pacemaker of this cluster introduces itself.
-fn greet(
+fn handshake(
     api: &Api,
     request: &HeaderMap,
     identity: Option<&PeerIdentity>,

@@ -6,7 +6,7 @@ use common::node::{NodeDescription, Role};
 use common::protocol::ProtocolVersion;
 use http::{HeaderMap, StatusCode};
 use pacemaker_core::State;
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 
 use crate::consensus::peer::RELEASE_TOO_OLD;
 use crate::http::Api;
@@ -19,12 +19,12 @@ pub(crate) fn check_pacemaker(
     request: &HeaderMap,
     description: &NodeDescription,
 ) -> ApiResult<()> {
-    let said = request.get(RELEASE).and_then(|value| value.to_str().ok());
-    let (found, in_force) = (
-        ProtocolVersion::of_header(said),
+    let header = request.get(RELEASE).and_then(|value| value.to_str().ok());
+    let (found, active) = (
+        ProtocolVersion::from_header(header),
         api.replica.read(State::protocol),
     );
-    if found >= in_force || !description.roles.contains(&Role::Pacemaker) {
+    if found >= active || !description.roles.contains(&Role::Pacemaker) {
         return Ok(());
     }
     Err(Failure::new(
@@ -32,7 +32,7 @@ pub(crate) fn check_pacemaker(
         RELEASE_TOO_OLD,
         "This machine's pm is too old for a pacemaker.",
         format!(
-            "The cluster uses protocol version {in_force}, but the pm of `{}` supports version {found}: install the new pm there, and start it again.",
+            "The cluster uses protocol version {active}, but the pm of `{}` supports version {found}: install the new pm there, and start it again.",
             description.name
         ),
     ))
@@ -41,18 +41,18 @@ pub(crate) fn check_pacemaker(
 /// The protocol version of a node, from its last report or from the connections between pacemakers.
 pub(crate) fn protocol_of(
     api: &Api,
-    sightings: Option<&Sightings>,
+    reports: Option<&NodeReports>,
     node: NodeId,
 ) -> Option<ProtocolVersion> {
-    let reported = sightings.and_then(|sightings| {
-        let heart = sightings.hearts.get(&node);
-        let router = sightings.routers.get(&node);
+    let reported = reports.and_then(|reports| {
+        let heart = reports.hearts.get(&node);
+        let router = reports.routers.get(&node);
         heart
-            .map(|sighting| sighting.report.protocol)
-            .or_else(|| router.map(|sighting| sighting.report.protocol))
+            .map(|report| report.report.protocol)
+            .or_else(|| router.map(|report| report.report.protocol))
     });
-    let is_own = node.0 == api.member;
+    let is_local = node.0 == api.member;
     reported
-        .or_else(|| is_own.then_some(ProtocolVersion::THIS))
-        .or_else(|| api.peers.quick(node.0)?.protocol())
+        .or_else(|| is_local.then_some(ProtocolVersion::CURRENT))
+        .or_else(|| api.peers.quick_link(node.0)?.protocol())
 }

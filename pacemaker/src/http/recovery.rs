@@ -8,7 +8,7 @@ use common::id::{ApplicationId, ServiceName};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, OrderRecovery};
 
-use super::backups::not_copied;
+use super::backups::copy_failed;
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::ApiResult;
@@ -57,5 +57,5 @@ pub(super) async fn complete_archive(
         .backups()
         .read_index(&(application, service.clone()))
         .await;
-    read.map_err(|error| not_copied(service, &error))
+    read.map_err(|error| copy_failed(service, &error))
 }

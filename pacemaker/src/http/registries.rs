@@ -26,7 +26,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&LIST, list),
         typed(&ADD, add),
         typed(&REMOVE, remove),
-        raw(&HOOK, axum::routing::post(hook)).takes_up_to(HOOK_MAX_BYTES),
+        raw(&HOOK, axum::routing::post(hook)).body_limit(HOOK_MAX_BYTES),
     ]
 }
 
@@ -53,10 +53,10 @@ async fn add(
             Some((name, password))
         }
         _ => {
-            let why = format!(
+            let reason = format!(
                 "A login needs a user name and a password, with at most {LOGIN_MAX_BYTES} bytes."
             );
-            return Err(Failure::bad_request("registry_invalid", why));
+            return Err(Failure::bad_request("registry_invalid", reason));
         }
     };
     let access = RegistryAccess {
@@ -101,11 +101,12 @@ async fn remove(api: Arc<Api>, call: Call<(WorkspaceStub, String)>) -> ApiResult
 
 /// The response is always the same, so it reveals nothing.
 async fn hook(State(api): State<Arc<Api>>, Raw(body): Raw) -> &'static str {
-    api.image_updates.take_hook(&String::from_utf8_lossy(&body));
+    api.image_updates
+        .handle_webhook(&String::from_utf8_lossy(&body));
     "Applications with `auto_update` will look for a newer image.\n"
 }
 
 fn host(text: &str) -> ApiResult<String> {
-    let why = "A registry is a hostname with an optional port, such as ghcr.io or registry.example.com:5000.";
-    registry_name(text).ok_or_else(|| Failure::bad_request("registry_invalid", why))
+    let reason = "A registry is a hostname with an optional port, such as ghcr.io or registry.example.com:5000.";
+    registry_name(text).ok_or_else(|| Failure::bad_request("registry_invalid", reason))
 }

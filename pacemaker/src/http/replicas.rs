@@ -20,14 +20,14 @@ use crate::http::{crons, jobs, log_search, packages};
 
 const PACEMAKERS: Access = Access::Roles(&[Role::Pacemaker]);
 
-const LACKING: Endpoint<(), NoQuery, (), Json<Vec<Digest>>> = Endpoint::get(
+const MISSING: Endpoint<(), NoQuery, (), Json<Vec<Digest>>> = Endpoint::get(
     REPLICA_PACKAGES,
     "ask for missing packages",
     "Between pacemakers: some of the packages that this pacemaker lacks",
 )
 .access(PACEMAKERS);
 
-const LOOK_UP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
+const LOOKUP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
     REPLICA_PACKAGE,
     "look up the package",
     "Between pacemakers: whether this pacemaker has the whole package on its disk",
@@ -107,8 +107,8 @@ pub(crate) struct PutQuery {
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        raw(&LACKING, get(packages::replica_lacking)),
-        raw(&LOOK_UP, head(packages::replica_look_up)),
+        raw(&MISSING, get(packages::replica_missing)),
+        raw(&LOOKUP, head(packages::replica_lookup)),
         raw(&DOWNLOAD, get(packages::replica_download)),
         raw(&UPLOAD, put(packages::replica_upload)),
         raw(&JOB_LOG, get(jobs::read_replica_log)),

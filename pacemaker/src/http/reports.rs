@@ -10,7 +10,7 @@ use common::api::nodes::REPORT;
 use common::assignment::Report;
 use common::id::is_other_cluster;
 use http::{HeaderValue, StatusCode};
-use pacemaker_core::command::{Command, NoteRouterPorts};
+use pacemaker_core::command::{Command, RecordRouterPorts};
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -20,23 +20,23 @@ use crate::http::extract::{Json, REPORT_MAX_BYTES};
 use crate::http::nodes::missing;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![raw(&REPORT, post(take)).takes_up_to(REPORT_MAX_BYTES)]
+    vec![raw(&REPORT, post(receive)).body_limit(REPORT_MAX_BYTES)]
 }
 
-async fn take(
+async fn receive(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Json(report): Json<Report>,
 ) -> ApiResult<Response> {
     let node = report.node;
-    caller.speaks_for(node)?;
+    caller.check_acts_for(node)?;
     let (is_known, is_draining, other_cluster) = api.replica.read(|state| {
-        let own = state.cluster().map_or("", |(id, _)| id);
-        let other = is_other_cluster(own, &report.cluster).then(|| own.to_owned());
+        let cluster_id = state.cluster().map_or("", |(id, _)| id);
+        let other = is_other_cluster(cluster_id, &report.cluster).then(|| cluster_id.to_owned());
         (state.is_node(node), state.is_draining(node), other)
     });
-    if let Some(own) = other_cluster {
-        return Err(wrong_cluster(&own, &report.cluster));
+    if let Some(cluster_id) = other_cluster {
+        return Err(wrong_cluster(&cluster_id, &report.cluster));
     }
     if !is_known {
         return Err(missing(node));
@@ -46,9 +46,9 @@ async fn take(
         .report(report)
         .await
         .map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
-    let note = ports.map(|ports| NoteRouterPorts { node, ports });
-    if let Some(note) = note.filter(|note| api.replica.read(|state| note.is_news(state)))
-        && let Err(failure) = api.propose(Command::NoteRouterPorts(note)).await
+    let record = ports.map(|ports| RecordRouterPorts { node, ports });
+    if let Some(record) = record.filter(|record| api.replica.read(|state| record.is_news(state)))
+        && let Err(failure) = api.propose(Command::RecordRouterPorts(record)).await
     {
         tracing::debug!(%node, ?failure, "could not record a router's ports: its next report tries again");
     }
@@ -62,13 +62,13 @@ async fn take(
 }
 
 /// The node joined another cluster, or this one was created again. Either way, its number means a different node here.
-fn wrong_cluster(own: &str, found: &str) -> Failure {
+fn wrong_cluster(cluster_id: &str, found: &str) -> Failure {
     Failure::new(
         StatusCode::CONFLICT,
         "wrong_cluster",
         "The node belongs to another cluster.",
         format!(
-            "This is cluster {own}, but the report is from a node of cluster {found}. Point that node at its own pacemakers, or let it join this cluster with a new data directory."
+            "This is cluster {cluster_id}, but the report is from a node of cluster {found}. Point that node at its own pacemakers, or let it join this cluster with a new data directory."
         ),
     )
 }

@@ -28,7 +28,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&VIEW, view),
         typed(&FETCH, fetch),
         typed(&DISCONNECT, disconnect),
-        raw(&HOOK, axum::routing::post(hooks::take)).takes_up_to(HOOK_MAX_BYTES),
+        raw(&HOOK, axum::routing::post(hooks::receive)).body_limit(HOOK_MAX_BYTES),
     ]
 }
 
@@ -86,7 +86,7 @@ async fn connect(
 
 /// Previews are private, unless the request says otherwise or this repository already has public ones.
 fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
-    let known = match state.place_of_deployment(&wanted.workspace, &wanted.application) {
+    let known = match state.deployment_scope(&wanted.workspace, &wanted.application) {
         Some(Scope::Application(application)) => state.repository(application).ok(),
         _ => None,
     };
@@ -100,8 +100,8 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
 /// The secrets that the cluster already has for the same address; another host must not get them.
 fn known_secrets(api: &Api, wanted: &ConnectRepository) -> Option<Secrets> {
     let sealed = api.replica.read(|state| {
-        let place = state.place_of_deployment(&wanted.workspace, &wanted.application);
-        let Some(Scope::Application(application)) = place else {
+        let scope = state.deployment_scope(&wanted.workspace, &wanted.application);
+        let Some(Scope::Application(application)) = scope else {
             return None;
         };
         let known = state.repository(application).ok()?;
@@ -115,7 +115,7 @@ fn check_url(url: &str) -> ApiResult<()> {
     let is_address = ["https://", "http://", "ssh://"]
         .iter()
         .any(|scheme| url.starts_with(scheme));
-    let is_short = url.split_once(':').is_some_and(|(host, path)| {
+    let is_scp_style = url.split_once(':').is_some_and(|(host, path)| {
         host.contains('@') && !host.starts_with('-') && !path.starts_with(':')
     });
     let login = url.split_once("://").and_then(|(scheme, rest)| {
@@ -129,7 +129,7 @@ fn check_url(url: &str) -> ApiResult<()> {
         ));
     }
     let is_plain = !url.contains(|one: char| one.is_whitespace() || one.is_control());
-    if (is_address || is_short) && is_plain && !forge::path_of(url).is_empty() {
+    if (is_address || is_scp_style) && is_plain && !forge::path_of(url).is_empty() {
         return Ok(());
     }
     Err(Failure::bad_request(
@@ -139,8 +139,8 @@ fn check_url(url: &str) -> ApiResult<()> {
 }
 
 fn find(api: &Api, workspace: &WorkspaceStub, name: &ApplicationName) -> ApiResult<ApplicationId> {
-    let place = |state: &State| state.place_of_deployment(workspace, name);
-    match api.replica.read(place) {
+    let scope = |state: &State| state.deployment_scope(workspace, name);
+    match api.replica.read(scope) {
         Some(Scope::Application(id)) => Ok(id),
         _ => Err(Failure::not_found(
             "application_not_found",
@@ -149,7 +149,7 @@ fn find(api: &Api, workspace: &WorkspaceStub, name: &ApplicationName) -> ApiResu
     }
 }
 
-fn want_branch(application: ApplicationId) -> Command {
+fn fetch_command(application: ApplicationId) -> Command {
     Command::WantFetch(WantFetch {
         application,
         pull_request: BRANCH,
@@ -175,14 +175,14 @@ fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
 }
 
 async fn fetch(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
-    api.propose(call.key.once(want_branch(call.path))).await?;
+    api.propose(call.key.once(fetch_command(call.path))).await?;
     Ok(())
 }
 
 async fn disconnect(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
     let (workspace, name) = api
         .replica
-        .read(|state| state.place_in_words(Scope::Application(call.path)));
+        .read(|state| state.scope_names(Scope::Application(call.path)));
     let (Some(workspace), Some(application)) = (workspace, name) else {
         return Ok(());
     };

@@ -32,13 +32,13 @@ async fn table(
     Query(query): Query<WatchQuery>,
 ) -> ApiResult<Response> {
     // A client that does not wait gets an empty table too: a new cluster has no hostnames yet.
-    let is_asked_once = query.wait == Some(false) && query.after == Generation(0);
+    let is_one_shot = query.wait == Some(false) && query.after == Generation(0);
     let protocol =
-        ProtocolVersion::of_header(headers.get(RELEASE).and_then(|value| value.to_str().ok()));
+        ProtocolVersion::from_header(headers.get(RELEASE).and_then(|value| value.to_str().ok()));
     watch(&api, &query, |api, after| {
         let mut table = api.replica.read(|state| {
             let is_news = state.routes_generation() > after;
-            (is_news || (is_asked_once && state.is_initialized())).then(|| state.routes())
+            (is_news || (is_one_shot && state.is_initialized())).then(|| state.routes())
         });
         match &mut table {
             Some(table) if caller.user().is_some() => hide_passwords(table),

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::rules::{
-    CHANGE, ENTER, EntryRequest, EntryTicket, RuleChange, RulesView, VIEW, WEIGH, Weight,
+    CHANGE, CREATE_TICKET, EntryRequest, EntryTicket, RuleChange, RulesView, SET_WEIGHT, VIEW,
+    Weight,
 };
 use common::api::{JobStarted, NoQuery};
 use common::id::ApplicationId;
@@ -25,11 +26,11 @@ use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
 /// The longest wait for routers to confirm a change. By then, a dead one no longer counts.
-const ROUTER_PATIENCE: Duration = Duration::from_secs(5);
-const ROUTER_LOOK_INTERVAL: Duration = Duration::from_millis(25);
+const ROUTER_TIMEOUT: Duration = Duration::from_secs(5);
+const ROUTER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Enough for one redirect, and for a router's clock that is ahead.
-const TICKET_AGE: Span = Span::seconds(120);
+const TICKET_TTL: Span = Span::seconds(120);
 /// The length of a user's session: a working day, so that it rarely expires while a form is open.
 const USER_SESSION: Span = Span::seconds(12 * 3600);
 /// Shorter, because revoking a token does not end it.
@@ -39,8 +40,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&VIEW, view),
         typed(&CHANGE, change),
-        typed(&WEIGH, weigh),
-        typed(&ENTER, enter),
+        typed(&SET_WEIGHT, set_weight),
+        typed(&CREATE_TICKET, issue_ticket),
     ]
 }
 
@@ -76,28 +77,31 @@ async fn change(
     })))
     .await?;
     // The caller may begin a migration next.
-    let is_pending = timeout(ROUTER_PATIENCE, routers_follow(&api, application))
+    let is_pending = timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application))
         .await
         .is_err();
     let view = api.replica.read(|state| state.rules_view(application))?;
     Ok(RulesView { is_pending, ..view })
 }
 
-async fn routers_follow(api: &Api, application: ApplicationId) {
-    let mut looks = interval(ROUTER_LOOK_INTERVAL);
+async fn wait_for_routers(api: &Api, application: ApplicationId) {
+    let mut ticker = interval(ROUTER_POLL_INTERVAL);
     loop {
-        looks.tick().await;
-        if let Ok(sightings) = api.leader.sightings().await
+        ticker.tick().await;
+        if let Ok(reports) = api.leader.node_reports().await
             && api
                 .replica
-                .read(|state| state.are_routes_applied(application, &sightings))
+                .read(|state| state.are_routes_applied(application, &reports))
         {
             return;
         }
     }
 }
 
-async fn weigh(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Weight>) -> ApiResult<JobStarted> {
+async fn set_weight(
+    api: Arc<Api>,
+    call: Call<ApplicationId, NoQuery, Weight>,
+) -> ApiResult<JobStarted> {
     let Weight { version, percent } = call.body;
     let target = VersionTarget {
         application: call.path,
@@ -107,7 +111,10 @@ async fn weigh(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Weight>) -> Api
     job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
-async fn enter(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> ApiResult<EntryTicket> {
+async fn issue_ticket(
+    api: Arc<Api>,
+    call: Call<(), NoQuery, EntryRequest>,
+) -> ApiResult<EntryTicket> {
     let holder = &call
         .caller
         .user()
@@ -141,16 +148,16 @@ async fn enter(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> ApiResul
     } else {
         (format!("token:{}", holder.name), TOKEN_SESSION)
     };
-    let latest = wall_clock().after(length);
+    let max_expiry = wall_clock().after(length);
     let session = VisitorSession {
         application: request.application,
         user,
         login,
-        expires: holder.expires.unwrap_or(latest).min(latest),
+        expires: holder.expires.unwrap_or(max_expiry).min(max_expiry),
     };
     let ticket = key(&api).sign(
         SignedFor::Ticket(&request.origin, &request.state),
-        &(session, request.next, wall_clock().after(TICKET_AGE)),
+        &(session, request.next, wall_clock().after(TICKET_TTL)),
     );
     url.set_query(Some(&ticket));
     Ok(EntryTicket { url: url.into() })

@@ -27,7 +27,7 @@ use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
-use crate::nodes::one_off::{NotRun, SEALED_COMMAND, beginning};
+use crate::nodes::one_off::{OneOffError, SEALED_COMMAND, start_frame};
 
 /// The most bytes in all arguments of a command; the kernel accepts more.
 const COMMAND_MAX_BYTES: usize = 512 * 1024;
@@ -42,30 +42,30 @@ async fn run(
     Path(application): Path<ApplicationId>,
     request: Request,
 ) -> ApiResult<Response> {
-    let mut pieces = request.into_body().into_data_stream();
-    let (wanted, rest) = first_frame(&mut pieces).await?;
+    let mut chunks = request.into_body().into_data_stream();
+    let (wanted, rest) = first_frame(&mut chunks).await?;
     let program = program_of(&wanted.command)?;
     let (node, mut assigned) = match wanted.instance {
-        Some(resident) => api.one_offs.beside(application, resident)?,
+        Some(resident) => api.one_offs.copy_instance(application, resident)?,
         None if is_client(&wanted.command, || has_images(&api, application)) => api
             .one_offs
-            .draw_client(application, ClientPurpose::User, &[])?,
+            .prepare_client(application, ClientPurpose::User, &[])?,
         None => {
             let instance_type = wanted.instance_type.as_ref();
-            api.one_offs.draw(application, instance_type, &[])?
+            api.one_offs.prepare(application, instance_type, &[])?
         }
     };
     if wanted.skips_startup {
         assigned.startup.clear();
     }
     // The audit log names the user before the command runs.
-    let command = Command::StartRun(told(node, &assigned, program, None));
+    let command = Command::StartRun(run_record(node, &assigned, program, None));
     let key = random_key().unwrap_or_else(|| format!("run {}", assigned.id));
     let outcome = api
         .propose(command.with_key(key).with_author(caller.author()))
         .await?;
     let job = job_started(&outcome, Vec::new())?.job;
-    let begin = HeartRun {
+    let heart_run = HeartRun {
         assigned,
         command: wanted.command,
         terminal: wanted.terminal,
@@ -74,10 +74,10 @@ async fn run(
         job: Some(job),
         is_delegated: false,
     };
-    let first = [beginning(&begin)?.into(), Bytes::from(rest)];
-    let input = stream::iter(first.map(Ok)).chain(pieces);
+    let first = [start_frame(&heart_run)?.into(), Bytes::from(rest)];
+    let input = stream::iter(first.map(Ok)).chain(chunks);
     let input = reqwest::Body::wrap_stream(input);
-    match api.one_offs.begin(node, input).await {
+    match api.one_offs.start(node, input).await {
         Ok(answer) => Ok(Body::from_stream(answer.bytes_stream()).into_response()),
         Err(error) => {
             // The command never started. If that cannot be recorded, its node reports it a little later.
@@ -97,16 +97,16 @@ async fn start(
     let wanted = call.body;
     let program = program_of(&wanted.command)?;
     let instance_type = wanted.instance_type.as_ref();
-    let (node, assigned) = api.one_offs.draw(call.path, instance_type, &[])?;
-    let words = serde_json::to_string(&wanted.command);
-    let words = words.map_err(|error| Failure::internal("serializing a command", &error))?;
-    let sealed = api.context.sealer.seal(SEALED_COMMAND, &words);
-    let command = Command::StartRun(told(node, &assigned, program, Some(sealed)));
+    let (node, assigned) = api.one_offs.prepare(call.path, instance_type, &[])?;
+    let json = serde_json::to_string(&wanted.command);
+    let json = json.map_err(|error| Failure::internal("serializing a command", &error))?;
+    let sealed = api.context.sealer.seal(SEALED_COMMAND, &json);
+    let command = Command::StartRun(run_record(node, &assigned, program, Some(sealed)));
     job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
 /// What is recorded of a command.
-fn told(
+fn run_record(
     node: NodeId,
     assigned: &AssignedInstance,
     program: String,
@@ -148,10 +148,9 @@ fn has_images(api: &Api, application: ApplicationId) -> bool {
 /// The program of a command, if the command can be run.
 fn program_of(command: &[String]) -> ApiResult<String> {
     let length = command.iter().map(String::len).sum::<usize>();
-    let is_possible =
-        length <= COMMAND_MAX_BYTES && !command.iter().any(|word| word.contains('\0'));
+    let is_valid = length <= COMMAND_MAX_BYTES && !command.iter().any(|word| word.contains('\0'));
     match command.first() {
-        Some(program) if !program.is_empty() && is_possible => Ok(program.clone()),
+        Some(program) if !program.is_empty() && is_valid => Ok(program.clone()),
         Some(_) | None => Err(Failure::bad_request(
             "run_invalid",
             format!(
@@ -162,7 +161,7 @@ fn program_of(command: &[String]) -> ApiResult<String> {
 }
 
 /// The command to run, and the bytes that arrived after it.
-async fn first_frame(pieces: &mut BodyDataStream) -> ApiResult<(RunRequest, Vec<u8>)> {
+async fn first_frame(chunks: &mut BodyDataStream) -> ApiResult<(RunRequest, Vec<u8>)> {
     let invalid = || {
         Failure::bad_request(
             "run_invalid",
@@ -176,7 +175,7 @@ async fn first_frame(pieces: &mut BodyDataStream) -> ApiResult<(RunRequest, Vec<
                 let request = serde_json::from_slice(&content).map_err(|_| invalid())?;
                 return Ok((request, frames.into_rest()));
             }
-            Ok(None) => match pieces.next().await {
+            Ok(None) => match chunks.next().await {
                 Some(Ok(piece)) => frames.push(&piece),
                 Some(Err(_)) | None => return Err(invalid()),
             },
@@ -185,16 +184,16 @@ async fn first_frame(pieces: &mut BodyDataStream) -> ApiResult<(RunRequest, Vec<
     }
 }
 
-impl From<NotRun> for Failure {
-    fn from(error: NotRun) -> Self {
+impl From<OneOffError> for Failure {
+    fn from(error: OneOffError) -> Self {
         match error {
-            NotRun::Refused(rejection) => rejection.into(),
-            NotRun::Node { .. } => {
+            OneOffError::Refused(rejection) => rejection.into(),
+            OneOffError::Node { .. } => {
                 let title = "The node did not run the command.";
                 let detail = format!("{error}.");
                 Self::new(StatusCode::BAD_GATEWAY, "node_unreachable", title, detail)
             }
-            NotRun::Sealed(_) | NotRun::Number(_) | NotRun::Unwritten(_) => {
+            OneOffError::Sealed(_) | OneOffError::Number(_) | OneOffError::Unwritten(_) => {
                 Self::internal("preparing an instance for a command", &error)
             }
         }

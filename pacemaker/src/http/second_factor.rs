@@ -8,7 +8,7 @@ use common::api::account::{
     SecondFactorRequest,
 };
 use common::secret::Secret;
-use common::user::PersonName;
+use common::user::UserName;
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, SetSecondFactor};
@@ -30,26 +30,26 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> ApiResult<()> {
-    let (person, session) = session_of(&call.caller)?;
+    let (user, session) = session_of(&call.caller)?;
     let request = &call.body;
-    let password = check_password(&api, person, &request.password, call.sender.0).await?;
+    let password = check_password(&api, user, &request.password, call.sender.0).await?;
     let password = password.ok_or_else(|| invalid(PASSWORD_REFUSED, "The password is wrong."))?;
     let factor = request.authenticator.as_ref();
     let command = Command::SetSecondFactor(SetSecondFactor {
-        person: person.clone(),
+        person: user.clone(),
         password,
         factor: factor.map(|one| confirm(&api, one)).transpose()?,
         session,
     });
     api.propose(call.key.once(command)).await?;
-    api.logins.guesses.forgive_codes(person);
+    api.logins.guesses.reset_codes(user);
     Ok(())
 }
 
 /// Seals a new key, if the code shows that the app has it.
 fn confirm(api: &Api, Authenticator { key, code }: &Authenticator) -> ApiResult<SecondFactor> {
-    let why = "The key must have 16 to 64 bytes, in upper-case Base32 without padding.";
-    let parsed = TotpKey::parse(key.reveal()).ok_or_else(|| invalid("invalid", why))?;
+    let reason = "The key must have 16 to 64 bytes, in upper-case Base32 without padding.";
+    let parsed = TotpKey::parse(key.reveal()).ok_or_else(|| invalid("invalid", reason))?;
     let step = parsed.step_of(code.reveal(), wall_clock());
     Ok(SecondFactor {
         step: step.ok_or_else(|| invalid(CODE_REFUSED, WRONG_CODE))?,
@@ -60,11 +60,11 @@ fn confirm(api: &Api, Authenticator { key, code }: &Authenticator) -> ApiResult<
 /// Checks the code of a user whose password was right. Returns none if the user has no second factor.
 pub(super) fn check_code(
     api: &Api,
-    person: &PersonName,
+    account: &UserName,
     code: Option<&Secret>,
 ) -> ApiResult<Option<SecondFactor>> {
     let factor = api.replica.read(|state| {
-        let known = state.people().persons.get(person)?;
+        let known = state.users().persons.get(account)?;
         known.second_factor.clone()
     });
     let Some(factor) = factor else {
@@ -76,12 +76,12 @@ pub(super) fn check_code(
             "This user has two-factor authentication, so a code is needed too. If `pm login` does not ask for it, upgrade `pm`.",
         )
     })?;
-    api.logins.guesses.take_code(person)?;
+    api.logins.guesses.take_code(account)?;
     let key = api.context.sealer.open(KEY, &factor.key.0);
     let key = key.map_err(|error| Failure::internal("decrypting a second factor", &error))?;
     match TotpKey::parse(&key).and_then(|key| key.step_of(code.reveal(), wall_clock())) {
         Some(step) if step > factor.step => {
-            api.logins.guesses.forgive_codes(person);
+            api.logins.guesses.reset_codes(account);
             Ok(Some(SecondFactor { step, ..factor }))
         }
         Some(_) => Err(refused(
@@ -89,19 +89,19 @@ pub(super) fn check_code(
             "This code was already used. Wait for the next one.",
         )),
         None => {
-            tracing::warn!(user = %person, "refused a login with the right password and a wrong code");
+            tracing::warn!(user = %account, "refused a login with the right password and a wrong code");
             Err(refused(CODE_REFUSED, WRONG_CODE))
         }
     }
 }
 
-fn refused(code: &str, why: &str) -> Failure {
+fn refused(code: &str, reason: &str) -> Failure {
     let status = StatusCode::UNAUTHORIZED;
-    Failure::new(status, code, "The login was refused.", why)
+    Failure::new(status, code, "The login was refused.", reason)
 }
 
 /// Not a 401, because the session is still valid.
-fn invalid(code: &str, why: &str) -> Failure {
+fn invalid(code: &str, reason: &str) -> Failure {
     let status = StatusCode::UNPROCESSABLE_ENTITY;
-    Failure::new(status, code, "Nothing was changed.", why)
+    Failure::new(status, code, "Nothing was changed.", reason)
 }

@@ -16,14 +16,14 @@ use common::api::services::{
 use common::api::{JobStarted, NoQuery};
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
-use common::manifest::service::{ATTACHED, Copies};
+use common::manifest::service::{ATTACHED, ExportedData};
 use common::rights::UserRole;
 use common::secret::Hidden;
 use futures_util::TryStreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{
     AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles,
-    NoteTransfer, OrderBackup, Outcome, PlanBackups, RenewServices, StartEmpty,
+    OrderBackup, Outcome, PlanBackups, RecordTransfer, RenewServices, StartEmpty,
 };
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::users::Scope;
@@ -31,7 +31,7 @@ use pacemaker_core::services::BackupTask;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::backups::{last_order, make_final, not_copied, propose_as};
+use crate::http::backups::{copy_failed, final_backup, last_order, propose_as};
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
@@ -67,7 +67,7 @@ async fn back_up(
     api: Arc<Api>,
     call: Call<(ApplicationId, ServiceName)>,
 ) -> ApiResult<OrderAccepted> {
-    order(&api, call.key, call.path, BackupTask::Make).await
+    request_backup(&api, call.key, call.path, BackupTask::Make).await
 }
 
 async fn restore(
@@ -95,8 +95,8 @@ async fn restore(
     }
     if let Some(name) = copy {
         if of.is_some() {
-            let why = "A copy is made next to the service that has the backup: give `copy` or `of`, not both.";
-            return Err(Failure::bad_request("service_invalid", why));
+            let reason = "A copy is made next to the service that has the backup: give `copy` or `of`, not both.";
+            return Err(Failure::bad_request("service_invalid", reason));
         }
         let command = Command::CopyBackup(CopyBackup {
             application,
@@ -127,13 +127,13 @@ async fn restore(
 
 /// Refuses another application's service if the caller has no rights on it, as if the application did not exist.
 fn may_use(api: &Api, caller: &Caller, origin: &Origin) -> ApiResult<()> {
-    let place = Scope::Application(origin.application);
-    let may = |state: &State| caller.may(state, UserRole::Developer, place);
-    if api.replica.read(may) {
+    let scope = Scope::Application(origin.application);
+    let is_allowed = |state: &State| caller.has_role(state, UserRole::Developer, scope);
+    if api.replica.read(is_allowed) {
         return Ok(());
     }
-    let why = format!("There is no application {}.", origin.application);
-    Err(Failure::not_found("application_not_found", why))
+    let reason = format!("There is no application {}.", origin.application);
+    Err(Failure::not_found("application_not_found", reason))
 }
 
 /// The bytes of a backup, as they are stored.
@@ -143,20 +143,20 @@ async fn download(
     Path((application, service, number)): Path<(ApplicationId, ServiceName, u64)>,
 ) -> ApiResult<Response> {
     let backup = api.replica.read(|state| {
-        let mut kept = state.backups_of(application, &service)?.kept.iter();
-        kept.find(|backup| backup.number == number).cloned()
+        let mut stored = state.backups_of(application, &service)?.kept.iter();
+        stored.find(|backup| backup.number == number).cloned()
     });
     let backup = backup.ok_or_else(|| {
-        let why = io::Error::new(
+        let reason = io::Error::new(
             io::ErrorKind::NotFound,
             format!("there is no backup {number}"),
         );
-        not_copied(&service, &why)
+        copy_failed(&service, &reason)
     })?;
     let is_import = false;
-    note(&api, &caller, (application, service.clone()), is_import).await?;
+    record_access(&api, &caller, (application, service.clone()), is_import).await?;
     let content = backups::read(&api.context, &api.packages, &backup).await;
-    let content = content.map_err(|error| not_copied(&service, &error))?;
+    let content = content.map_err(|error| copy_failed(&service, &error))?;
     Ok(Body::from_stream(content).into_response())
 }
 
@@ -179,12 +179,12 @@ async fn export(
     caller: Caller,
     Path((application, service)): Path<(ApplicationId, ServiceName)>,
 ) -> ApiResult<Response> {
-    let transfer = Transfer::of(application, &service, &api.context);
-    let transfer = transfer.map_err(|error| not_copied(&service, &error))?;
+    let transfer = Transfer::new(application, &service, &api.context);
+    let transfer = transfer.map_err(|error| copy_failed(&service, &error))?;
     let is_import = false;
-    note(&api, &caller, (application, service.clone()), is_import).await?;
+    record_access(&api, &caller, (application, service.clone()), is_import).await?;
     let content = transfer.export(None).await;
-    let content = content.map_err(|error| not_copied(&service, &error))?;
+    let content = content.map_err(|error| copy_failed(&service, &error))?;
     let content = content.inspect_err(move |error| {
         tracing::warn!(%application, %service, %error, "an export was interrupted");
     });
@@ -197,29 +197,29 @@ async fn import(
     Path((application, service)): Path<(ApplicationId, ServiceName)>,
     request: Request,
 ) -> ApiResult<()> {
-    let transfer = Transfer::of(application, &service, &api.context);
-    let transfer = transfer.map_err(|error| not_copied(&service, &error))?;
-    if transfer.copies() != Copies::All {
-        let why =
+    let transfer = Transfer::new(application, &service, &api.context);
+    let transfer = transfer.map_err(|error| copy_failed(&service, &error))?;
+    if transfer.copies() != ExportedData::All {
+        let reason =
             format!("Only the client of `{service}` can import into it: use `pm service import`.");
-        return Err(Failure::bad_request("service_invalid", why));
+        return Err(Failure::bad_request("service_invalid", reason));
     }
     let is_import = true;
-    note(&api, &caller, (application, service.clone()), is_import).await?;
+    record_access(&api, &caller, (application, service.clone()), is_import).await?;
     let content = request.into_body().into_data_stream();
     let content = Box::pin(content.map_err(io::Error::other));
     let imported = transfer.import(content, ImportTarget::Live).await;
-    imported.map_err(|error| not_copied(&service, &error))
+    imported.map_err(|error| copy_failed(&service, &error))
 }
 
 /// Records who copies data, before anything is copied.
-pub(super) async fn note(
+pub(super) async fn record_access(
     api: &Api,
     caller: &Caller,
     (application, service): (ApplicationId, ServiceName),
     is_import: bool,
 ) -> ApiResult<()> {
-    let command = Command::NoteTransfer(NoteTransfer {
+    let command = Command::RecordTransfer(RecordTransfer {
         application,
         service,
         is_import,
@@ -227,7 +227,7 @@ pub(super) async fn note(
     propose_as(api, caller, command).await
 }
 
-pub(super) async fn order(
+pub(super) async fn request_backup(
     api: &Api,
     key: Key,
     (application, service): (ApplicationId, ServiceName),
@@ -266,11 +266,11 @@ async fn move_to(
         node: call.body.node,
     });
     api.propose(call.key.once(command)).await?;
-    last_order_of_files(&api, application, &service)
+    last_files_order(&api, application, &service)
 }
 
 /// The last accepted order of the application that has the files of a service.
-pub(super) fn last_order_of_files(
+pub(super) fn last_files_order(
     api: &Api,
     application: ApplicationId,
     service: &ServiceName,
@@ -289,8 +289,8 @@ pub(super) fn last_order_of_files(
         })
     });
     accepted.ok_or_else(|| {
-        let why = "The application was deleted a moment ago.";
-        Failure::not_found("application_not_found", why.to_owned())
+        let reason = "The application was deleted a moment ago.";
+        Failure::not_found("application_not_found", reason.to_owned())
     })
 }
 
@@ -360,8 +360,8 @@ async fn attach(
     });
     let attached = PluginName::parse(ATTACHED).ok().filter(|_| of.is_some());
     let Some(plugin) = attached.or(call.body.plugin) else {
-        let why = "Give `plugin` for a new service, or `of` for another application's service.";
-        return Err(Failure::bad_request("service_invalid", why));
+        let reason = "Give `plugin` for a new service, or `of` for another application's service.";
+        return Err(Failure::bad_request("service_invalid", reason));
     };
     let service = ServiceSpec {
         name: name.clone(),
@@ -405,7 +405,7 @@ async fn remove(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiR
         command.check(state).is_ok() && state.needs_final_backup(application, &command.service)
     };
     if api.replica.read(needs_backup) {
-        make_final(&api, &call.caller, call.path.clone()).await?;
+        final_backup(&api, &call.caller, call.path.clone()).await?;
     }
     remove_without_backup(api, call).await
 }

@@ -10,12 +10,12 @@ use axum::{Extension, Json};
 use common::api::NoQuery;
 use common::api::sessions::{
     ConsoleOpened, LOG_IN, LOG_OUT, LogInProof, LogInRequest, OPEN_CONSOLE,
-    PASSWORD_MAX_CHARACTERS, PASSWORD_MIN_CHARACTERS, SessionView, WHO, WhoView,
+    PASSWORD_MAX_CHARACTERS, PASSWORD_MIN_CHARACTERS, SessionView, WHOAMI, WhoamiView,
 };
 use common::digest::Digest;
 use common::secret::Secret;
 use common::time::Span;
-use common::user::PersonName;
+use common::user::UserName;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
 use pacemaker_client::tls::wall_clock;
@@ -33,22 +33,22 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::second_factor::check_code;
 
 /// How long a login with a password is valid.
-const WITH_PASSWORD: Span = Span::seconds(30 * 24 * 3600);
+const PASSWORD_LOGIN_TTL: Span = Span::seconds(30 * 24 * 3600);
 /// The same for logins with a provider, so that people who leave the company lose access within a day.
-const WITH_PROVIDER: Span = Span::seconds(24 * 3600);
+const PROVIDER_LOGIN_TTL: Span = Span::seconds(24 * 3600);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&LOG_IN, log_in),
         typed(&LOG_OUT, log_out),
         raw(&OPEN_CONSOLE, post(open_console)),
-        typed(&WHO, who),
+        typed(&WHOAMI, whoami),
     ]
 }
 
 /// A login whose proof was checked.
 struct VerifiedLogin {
-    person: PersonName,
+    user: UserName,
     proof: Proof,
     code: Option<SecondFactor>,
     password: Option<Secret>,
@@ -80,9 +80,9 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
         } => {
             new_password.as_ref().map_or(Ok(()), check_strength)?;
             let mut checked = with_password(&api, name, &password, address).await?;
-            checked.code = check_code(&api, &checked.person, code.as_ref())?;
+            checked.code = check_code(&api, &checked.user, code.as_ref())?;
             if let Some(new) = &new_password {
-                checked.password = Some(hashed(&api, new).await?);
+                checked.password = Some(hash_password(&api, new).await?);
             }
             checked
         }
@@ -95,18 +95,18 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
             access_token,
         } => {
             // Each attempt makes this pacemaker ask the provider.
-            api.logins.guesses.take_from(address)?;
+            api.logins.guesses.take_address(address)?;
             let checked = with_provider(&api, &id_token, access_token.as_ref(), &hash).await?;
-            api.logins.guesses.forgive_from(address);
+            api.logins.guesses.refund_address(address);
             checked
         }
     };
     let author = Author {
-        name: checked.person.to_string(),
+        name: checked.user.to_string(),
         address,
     };
     let command = Command::LogIn(LogIn {
-        person: checked.person,
+        person: checked.user,
         hash: hash.clone(),
         expires: wall_clock().after(checked.counts),
         address,
@@ -126,7 +126,7 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
 
 fn find_session(api: &Api, hash: &Digest) -> Option<SessionView> {
     api.replica.read(|state| {
-        let session = state.people().sessions.get(hash.as_str())?;
+        let session = state.users().sessions.get(hash.as_str())?;
         Some(SessionView {
             person: session.person.clone(),
             expires: session.expires,
@@ -137,40 +137,44 @@ fn find_session(api: &Api, hash: &Digest) -> Option<SessionView> {
 /// Returns the hash of the user's password if this is the right one, and counts a wrong one as a guess.
 pub(super) async fn check_password(
     api: &Api,
-    person: &PersonName,
+    user: &UserName,
     password: &Secret,
     address: Option<IpAddr>,
 ) -> ApiResult<Option<Secret>> {
-    api.logins.guesses.take(person, address)?;
-    let kept = api.replica.read(|state| {
-        let known = state.people().persons.get(person)?;
+    api.logins.guesses.take(user, address)?;
+    let stored_hash = api.replica.read(|state| {
+        let known = state.users().persons.get(user)?;
         known.password.clone()
     });
-    let is_right = api.logins.passwords.is_right(password, kept.as_ref()).await;
-    if !is_right.map_err(|error| Failure::internal("comparing a password", &error))? {
+    let is_valid = api
+        .logins
+        .passwords
+        .verify(password, stored_hash.as_ref())
+        .await;
+    if !is_valid.map_err(|error| Failure::internal("comparing a password", &error))? {
         return Ok(None);
     }
-    api.logins.guesses.forgive(person, address);
-    Ok(kept)
+    api.logins.guesses.refund(user, address);
+    Ok(stored_hash)
 }
 
 async fn with_password(
     api: &Api,
-    person: PersonName,
+    user: UserName,
     password: &Secret,
     address: Option<IpAddr>,
 ) -> ApiResult<VerifiedLogin> {
-    let Some(kept) = check_password(api, &person, password, address).await? else {
+    let Some(stored_hash) = check_password(api, &user, password, address).await? else {
         return Err(refused(
             "The name or the password is wrong. If you have lost your password, ask an administrator for an invitation.",
         ));
     };
     Ok(VerifiedLogin {
-        person,
-        proof: Proof::Password(kept),
+        user,
+        proof: Proof::Password(stored_hash),
         code: None,
         password: None,
-        counts: WITH_PASSWORD,
+        counts: PASSWORD_LOGIN_TTL,
     })
 }
 
@@ -181,26 +185,26 @@ async fn with_invitation(
 ) -> ApiResult<VerifiedLogin> {
     check_strength(password)?;
     let hash = Digest::of(invitation.reveal().as_bytes());
-    let person = api.replica.read(|state| {
-        let mut persons = state.people().persons.iter();
-        let invited = persons.find(|(_, person)| {
-            let own = person.invitation.as_ref();
-            own.is_some_and(|own| own.hash == hash)
+    let user = api.replica.read(|state| {
+        let mut users = state.users().persons.iter();
+        let invited = users.find(|(_, user)| {
+            let pending = user.invitation.as_ref();
+            pending.is_some_and(|pending| pending.hash == hash)
         });
         invited.map(|(name, _)| name.clone())
     });
-    let Some(person) = person else {
+    let Some(user) = user else {
         api.attempts.take()?;
         return Err(refused(
             "The invitation is unknown, or was already used or replaced; an administrator can create another one with `pm user invite`.",
         ));
     };
     Ok(VerifiedLogin {
-        person,
+        user,
         proof: Proof::Invitation(hash),
         code: None,
-        password: Some(hashed(api, password).await?),
-        counts: WITH_PASSWORD,
+        password: Some(hash_password(api, password).await?),
+        counts: PASSWORD_LOGIN_TTL,
     })
 }
 
@@ -210,14 +214,14 @@ async fn with_provider(
     access_token: Option<&Secret>,
     login: &Digest,
 ) -> ApiResult<VerifiedLogin> {
-    let provider = api.replica.read(|state| state.people().provider.clone());
+    let provider = api.replica.read(|state| state.users().provider.clone());
     let Some(provider) = provider else {
         return Err(refused(
             "This cluster has no login provider: log in with a password.",
         ));
     };
     let checked = openid::check(&provider, id_token, access_token, login).await;
-    let (person, claims) = checked.map_err(|error| match error {
+    let (user, claims) = checked.map_err(|error| match error {
         LoginRefusal::Provider(error) => Failure::new(
             StatusCode::BAD_GATEWAY,
             "provider_failed",
@@ -232,15 +236,15 @@ async fn with_provider(
         }
     })?;
     Ok(VerifiedLogin {
-        person,
+        user,
         proof: Proof::Provider(claims),
         code: None,
         password: None,
-        counts: WITH_PROVIDER,
+        counts: PROVIDER_LOGIN_TTL,
     })
 }
 
-async fn hashed(api: &Api, password: &Secret) -> ApiResult<Secret> {
+async fn hash_password(api: &Api, password: &Secret) -> ApiResult<Secret> {
     let hash = api.logins.passwords.hash(password).await;
     hash.map_err(|error| Failure::internal("hashing a password", &error))
 }
@@ -260,12 +264,12 @@ fn check_strength(password: &Secret) -> ApiResult<()> {
     ))
 }
 
-fn refused(why: impl Into<String>) -> Failure {
+fn refused(reason: impl Into<String>) -> Failure {
     Failure::new(
         StatusCode::UNAUTHORIZED,
         "login_refused",
         "The login was refused.",
-        why,
+        reason,
     )
 }
 
@@ -308,10 +312,10 @@ async fn open_console(
     Ok((StatusCode::CREATED, Json(ConsoleOpened { path })).into_response())
 }
 
-async fn who(api: Arc<Api>, call: Call) -> ApiResult<WhoView> {
+async fn whoami(api: Arc<Api>, call: Call) -> ApiResult<WhoamiView> {
     let Some(user) = call.caller.user() else {
         let node = call.caller.author().map(|author| author.name);
-        return Ok(WhoView {
+        return Ok(WhoamiView {
             name: node.unwrap_or_else(|| "a node".to_owned()),
             is_person: false,
             roles: Vec::new(),
@@ -319,7 +323,7 @@ async fn who(api: Arc<Api>, call: Call) -> ApiResult<WhoView> {
         });
     };
     let holder = &user.holder;
-    Ok(WhoView {
+    Ok(WhoamiView {
         name: holder.name.clone(),
         is_person: holder.is_login,
         roles: api

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, OF_MANIFEST, SettingFilter, SettingView, SettingsChanged,
+    CHANGE, ChangeSettings, LIST, LIST_MANIFEST, SettingFilter, SettingView, SettingsChanged,
 };
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
-use common::secret::names_a_secret;
+use common::secret::is_secret_name;
 use common::settings::{VALUE_MAX_BYTES, VariableName};
 use http::StatusCode;
 use pacemaker_core::State;
@@ -17,7 +17,7 @@ use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::records::users::Scope;
 
-use super::users::no_place;
+use super::users::unknown_scope;
 use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed};
@@ -26,7 +26,7 @@ use crate::http::error::{ApiResult, Failure};
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&LIST, list),
-        typed(&OF_MANIFEST, of_manifest),
+        typed(&LIST_MANIFEST, list_manifest),
         typed(&CHANGE, change),
     ]
 }
@@ -63,11 +63,11 @@ async fn list(
     })
 }
 
-async fn of_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<SettingView>> {
+async fn list_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<SettingView>> {
     let views = api
         .replica
         .read(|state| Some(type_variables(state, state.applications().get(&call.path)?)));
-    views.ok_or_else(|| no_place(None, Some(call.path)))
+    views.ok_or_else(|| unknown_scope(None, Some(call.path)))
 }
 
 /// The variables of the current release that are not settings. Those of services count as secrets.
@@ -107,7 +107,7 @@ fn type_variables(state: &State, application: &Application) -> Vec<SettingView> 
             Some(SettingView {
                 name: name.parse().ok()?,
                 instance_type: Some(spec.name.clone()),
-                value: (!names_a_secret(name)).then(|| value.clone()),
+                value: (!is_secret_name(name)).then(|| value.clone()),
                 source: Some(source(name).to_owned()),
             })
         })
@@ -134,7 +134,7 @@ async fn change(
             || secrets.contains(&(change.instance_type.clone(), change.name.clone()));
         let value = match &change.value {
             None => None,
-            Some(value) if is_possible(value.reveal()) => Some(match is_secret {
+            Some(value) if is_valid_value(value.reveal()) => Some(match is_secret {
                 true => Value::Secret(
                     api.context
                         .sealer
@@ -142,10 +142,10 @@ async fn change(
                 ),
                 false => Value::Plain(value.reveal().to_owned()),
             }),
-            Some(_) => return Err(impossible(&change.name)),
+            Some(_) => return Err(invalid_value(&change.name)),
         };
-        let own = changes.entry(change.instance_type).or_default();
-        own.insert(change.name, value);
+        let type_changes = changes.entry(change.instance_type).or_default();
+        type_changes.insert(change.name, value);
     }
     let settings = || {
         let found = |state: &State| {
@@ -201,7 +201,7 @@ fn find<'a>(
     workspace: &WorkspaceStub,
     name: &ApplicationName,
 ) -> Option<&'a Application> {
-    let Scope::Application(id) = state.place_of_deployment(workspace, name)? else {
+    let Scope::Application(id) = state.deployment_scope(workspace, name)? else {
         return None;
     };
     state.applications().get(&id)
@@ -225,7 +225,7 @@ fn known_secrets(
     })
 }
 
-fn impossible(name: &VariableName) -> Failure {
+fn invalid_value(name: &VariableName) -> Failure {
     Failure::new(
         StatusCode::UNPROCESSABLE_ENTITY,
         "invalid",
@@ -236,6 +236,6 @@ fn impossible(name: &VariableName) -> Failure {
     )
 }
 
-fn is_possible(value: &str) -> bool {
+fn is_valid_value(value: &str) -> bool {
     value.len() <= VALUE_MAX_BYTES && !value.contains('\0')
 }

@@ -7,7 +7,7 @@ use common::api::ssh_keys::{ADD, LIST, NewSshKey, REMOVE, SshKeyView};
 use common::digest::Digest;
 use common::id::TokenId;
 use common::rights::UserRole;
-use common::user::PersonName;
+use common::user::UserName;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddSshKey, Command, RemoveSshKey};
@@ -26,59 +26,60 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 /// True if the caller may manage the keys of a user. A key has all rights of its user, so a program's token does not
 /// count for its creator, and a node is not an administrator here.
-fn may_manage(state: &State, caller: &Caller, user: &PersonName) -> bool {
-    session_of(caller).is_ok_and(|(own, _)| own == user)
-        || caller.user().is_some() && caller.may(state, UserRole::Admin, Scope::Cluster)
+fn may_manage(state: &State, caller: &Caller, user: &UserName) -> bool {
+    session_of(caller).is_ok_and(|(allowed, _)| allowed == user)
+        || caller.user().is_some() && caller.has_role(state, UserRole::Admin, Scope::Cluster)
 }
 
 /// The keys that the caller may manage.
-fn visible(api: &Api, caller: &Caller) -> Vec<SshKeyView> {
+fn visible_keys(api: &Api, caller: &Caller) -> Vec<SshKeyView> {
     let mut views: Vec<SshKeyView> = api.replica.read(|state| {
-        let all = state.people().ssh_keys.values();
-        let own = all.filter(|key| may_manage(state, caller, &key.person));
-        own.map(|key| SshKeyView {
-            id: key.id,
-            user: key.person.clone(),
-            name: key.name.clone(),
-            fingerprint: key.fingerprint.clone(),
-            created: key.created,
-            last_used: key.last_used,
-        })
-        .collect()
+        let all = state.users().ssh_keys.values();
+        let allowed = all.filter(|key| may_manage(state, caller, &key.person));
+        allowed
+            .map(|key| SshKeyView {
+                id: key.id,
+                user: key.person.clone(),
+                name: key.name.clone(),
+                fingerprint: key.fingerprint.clone(),
+                created: key.created,
+                last_used: key.last_used,
+            })
+            .collect()
     });
     views.sort_by_key(|view| view.id);
     views
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<SshKeyView>> {
-    Ok(visible(&api, &call.caller))
+    Ok(visible_keys(&api, &call.caller))
 }
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewSshKey>) -> ApiResult<SshKeyView> {
-    let person = match call.body.user {
+    let account = match call.body.user {
         Some(user) => user,
         None => session_of(&call.caller)?.0.clone(),
     };
     if !api
         .replica
-        .read(|state| may_manage(state, &call.caller, &person))
+        .read(|state| may_manage(state, &call.caller, &account))
     {
         return Err(call.caller.forbidden());
     }
-    let key = keys::read(&call.body.public_key).map_err(|why| {
-        Failure::bad_request("key_invalid", format!("The key cannot be used: {why}."))
+    let key = keys::read(&call.body.public_key).map_err(|reason| {
+        Failure::bad_request("key_invalid", format!("The key cannot be used: {reason}."))
     })?;
     let created = wall_clock();
     let token = keys::token(&api.context.sealer, &key.fingerprint, created);
     let command = Command::AddSshKey(AddSshKey {
-        person,
+        person: account,
         name: key.name,
         fingerprint: key.fingerprint.clone(),
         created,
         hash: Digest::of(token.reveal().as_bytes()),
     });
-    api.propose(call.key.anew().once(command)).await?;
-    let mut views = visible(&api, &call.caller).into_iter();
+    api.propose(call.key.without_key().once(command)).await?;
+    let mut views = visible_keys(&api, &call.caller).into_iter();
     views
         .find(|view| view.fingerprint == key.fingerprint)
         .ok_or_else(not_found)
@@ -88,7 +89,7 @@ async fn remove(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
     // It may have been added a moment ago, through another pacemaker.
     api.catch_up().await;
     let key = call.path;
-    if visible(&api, &call.caller)
+    if visible_keys(&api, &call.caller)
         .iter()
         .all(|view| view.id != key)
     {
@@ -99,6 +100,6 @@ async fn remove(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
 }
 
 fn not_found() -> Failure {
-    let why = "There is no such key; `pm user key list` lists yours.";
-    Failure::not_found("key_not_found", why)
+    let reason = "There is no such key; `pm user key list` lists yours.";
+    Failure::not_found("key_not_found", reason)
 }

@@ -37,11 +37,11 @@ async fn activity(
     let (application, service) = call.path;
     let activity = services::activity(application, &service, &api.context).await;
     activity.map_err(|error| {
-        let why = format!("Could not inspect `{service}`: {error}.");
+        let reason = format!("Could not inspect `{service}`: {error}.");
         match error.kind() {
-            io::ErrorKind::NotFound => Failure::not_found("service_not_found", why),
+            io::ErrorKind::NotFound => Failure::not_found("service_not_found", reason),
             // Not 503: clients would ask every other pacemaker, with the same result.
-            _ => Failure::bad_request("service_invalid", why),
+            _ => Failure::bad_request("service_invalid", reason),
         }
     })
 }

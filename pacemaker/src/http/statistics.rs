@@ -8,7 +8,7 @@ use common::api::statistics::{
 };
 use common::node::Role;
 use common::rights::UserRole;
-use common::statistics::{Amount, Subject, Window};
+use common::statistics::{PeriodMetrics, Subject, Window};
 use common::time::{Span, Timestamp};
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
@@ -20,7 +20,7 @@ use crate::http::error::{ApiResult, Failure};
 use crate::monitoring::statistics::{Subjects, point};
 
 /// The most points in one answer: 8,000 applications with the usual 60, and 50 MB of JSON.
-const POINTS_OF_ALL_MAX: u64 = 500_000;
+const TOTAL_POINTS_MAX: u64 = 500_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&APPLICATIONS, applications), typed(&NODES, nodes)]
@@ -33,31 +33,31 @@ async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResu
         by: Some(by),
         application: call.query.application,
     };
-    let sees = |state: &State, subject: &Subject| {
-        let place = Scope::Application(subject.application);
-        call.caller.may(state, UserRole::Viewer, place)
+    let can_view = |state: &State, subject: &Subject| {
+        let scope = Scope::Application(subject.application);
+        call.caller.has_role(state, UserRole::Viewer, scope)
     };
-    let (there, mut nodes) = api.replica.read(|state| {
-        let mut there = state.subjects(by, call.query.application);
-        there.retain(|subject| sees(state, subject));
-        (there, state.nodes())
+    let (visible, mut nodes) = api.replica.read(|state| {
+        let mut visible = state.subjects(by, call.query.application);
+        visible.retain(|subject| can_view(state, subject));
+        (visible, state.nodes())
     });
-    check_size(there.len(), &subjects.window)?;
+    check_size(visible.len(), &subjects.window)?;
     nodes.retain(|node| {
         let roles = &node.description.roles;
         roles.contains(&Role::Heart) || roles.contains(&Role::Router)
     });
-    let answers = api.statistics.ask(subjects, nodes).await;
+    let answers = api.statistics.query(subjects, nodes).await;
     // Points are added after the state was read, because no change can be made while it is being read.
-    let named: Vec<(Subject, Series)> = api.replica.read(|state| {
-        let mut there = there;
-        there.extend(answers.applications.keys().cloned());
-        there.retain(|subject| sees(state, subject));
-        let named = there.into_iter();
-        named.filter_map(|subject| name(state, subject)).collect()
+    let labeled: Vec<(Subject, Series)> = api.replica.read(|state| {
+        let mut visible = visible;
+        visible.extend(answers.applications.keys().cloned());
+        visible.retain(|subject| can_view(state, subject));
+        let labeled = visible.into_iter();
+        labeled.filter_map(|subject| name(state, subject)).collect()
     });
     let window = subjects.window;
-    let series = named.into_iter().map(|(subject, series)| Series {
+    let series = labeled.into_iter().map(|(subject, series)| Series {
         points: points(answers.applications.get(&subject), &window),
         ..series
     });
@@ -71,13 +71,13 @@ async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResu
 
 fn check_size(series: usize, window: &Window) -> Result<(), Failure> {
     let series = u64::try_from(series).unwrap_or(u64::MAX);
-    if series.saturating_mul(window.count) <= POINTS_OF_ALL_MAX {
+    if series.saturating_mul(window.count) <= TOTAL_POINTS_MAX {
         return Ok(());
     }
     Err(Failure::bad_request(
         "statistics_too_many",
         format!(
-            "That would be {series} series of {} points, but an answer can have at most {POINTS_OF_ALL_MAX} points: ask for one `application`, or for a longer `step`.",
+            "That would be {series} series of {} points, but an answer can have at most {TOTAL_POINTS_MAX} points: ask for one `application`, or for a longer `step`.",
             window.count
         ),
     ))
@@ -102,12 +102,12 @@ fn name(state: &State, subject: Subject) -> Option<(Subject, Series)> {
 }
 
 /// One point for each step, including steps without activity.
-fn points(done: Option<&BTreeMap<u64, Amount>>, window: &Window) -> Vec<Point> {
-    let of_step = |step| {
-        let amount = done.and_then(|steps| steps.get(&step));
+fn points(amounts: Option<&BTreeMap<u64, PeriodMetrics>>, window: &Window) -> Vec<Point> {
+    let point_at = |step| {
+        let amount = amounts.and_then(|steps| steps.get(&step));
         amount.map_or_else(Point::default, |amount| point(amount, window.step))
     };
-    (0..window.count).map(of_step).collect()
+    (0..window.count).map(point_at).collect()
 }
 
 async fn nodes(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<NodeStatistics> {
@@ -117,7 +117,7 @@ async fn nodes(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<Node
         application: None,
     };
     let nodes = api.replica.read(State::nodes);
-    let answers = api.statistics.ask(subjects, nodes).await;
+    let answers = api.statistics.query(subjects, nodes).await;
     Ok(NodeStatistics {
         from: Timestamp(subjects.window.from.saturating_mul(1000)),
         step: Span::seconds(subjects.window.step),

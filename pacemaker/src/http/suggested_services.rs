@@ -8,7 +8,7 @@ use std::path::Path;
 use common::api::applications::SuggestedService;
 use common::application::keep::KeptPath;
 use common::application::{ServiceSpec, VersionSpec};
-use common::credentials::usual_variables;
+use common::credentials::default_variables;
 use common::id::{ServiceName, WorkspaceStub};
 use common::manifest::Notice;
 use common::manifest::service;
@@ -32,25 +32,25 @@ pub(super) struct NewRelease<'a> {
 }
 
 /// Adds the services that a new application lacks, and says what was decided.
-pub(super) async fn complete(
+pub(super) async fn add_suggested(
     api: &Api,
     caller: &Caller,
     NewRelease { workspace, spec }: NewRelease<'_>,
     suggested: Vec<SuggestedService>,
 ) -> ApiResult<Vec<Notice>> {
     check_size(&suggested)?;
-    let (lacking, is_running) = api.replica.read(|state| {
-        let lacking = suggested
+    let (missing, is_running) = api.replica.read(|state| {
+        let missing = suggested
             .into_iter()
-            .filter(|service| lacks(state, workspace, spec, service));
+            .filter(|service| is_missing(state, workspace, spec, service));
         let application = state.deployed_to(workspace, &spec.application);
         (
-            lacking.collect::<Vec<_>>(),
+            missing.collect::<Vec<_>>(),
             application.is_some_and(|one| one.current.or(one.previous).is_some()),
         )
     });
     let mut notices = Vec::new();
-    for SuggestedService { name, plugin, env } in lacking {
+    for SuggestedService { name, plugin, env } in missing {
         let title = service::database(plugin.as_str())
             .map_or(plugin.as_str(), |database| database.title)
             .to_owned();
@@ -107,16 +107,16 @@ fn check_size(suggested: &[SuggestedService]) -> ApiResult<()> {
         .map(|(name, template)| name.as_str().len() + template.len())
         .sum();
     if suggested.len() > SERVICES_MAX || bytes > SERVICE_VARIABLES_MAX_BYTES {
-        let why = format!(
+        let reason = format!(
             "At most {SERVICES_MAX} services can be suggested, with {SERVICE_VARIABLES_MAX_BYTES} bytes of variables."
         );
-        return Err(Failure::bad_request("limit_exceeded", why));
+        return Err(Failure::bad_request("limit_exceeded", reason));
     }
     Ok(())
 }
 
 /// True unless the application has a service of this name or kind, or a setting that leads to a database elsewhere.
-fn lacks(
+fn is_missing(
     state: &State,
     workspace: &WorkspaceStub,
     spec: &VersionSpec,
@@ -141,7 +141,7 @@ fn lacks(
         application.settings().iter().any(|(_, name, _)| {
             suggested.env.get(name).is_some_and(|template| {
                 template.contains("{hostname}") || template.contains("{url}")
-            }) || usual_variables(plugin).any(|usual| usual == name.as_str())
+            }) || default_variables(plugin).any(|usual| usual == name.as_str())
         });
     !has_service && !has_setting
 }
@@ -211,8 +211,8 @@ pub(super) async fn share_media(
 /// Adds a service before a deployment.
 pub(super) async fn add(api: &Api, caller: &Caller, service: AddService) -> ApiResult<()> {
     let key = random_key().ok_or_else(|| {
-        let why = std::io::Error::other("could not generate random bytes");
-        Failure::internal("adding a service", &why)
+        let reason = std::io::Error::other("could not generate random bytes");
+        Failure::internal("adding a service", &reason)
     })?;
     let command = Command::AddService(service).with_key(key);
     api.propose(command.with_author(caller.author()))

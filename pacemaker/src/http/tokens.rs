@@ -80,19 +80,19 @@ async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Key) -> Ap
     }
     // The first release only has the log's time.
     let has_ttl = api.replica.read(State::protocol) >= ProtocolVersion::SECOND;
-    let begins = if has_ttl {
+    let start = if has_ttl {
         wall_clock()
     } else {
         api.replica.now()
     };
-    let expires = begins.after(request.ttl);
+    let expires = start.after(request.ttl);
     let command = Command::CreateJoinToken(command::CreateJoinToken {
         hash: hash.to_owned(),
         roles: request.roles.clone(),
         expires,
         ttl: has_ttl.then_some(request.ttl),
     });
-    match api.propose(key.anew().once(command)).await {
+    match api.propose(key.without_key().once(command)).await {
         Ok(_) => Ok(known().unwrap_or(expires)),
         // The same request was made at the same time, or had already succeeded through another pacemaker.
         Err(failure) => known().ok_or(failure),

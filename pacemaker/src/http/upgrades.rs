@@ -11,7 +11,7 @@ use pacemaker_core::command::{Command, DeleteOldData, UpgradeServer};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::ApiResult;
-use crate::http::services::last_order_of_files;
+use crate::http::services::last_files_order;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -31,7 +31,7 @@ async fn upgrade(
         undo: call.body.undo,
     });
     api.propose(call.key.once(command)).await?;
-    last_order_of_files(&api, application, &service)
+    last_files_order(&api, application, &service)
 }
 
 async fn delete_old_data(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {

@@ -46,14 +46,14 @@ async fn usage(api: Arc<Api>, call: Call<(), UsageQuery>) -> ApiResult<MonthlyUs
     let unrecorded = match since {
         Some(since) => {
             api.meter()
-                .between(since.max(start), now, &api.meter().disks().await)
+                .usage_between(since.max(start), now, &api.meter().disks().await)
                 .await
         }
         None => Amounts::new(),
     };
     let mut applications: Vec<_> = api.replica.read(|state| {
         let rows = state.usage_in(&month, &unrecorded).into_iter();
-        rows.filter(|(scope, _)| call.caller.may(state, UserRole::Viewer, *scope))
+        rows.filter(|(scope, _)| call.caller.has_role(state, UserRole::Viewer, *scope))
             .map(|(_, row)| row)
             .collect()
     });

@@ -6,14 +6,14 @@ use common::api::NoQuery;
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
 use common::id::TokenId;
 use common::rights::UserRole;
-use common::user::PersonName;
+use common::user::UserName;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RevokeToken};
 use pacemaker_core::records::users::{AccessToken, Scope};
 use pacemaker_core::users::ADMINISTRATOR;
 
-use super::users::{no_place, scope};
+use super::users::{scope, unknown_scope};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed};
@@ -30,8 +30,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
     Ok(api.replica.read(|state| {
         let (mut tokens, has_first) = state.access_tokens();
-        tokens.retain(|token| is_seen(state, &call.caller, Some(token)));
-        let shows_first = has_first && is_seen(state, &call.caller, None);
+        tokens.retain(|token| is_visible(state, &call.caller, Some(token)));
+        let shows_first = has_first && is_visible(state, &call.caller, None);
         let first = shows_first.then(|| TokenView {
             id: TokenId(0),
             name: ADMINISTRATOR.to_owned(),
@@ -50,14 +50,14 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
 }
 
 fn view(state: &State, token: AccessToken) -> TokenView {
-    let (workspace, application) = state.place_in_words(token.scope);
-    let is_gone = token.scope != Scope::Cluster && workspace.is_none();
+    let (workspace, application) = state.scope_names(token.scope);
+    let is_deleted = token.scope != Scope::Cluster && workspace.is_none();
     TokenView {
         id: token.id,
         name: token.name,
         role: token.role,
         workspace,
-        application: match is_gone {
+        application: match is_deleted {
             true => Some("(deleted)".to_owned()),
             false => application.map(|name| name.to_string()),
         },
@@ -73,10 +73,11 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
     let request = call.body;
     let scope = api.replica.read(|state| {
         let scope = scope(state, request.workspace.as_ref(), request.application)?;
-        let is_seen = scope == Scope::Cluster || call.caller.may(state, UserRole::Viewer, scope);
-        is_seen
+        let is_visible =
+            scope == Scope::Cluster || call.caller.has_role(state, UserRole::Viewer, scope);
+        is_visible
             .then_some(scope)
-            .ok_or_else(|| no_place(request.workspace.as_ref(), request.application))
+            .ok_or_else(|| unknown_scope(request.workspace.as_ref(), request.application))
     })?;
     let owner = owner(&api, &call.caller, request.role, scope)?;
     let hash = request.hash;
@@ -98,7 +99,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
         expires: request.ttl.map(|ttl| wall_clock().after(ttl)),
         owner,
     });
-    match api.propose(call.key.anew().once(command)).await {
+    match api.propose(call.key.without_key().once(command)).await {
         Ok(_) => known().ok_or_else(|| {
             Failure::not_found("token_not_found", "The token was revoked in the meantime.")
         }),
@@ -107,12 +108,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
 }
 
 /// The owner of the new token, which never allows more than its owner may do.
-fn owner(
-    api: &Api,
-    caller: &Caller,
-    role: UserRole,
-    scope: Scope,
-) -> ApiResult<Option<PersonName>> {
+fn owner(api: &Api, caller: &Caller, role: UserRole, scope: Scope) -> ApiResult<Option<UserName>> {
     let Some(user) = caller.user() else {
         return Ok(None);
     };
@@ -120,24 +116,24 @@ fn owner(
     api.replica.read(|state| {
         let is_administrator = state.allows(&holder.rights, UserRole::Admin, Scope::Cluster);
         if is_administrator || holder.is_login && state.allows(&holder.rights, role, scope) {
-            return Ok(holder.person.clone());
+            return Ok(holder.user.clone());
         }
         // Otherwise, anyone with a program's token could create more tokens.
-        let (needed, place) = match holder.is_login {
+        let (required, required_scope) = match holder.is_login {
             true => (role, scope),
             false => (UserRole::Admin, Scope::Cluster),
         };
-        Err(user.lacks(state, needed, Some(place)))
+        Err(user.missing_role(state, required, Some(required_scope)))
     })
 }
 
 /// True if the caller may see the token, and revoke it.
-fn is_seen(state: &State, caller: &Caller, token: Option<&AccessToken>) -> bool {
+fn is_visible(state: &State, caller: &Caller, token: Option<&AccessToken>) -> bool {
     let is_own = || {
-        let person = caller.user()?.holder.person.as_ref()?;
-        Some(token?.owner.as_ref() == Some(person))
+        let user = caller.user()?.holder.user.as_ref()?;
+        Some(token?.owner.as_ref() == Some(user))
     };
-    caller.may(state, UserRole::Admin, Scope::Cluster) || is_own().unwrap_or_default()
+    caller.has_role(state, UserRole::Admin, Scope::Cluster) || is_own().unwrap_or_default()
 }
 
 async fn revoke(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
@@ -146,7 +142,7 @@ async fn revoke(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
         api.replica.read(|state| {
             let (tokens, _) = state.access_tokens();
             let token = tokens.iter().find(|token| token.id == id);
-            is_seen(state, &call.caller, token)
+            is_visible(state, &call.caller, token)
         })
     };
     if !is_known() {

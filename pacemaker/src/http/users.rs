@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::users::{
-    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InvitePerson, LIST, LoginKind, PROVIDER,
-    PersonView, ProviderView, REMOVE, RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole,
-    usual_claim,
+    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InviteUser, LIST, LoginKind, PROVIDER,
+    ProviderView, REMOVE, RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole, UserView,
+    default_claim,
 };
 use common::id::{ApplicationId, WorkspaceStub};
-use common::user::PersonName;
+use common::user::UserName;
 use http::StatusCode;
 use pacemaker_client::openid::issuer_url;
 use pacemaker_core::State;
-use pacemaker_core::command::{self, Command, RemovePerson, SetProvider};
-use pacemaker_core::records::users::{Grant, Person, Provider, Scope};
+use pacemaker_core::command::{self, Command, RemoveUser, SetProvider};
+use pacemaker_core::records::users::{Grant, Provider, Scope, User};
 use pacemaker_core::users::Grantee;
 
 use crate::http::Api;
@@ -33,50 +33,48 @@ pub(crate) fn endpoints() -> Vec<Route> {
     ]
 }
 
-async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<PersonView>> {
+async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<UserView>> {
     Ok(api.replica.read(|state| {
-        let persons = state.people().persons.iter();
-        persons
-            .map(|(name, person)| view(state, name, person))
-            .collect()
+        let users = state.users().persons.iter();
+        users.map(|(name, user)| view(state, name, user)).collect()
     }))
 }
 
-fn view(state: &State, name: &PersonName, person: &Person) -> PersonView {
-    let sessions = state.people().sessions.values();
+fn view(state: &State, name: &UserName, user: &User) -> UserView {
+    let sessions = state.users().sessions.values();
     let sessions = sessions.filter(|session| session.person == *name).count();
     let (tokens, _) = state.access_tokens();
-    let own = tokens
+    let owned = tokens
         .into_iter()
         .filter(|token| token.owner.as_ref() == Some(name));
-    PersonView {
+    UserView {
         name: name.clone(),
-        roles: roles(state, &state.grants_of(person)),
-        groups: person.groups.iter().cloned().collect(),
-        logs_in: match (&person.subject, &person.password) {
+        roles: roles(state, &state.grants_of(user)),
+        groups: user.groups.iter().cloned().collect(),
+        logs_in: match (&user.subject, &user.password) {
             (Some(_), _) => LoginKind::Provider,
             (None, Some(_)) => LoginKind::Password,
             (None, None) => LoginKind::Invited,
         },
-        has_second_factor: person.second_factor.is_some(),
-        invited_until: person.invitation.as_ref().map(|one| one.expires),
-        created: person.created,
-        created_by: person.by.clone(),
-        last_login: person.last_login,
+        has_second_factor: user.second_factor.is_some(),
+        invited_until: user.invitation.as_ref().map(|one| one.expires),
+        created: user.created,
+        created_by: user.by.clone(),
+        last_login: user.last_login,
         sessions: u64::try_from(sessions).unwrap_or(u64::MAX),
-        tokens: own.map(|token| token.name).collect(),
+        tokens: owned.map(|token| token.name).collect(),
     }
 }
 
 /// Roles as people read them.
 pub(crate) fn roles(state: &State, grants: &[Grant]) -> Vec<RoleView> {
     let view = |grant: &Grant| {
-        let (workspace, application) = state.place_in_words(grant.scope);
-        let is_gone = grant.scope != Scope::Cluster && workspace.is_none();
+        let (workspace, application) = state.scope_names(grant.scope);
+        let is_deleted = grant.scope != Scope::Cluster && workspace.is_none();
         RoleView {
             role: grant.role,
             workspace,
-            application: match is_gone {
+            application: match is_deleted {
                 true => Some("(deleted)".to_owned()),
                 false => application.map(|name| name.to_string()),
             },
@@ -91,9 +89,9 @@ pub(crate) fn scope(
     workspace: Option<&WorkspaceStub>,
     application: Option<ApplicationId>,
 ) -> ApiResult<Scope> {
-    let place = match (workspace, application) {
+    let scope = match (workspace, application) {
         (None, None) => Some(Scope::Cluster),
-        (Some(stub), None) => state.place_of_workspace(stub),
+        (Some(stub), None) => state.workspace_scope(stub),
         (None, Some(id)) => state
             .applications()
             .contains_key(&id)
@@ -104,11 +102,11 @@ pub(crate) fn scope(
             ));
         }
     };
-    place.ok_or_else(|| no_place(workspace, application))
+    scope.ok_or_else(|| unknown_scope(workspace, application))
 }
 
 /// The place does not exist, or the caller may not know of it.
-pub(crate) fn no_place(
+pub(crate) fn unknown_scope(
     workspace: Option<&WorkspaceStub>,
     application: Option<ApplicationId>,
 ) -> Failure {
@@ -121,16 +119,16 @@ pub(crate) fn no_place(
     Failure::not_found("application_not_found", text)
 }
 
-pub(super) fn invalid(why: impl Into<String>) -> Failure {
+pub(super) fn invalid(reason: impl Into<String>) -> Failure {
     let status = StatusCode::UNPROCESSABLE_ENTITY;
-    Failure::new(status, "invalid", "A value is not allowed.", why)
+    Failure::new(status, "invalid", "A value is not allowed.", reason)
 }
 
-async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InvitePerson>) -> ApiResult<PersonView> {
+async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InviteUser>) -> ApiResult<UserView> {
     let request = call.body;
     if request.ttl.0 == 0 || request.ttl > INVITATION_TTL_MAX {
-        let why = format!("An invitation can be valid for {INVITATION_TTL_MAX} at most.");
-        return Err(invalid(why));
+        let reason = format!("An invitation can be valid for {INVITATION_TTL_MAX} at most.");
+        return Err(invalid(reason));
     }
     let grant = match &request.role {
         Some(given) => Some(Grant {
@@ -141,8 +139,8 @@ async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InvitePerson>) -> ApiResu
         }),
         None => None,
     };
-    let person = request.name.clone();
-    let command = Command::InvitePerson(command::InvitePerson {
+    let user = request.name.clone();
+    let command = Command::InviteUser(command::InviteUser {
         person: request.name,
         hash: request.hash,
         ttl: request.ttl,
@@ -150,16 +148,16 @@ async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InvitePerson>) -> ApiResu
     });
     api.propose(call.key.once(command)).await?;
     let known = api.replica.read(|state| {
-        let known = state.people().persons.get(&person)?;
-        Some(view(state, &person, known))
+        let known = state.users().persons.get(&user)?;
+        Some(view(state, &user, known))
     });
     known.ok_or_else(|| {
         Failure::not_found("person_not_found", "The user was removed in the meantime.")
     })
 }
 
-async fn remove(api: Arc<Api>, call: Call<PersonName, RemovalQuery>) -> ApiResult<()> {
-    let command = Command::RemovePerson(RemovePerson {
+async fn remove(api: Arc<Api>, call: Call<UserName, RemovalQuery>) -> ApiResult<()> {
+    let command = Command::RemoveUser(RemoveUser {
         person: call.path,
         keeps_tokens: call.query.keep_tokens.unwrap_or_default(),
     });
@@ -170,7 +168,7 @@ async fn remove(api: Arc<Api>, call: Call<PersonName, RemovalQuery>) -> ApiResul
 async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<()> {
     let request = call.body;
     let of = match (request.person, request.group) {
-        (Some(person), None) => Grantee::Person(person),
+        (Some(user), None) => Grantee::Person(user),
         (None, Some(group)) => Grantee::Group(group),
         (Some(_), Some(_)) | (None, None) => {
             return Err(invalid("Give either a `person` or a `group`."));
@@ -190,7 +188,7 @@ async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<
 
 async fn groups(api: Arc<Api>, _: Call) -> ApiResult<Vec<GroupView>> {
     Ok(api.replica.read(|state| {
-        let groups = state.people().groups.iter();
+        let groups = state.users().groups.iter();
         let view = |(name, grants): (&String, &Vec<Grant>)| GroupView {
             name: name.clone(),
             roles: roles(state, grants),
@@ -224,12 +222,12 @@ async fn set_provider(api: Arc<Api>, call: Call<(), NoQuery, ProviderView>) -> A
 }
 
 async fn provider(api: Arc<Api>, _: Call) -> ApiResult<ProviderView> {
-    let provider = api.replica.read(|state| state.people().provider.clone());
+    let provider = api.replica.read(|state| state.users().provider.clone());
     Ok(provider.map_or_else(
         || ProviderView {
             issuer: None,
             client: String::new(),
-            groups_claim: usual_claim(),
+            groups_claim: default_claim(),
             trusts_addresses: false,
         },
         |provider| ProviderView {

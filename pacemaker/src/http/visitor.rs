@@ -30,14 +30,14 @@ const FORWARDED: [&str; 4] = [
 ];
 
 /// Gives the request the visitor's address, or removes forged headers.
-pub(crate) async fn pass(
+pub(crate) async fn middleware(
     State(api): State<Arc<Api>>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let shown = request.headers_mut().remove(VISITOR);
-    let has_shown = shown.is_some();
-    let visitor = shown.and_then(|shown| believed(&shown, &key(&api)));
+    let header = request.headers_mut().remove(VISITOR);
+    let has_shown = header.is_some();
+    let visitor = header.and_then(|header| verified_ip(&header, &key(&api)));
     match visitor {
         Some(address) => {
             // The port does not matter.
@@ -59,12 +59,12 @@ pub(crate) async fn pass(
 }
 
 /// True for a request that came through a router.
-pub(crate) fn is_one(headers: &HeaderMap) -> bool {
+pub(crate) fn is_proxied(headers: &HeaderMap) -> bool {
     headers.contains_key("x-forwarded-host")
 }
 
 /// Gives a node the key to show.
-pub(crate) async fn tell_key(api: Arc<Api>, call: Call) -> ApiResult<ApiProxyKey> {
+pub(crate) async fn proxy_key(api: Arc<Api>, call: Call) -> ApiResult<ApiProxyKey> {
     match call.caller {
         Caller::Node(_) | Caller::AnyNode => Ok(ApiProxyKey { key: key(&api) }),
         // With the key, an administrator could claim any address.
@@ -80,9 +80,9 @@ fn key(api: &Api) -> Secret {
 }
 
 /// The address in a header that has the key. Digests are compared, so that the duration reveals nothing.
-fn believed(shown: &HeaderValue, key: &Secret) -> Option<IpAddr> {
-    let (address, word) = shown.to_str().ok()?.split_once(' ')?;
-    let is_known = Digest::of(word.as_bytes()) == Digest::of(key.reveal().as_bytes());
+fn verified_ip(header: &HeaderValue, key: &Secret) -> Option<IpAddr> {
+    let (address, secret) = header.to_str().ok()?.split_once(' ')?;
+    let is_known = Digest::of(secret.as_bytes()) == Digest::of(key.reveal().as_bytes());
     address.parse().ok().filter(|_| is_known)
 }
 
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn only_who_has_the_key_is_believed() {
         let key = Secret::new("key".to_owned());
-        for (shown, visitor) in [
+        for (header, visitor) in [
             ("192.0.2.7 key", Some("192.0.2.7")),
             ("2001:db8::7 key", Some("2001:db8::7")),
             ("192.0.2.7 other", None),
@@ -101,8 +101,12 @@ mod tests {
             ("192.0.2.7", None),
             ("somebody key", None),
         ] {
-            let believed = believed(&HeaderValue::from_static(shown), &key);
-            assert_eq!(believed, visitor.map(|one| one.parse().unwrap()), "{shown}");
+            let verified = verified_ip(&HeaderValue::from_static(header), &key);
+            assert_eq!(
+                verified,
+                visitor.map(|one| one.parse().unwrap()),
+                "{header}"
+            );
         }
     }
 }

@@ -12,31 +12,31 @@ use tokio::time::Instant;
 use crate::http::Api;
 use crate::http::error::ApiResult;
 
-/// Answers 200 with what `look` finds if it is newer than what the client has, or 204 after a while.
+/// Answers 200 with what `poll` finds if it is newer than what the client has, or 204 after a while.
 ///
-/// `look` runs after every change of the state. It gets the client's generation, and returns something only if it is
+/// `poll` runs after every change of the state. It gets the client's generation, and returns something only if it is
 /// newer.
 pub(crate) async fn watch<T: Serialize>(
     api: &Api,
     query: &WatchQuery,
-    mut look: impl FnMut(&Api, Generation) -> ApiResult<Option<T>>,
+    mut poll: impl FnMut(&Api, Generation) -> ApiResult<Option<T>>,
 ) -> ApiResult<Response> {
     let until = Instant::now() + Duration::from_secs(WATCH_SECONDS);
     let mut changes = api.replica.changes();
     loop {
         changes.mark_unchanged();
-        if let Some(found) = look(api, query.after)? {
+        if let Some(found) = poll(api, query.after)? {
             return Ok(axum::Json(found).into_response());
         }
         if query.wait == Some(false) {
             return Ok(StatusCode::NO_CONTENT.into_response());
         }
-        let is_over = tokio::select! {
+        let is_done = tokio::select! {
             changed = changes.changed() => changed.is_err(),
             () = tokio::time::sleep_until(until) => true,
             () = api.shutdown.cancelled() => true,
         };
-        if is_over {
+        if is_done {
             return Ok(StatusCode::NO_CONTENT.into_response());
         }
     }

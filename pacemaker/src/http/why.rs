@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::api::why::EXPLAIN;
-use common::api::{Explanation, WhyQuery};
+use common::api::{Explanation, ReasonQuery};
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
@@ -16,47 +16,49 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&EXPLAIN, explain)]
 }
 
-async fn explain(api: Arc<Api>, call: Call<(), WhyQuery>) -> ApiResult<Explanation> {
-    let is_seen = api.replica.read(|state| {
-        let place = place_of(state, call.query)?;
-        ApiResult::Ok(place.is_some_and(|place| call.caller.may(state, UserRole::Viewer, place)))
+async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explanation> {
+    let is_visible = api.replica.read(|state| {
+        let scope = scope_of(state, call.query)?;
+        ApiResult::Ok(
+            scope.is_some_and(|scope| call.caller.has_role(state, UserRole::Viewer, scope)),
+        )
     })?;
-    if !is_seen {
-        return Err(nothing());
+    if !is_visible {
+        return Err(not_found());
     }
-    let sightings = api
+    let reports = api
         .leader
-        .sightings()
+        .node_reports()
         .await
         .map_err(|error| Failure::unavailable("no_leader", format!("{error}.")))?;
-    let WhyQuery {
+    let ReasonQuery {
         application,
         instance,
         job,
     } = call.query;
     let explanation = api.replica.read(|state| {
-        let of_application = application.and_then(|id| state.explain_application(id, &sightings));
-        let of_instance = instance.and_then(|id| state.explain_instance(id, &sightings));
-        let of_job = job.and_then(|id| state.explain_job(id, &sightings));
-        of_application.or(of_instance).or(of_job)
+        let for_application = application.and_then(|id| state.explain_application(id, &reports));
+        let for_instance = instance.and_then(|id| state.explain_instance(id, &reports));
+        let for_job = job.and_then(|id| state.explain_job(id, &reports));
+        for_application.or(for_instance).or(for_job)
     });
-    explanation.ok_or_else(nothing)
+    explanation.ok_or_else(not_found)
 }
 
 /// The place that the subject belongs to; none if the subject does not exist.
-fn place_of(state: &State, query: WhyQuery) -> ApiResult<Option<Scope>> {
-    let WhyQuery {
+fn scope_of(state: &State, query: ReasonQuery) -> ApiResult<Option<Scope>> {
+    let ReasonQuery {
         application,
         instance,
         job,
     } = query;
     match (application, instance, job) {
         (Some(id), None, None) => {
-            let is_there = state.applications().contains_key(&id);
-            Ok(is_there.then_some(Scope::Application(id)))
+            let exists = state.applications().contains_key(&id);
+            Ok(exists.then_some(Scope::Application(id)))
         }
-        (None, Some(id), None) => Ok(state.place_of_instance(id)),
-        (None, None, Some(id)) => Ok(state.place_of_job(id)),
+        (None, Some(id), None) => Ok(state.instance_scope(id)),
+        (None, None, Some(id)) => Ok(state.job_scope(id)),
         _ => Err(Failure::bad_request(
             "query_invalid",
             "Give exactly one of `application`, `instance` and `job`.",
@@ -64,7 +66,7 @@ fn place_of(state: &State, query: WhyQuery) -> ApiResult<Option<Scope>> {
     }
 }
 
-fn nothing() -> Failure {
+fn not_found() -> Failure {
     Failure::not_found(
         "subject_not_found",
         "This does not exist, or was deleted; `pm status` and `pm job list` show what exists.",

@@ -33,18 +33,18 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<Workspace>> {
-    Ok(api.replica.read(|state| seen(state, &call.caller)))
+    Ok(api.replica.read(|state| visible(state, &call.caller)))
 }
 
 /// The workspaces for which the caller has a role, or for an application in them.
-pub(crate) fn seen(state: &State, caller: &Caller) -> Vec<Workspace> {
-    let sees = |place| caller.may(state, UserRole::Viewer, place);
+pub(crate) fn visible(state: &State, caller: &Caller) -> Vec<Workspace> {
+    let can_view = |scope| caller.has_role(state, UserRole::Viewer, scope);
     let mut workspaces = state.workspaces();
     workspaces.retain(|workspace| {
         let mut applications = state.applications().values();
-        sees(Scope::Workspace(workspace.id))
+        can_view(Scope::Workspace(workspace.id))
             || applications
-                .any(|one| one.workspace == workspace.id && sees(Scope::Application(one.id)))
+                .any(|one| one.workspace == workspace.id && can_view(Scope::Application(one.id)))
     });
     workspaces
 }
@@ -53,7 +53,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateWorkspace>) -> ApiR
     let CreateWorkspace { name, stub, tags } = call.body;
     let command = Command::CreateWorkspace(command::CreateWorkspace { name, stub, tags });
     let Outcome::Workspace(id) = api.propose(call.key.once(command)).await? else {
-        return Err(odd_outcome());
+        return Err(unexpected_outcome());
     };
     let mut workspaces = api.replica.read(State::workspaces).into_iter();
     workspaces
@@ -123,12 +123,12 @@ fn check_administrator(api: &Api, caller: &Caller) -> ApiResult<()> {
         let is_allowed = state.allows(&user.holder.rights, UserRole::Admin, Scope::Cluster);
         is_allowed
             .then_some(())
-            .ok_or_else(|| user.lacks(state, UserRole::Admin, Some(Scope::Cluster)))
+            .ok_or_else(|| user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)))
     })
 }
 
 /// An `Idempotency-Key` was already used for a different request.
-pub(crate) fn odd_outcome() -> Failure {
+pub(crate) fn unexpected_outcome() -> Failure {
     Failure::new(
         StatusCode::CONFLICT,
         "idempotency_key_reused",

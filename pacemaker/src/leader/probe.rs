@@ -8,13 +8,13 @@ use common::node::{Node, NodeState, Role};
 use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
 use pacemaker_core::State;
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 use tokio::task::JoinSet;
 
 use crate::consensus::replica::Replica;
 
 /// The most probes at once. If the network is cut, they must not take a socket for each of a thousand nodes.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 /// Every node that runs a role answers here, whatever the state of the role.
 const PATH: &str = "/healthz";
 
@@ -23,7 +23,7 @@ const PATH: &str = "/healthz";
 pub(super) struct Prober {
     connections: Connections,
     running: JoinSet<(NodeId, bool)>,
-    under_way: BTreeSet<NodeId>,
+    in_flight: BTreeSet<NodeId>,
 }
 
 impl Prober {
@@ -31,20 +31,20 @@ impl Prober {
         Self {
             connections,
             running: JoinSet::new(),
-            under_way: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
         }
     }
 
     /// Probes the nodes that have been silent for two thirds of the TTL. Returns true if that is at least half of
     /// them.
-    pub(super) fn look(
+    pub(super) fn probe_silent(
         &mut self,
         replica: &Replica,
-        sightings: &Sightings,
+        node_reports: &NodeReports,
         now: Timestamp,
     ) -> bool {
         let ttl = replica.read(State::settings).node_ttl;
-        if now.since(sightings.elected) < quiet(ttl) {
+        if now.since(node_reports.elected) < probe_after(ttl) {
             return false;
         }
         let mut nodes = replica.read(State::nodes);
@@ -52,24 +52,24 @@ impl Prober {
         let mut silent = 0;
         for node in nodes
             .iter()
-            .filter(|node| now.since(last_sign(sightings, node)) >= quiet(ttl))
+            .filter(|node| now.since(last_contact(node_reports, node)) >= probe_after(ttl))
         {
             silent += 1;
-            if self.under_way.len() < AT_ONCE && self.under_way.insert(node.id) {
-                self.ask(node, ttl);
+            if self.in_flight.len() < CONCURRENCY && self.in_flight.insert(node.id) {
+                self.probe(node, ttl);
             }
         }
         silent > 0 && silent * 2 >= nodes.len()
     }
 
-    fn ask(&mut self, node: &Node, ttl: Span) {
+    fn probe(&mut self, node: &Node, ttl: Span) {
         let id = node.id;
         let url = format!("{}{PATH}", node.description.api.trim_end_matches('/'));
-        let patience = ttl.duration() / 3;
+        let timeout = ttl.duration() / 3;
         let client = self.connections.to(id);
         self.running.spawn(async move {
             let answered = async {
-                let answer = client.ok()?.get(url).timeout(patience).send().await.ok()?;
+                let answer = client.ok()?.get(url).timeout(timeout).send().await.ok()?;
                 answer.status().is_success().then_some(())
             };
             (id, answered.await.is_some())
@@ -82,11 +82,11 @@ impl Prober {
     }
 
     /// Resolves with the next node that answers; never, if no probe is in progress.
-    pub(super) async fn answered(&mut self) -> NodeId {
+    pub(super) async fn next_response(&mut self) -> NodeId {
         loop {
             match self.running.join_next().await {
                 Some(Ok((node, is_alive))) => {
-                    self.under_way.remove(&node);
+                    self.in_flight.remove(&node);
                     tracing::debug!(node = node.0, is_alive, "probed a silent node");
                     if is_alive {
                         return node;
@@ -94,7 +94,7 @@ impl Prober {
                 }
                 Some(Err(error)) => {
                     tracing::trace!(%error, "gave up probing a node");
-                    self.under_way.clear();
+                    self.in_flight.clear();
                 }
                 None => std::future::pending().await,
             }
@@ -103,12 +103,12 @@ impl Prober {
 }
 
 /// How long a node may be silent before it is probed. The rest of the TTL is enough for an answer.
-fn quiet(ttl: Span) -> Span {
+fn probe_after(ttl: Span) -> Span {
     Span(ttl.0 / 3 * 2)
 }
 
 /// How often to look for silent nodes: often enough to get an answer in time, whatever the TTL.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// True for a node that should be reporting.
 fn reports(node: &Node) -> bool {
@@ -122,15 +122,15 @@ fn reports(node: &Node) -> bool {
 }
 
 /// The last sign of life: when all roles of the node had reported, or when it answered a probe.
-fn last_sign(sightings: &Sightings, node: &Node) -> Timestamp {
-    let heart = sightings.hearts.get(&node.id).map(|sighting| sighting.at);
-    let router = sightings.routers.get(&node.id).map(|sighting| sighting.at);
+fn last_contact(reports: &NodeReports, node: &Node) -> Timestamp {
+    let heart = reports.hearts.get(&node.id).map(|report| report.at);
+    let router = reports.routers.get(&node.id).map(|report| report.at);
     let of = |role, at: Option<Timestamp>| {
         let has_role = node.description.roles.contains(&role);
         has_role.then(|| at.unwrap_or_default())
     };
     let reported = [of(Role::Heart, heart), of(Role::Router, router)];
     let reported = reported.into_iter().flatten().min().unwrap_or_default();
-    let probed = sightings.probes.get(&node.id).copied().unwrap_or_default();
-    reported.max(probed).max(sightings.elected)
+    let probed = reports.probes.get(&node.id).copied().unwrap_or_default();
+    reported.max(probed).max(reports.elected)
 }

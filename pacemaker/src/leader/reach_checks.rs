@@ -8,7 +8,7 @@ use common::api::instances;
 use common::id::{InstanceId, NodeId};
 use pacemaker_client::Connections;
 use pacemaker_core::State;
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 use tokio::task::JoinSet;
 
 use crate::consensus::replica::Replica;
@@ -16,14 +16,14 @@ use crate::consensus::replica::Replica;
 /// Time between two questions to a router while an instance is in doubt. The router forgets its result after five seconds.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a router may take. It tries all instances at once, each for one and a half seconds.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks routers, which answer in their next reports.
 #[derive(Debug)]
 pub(super) struct ReachChecker {
     connections: Connections,
     running: JoinSet<NodeId>,
-    under_way: BTreeSet<NodeId>,
+    in_flight: BTreeSet<NodeId>,
 }
 
 impl ReachChecker {
@@ -31,18 +31,18 @@ impl ReachChecker {
         Self {
             connections,
             running: JoinSet::new(),
-            under_way: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
         }
     }
 
     /// Starts asking the routers that may know something relevant.
-    pub(super) fn ask(&mut self, replica: &Replica, sightings: &Sightings) {
+    pub(super) fn request_checks(&mut self, replica: &Replica, reports: &NodeReports) {
         while let Some(ended) = self.running.try_join_next() {
             match ended {
-                Ok(node) => _ = self.under_way.remove(&node),
+                Ok(node) => _ = self.in_flight.remove(&node),
                 Err(error) => {
                     tracing::trace!(%error, "gave up asking a router about instances");
-                    self.under_way.clear();
+                    self.in_flight.clear();
                 }
             }
         }
@@ -50,34 +50,34 @@ impl ReachChecker {
         if !self.connections.is_tls() {
             return;
         }
-        let (questions, apis) = replica.read(|state| {
-            let questions = state.questions_to_routers(sightings);
-            let apis = apis(state, questions.keys());
-            (questions, apis)
+        let (checks, apis) = replica.read(|state| {
+            let checks = state.router_probes(reports);
+            let apis = apis(state, checks.keys());
+            (checks, apis)
         });
-        for (router, instances) in questions {
+        for (router, instances) in checks {
             if let Some(api) = apis.get(&router)
-                && self.under_way.insert(router)
+                && self.in_flight.insert(router)
             {
-                self.begin(router, api, instances);
+                self.spawn_check(router, api, instances);
             }
         }
     }
 
-    fn begin(&mut self, router: NodeId, api: &str, instances: BTreeSet<InstanceId>) {
+    fn spawn_check(&mut self, router: NodeId, api: &str, instances: BTreeSet<InstanceId>) {
         let url = format!(
             "{}{}",
             api.trim_end_matches('/'),
-            instances::ROUTER_LOOKS.path
+            instances::ROUTER_PROBES.path
         );
         let client = self.connections.to(router);
         self.running.spawn(async move {
-            let asking = async {
+            let sending = async {
                 let request = client.ok()?.post(url).json(&instances);
-                let answer = request.timeout(PATIENCE).send().await.ok()?;
+                let answer = request.timeout(TIMEOUT).send().await.ok()?;
                 answer.status().is_success().then_some(())
             };
-            let is_answered = asking.await.is_some();
+            let is_answered = sending.await.is_some();
             tracing::debug!(
                 router = router.0,
                 is_answered,

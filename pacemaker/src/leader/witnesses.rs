@@ -15,14 +15,14 @@ use crate::consensus::peer::{PeerResponse, Request};
 use crate::raft::Proposer;
 
 /// The timeout for a follower's response.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// When each node last sent a report to this pacemaker while it followed.
 #[derive(Debug, Default)]
 pub(super) struct ReceivedReports(Mutex<BTreeMap<NodeId, Instant>>);
 
 impl ReceivedReports {
-    pub(super) fn note(&self, node: NodeId) {
+    pub(super) fn record(&self, node: NodeId) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.insert(node, Instant::now());
     }
@@ -51,7 +51,7 @@ impl Witnesses {
     }
 
     /// Asks every follower, unless the last questions are still in progress.
-    pub(super) fn ask(&mut self) {
+    pub(super) fn query(&mut self) {
         if !self.running.is_empty() {
             return;
         }
@@ -64,7 +64,7 @@ impl Witnesses {
             let (proposer, number) = (self.proposer.clone(), member.number);
             self.running.spawn(async move {
                 match proposer
-                    .ask(number, &Request::Heard, Instant::now() + PATIENCE)
+                    .call(number, &Request::Heard, Instant::now() + TIMEOUT)
                     .await
                 {
                     Ok(PeerResponse::Heard(ages)) => ages,
@@ -76,7 +76,7 @@ impl Witnesses {
     }
 
     /// Resolves with the next answer: how long ago each node reported there. Never, if no question is in progress.
-    pub(super) async fn answered(&mut self) -> BTreeMap<NodeId, Span> {
+    pub(super) async fn next_response(&mut self) -> BTreeMap<NodeId, Span> {
         match self.running.join_next().await {
             Some(answer) => answer.unwrap_or_default(),
             None => std::future::pending().await,

@@ -40,7 +40,7 @@ pub(crate) struct Metrics {
     /// Bytes of packages that were sent.
     pub(crate) package_bytes_sent: Counter,
     /// Packages that the state names but this disk lacks.
-    pub(crate) packages_lacking: Gauge,
+    pub(crate) packages_missing: Gauge,
     /// Passes of the leader's loop.
     pub(crate) ticks: Counter,
     /// Actions that the leader has proposed.
@@ -62,7 +62,7 @@ pub(crate) struct Metrics {
     /// Services whose last backup failed or is overdue.
     pub(crate) backups_failing: Gauge,
     /// The age of each node's newest report, by node and role.
-    pub(crate) sighting_age_ms: Family<SightingLabel, Gauge>,
+    pub(crate) node_report_age_ms: Family<NodeReportLabel, Gauge>,
     registry: Shared,
 }
 
@@ -102,7 +102,7 @@ pub(crate) struct RequestLabel {
 
 /// The sender of a report.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(crate) struct SightingLabel {
+pub(crate) struct NodeReportLabel {
     /// The node's number.
     pub(crate) node: u64,
     /// `heart` or `router`.
@@ -121,7 +121,7 @@ impl Metrics {
             requests: Family::default(),
             package_bytes_received: Counter::default(),
             package_bytes_sent: Counter::default(),
-            packages_lacking: Gauge::default(),
+            packages_missing: Gauge::default(),
             ticks: Counter::default(),
             actions: Counter::default(),
             applied: Gauge::default(),
@@ -133,7 +133,7 @@ impl Metrics {
             crons_in_flight: Gauge::default(),
             crons_failing: Gauge::default(),
             backups_failing: Gauge::default(),
-            sighting_age_ms: Family::default(),
+            node_report_age_ms: Family::default(),
             registry: Shared(Arc::default()),
         };
         // The series start at zero, so that even the first missed slot is an increase.
@@ -179,7 +179,7 @@ impl Metrics {
         registry.register(
             "packages_lacking",
             "Packages that the cluster knows but this pacemaker's disk lacks",
-            self.packages_lacking.clone(),
+            self.packages_missing.clone(),
         );
         registry.register("ticks", "Passes of the leader's loop", self.ticks.clone());
         registry.register("actions", "Actions proposed", self.actions.clone());
@@ -199,7 +199,7 @@ impl Metrics {
         registry.register(
             "sighting_age_milliseconds",
             "Age of each node's newest report",
-            self.sighting_age_ms.clone(),
+            self.node_report_age_ms.clone(),
         );
         registry
     }

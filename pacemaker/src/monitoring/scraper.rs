@@ -101,7 +101,7 @@ impl Cluster {
 
 impl Collector for Cluster {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let has_leader = BTreeMap::from([(Vec::new(), u64::from(self.proposer.is_led()))]);
+        let has_leader = BTreeMap::from([(Vec::new(), u64::from(self.proposer.has_leader()))]);
         gauge(
             &mut encoder,
             "raft_has_leader",

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use common::api::statistics::{NodePoint, NodeSeries, OF_NODE, Point, Question, SeriesOf};
+use common::api::statistics::{NodePoint, NodeSeries, Point, QUERY_NODE, Question, SeriesGrouping};
 use common::id::{ApplicationId, NodeId};
 use common::node::Node;
-use common::statistics::{Amount, Machine, Record, Subject, Window};
+use common::statistics::{Machine, PeriodMetrics, Record, Subject, Window};
 use futures_util::{StreamExt as _, stream};
 use host::error_chain;
 use pacemaker_client::tls::wall_clock;
@@ -19,25 +19,25 @@ use tokio::time::{Instant, timeout_at};
 use crate::nodes::requests::NodeRequests;
 
 /// How long a node may take. One that reads a busy month from its disk takes two seconds.
-const NODE_PATIENCE: Duration = Duration::from_secs(4);
+const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a node may take that did not answer last time, so that a lost machine does not cause a long wait each
 /// time.
-const DOUBTED_PATIENCE: Duration = Duration::from_millis(500);
+const SUSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long all nodes together may take, because people are waiting.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 /// Nodes that are asked at once.
-const ASKED_AT_ONCE: usize = 128;
+const CONCURRENCY: usize = 128;
 /// The longest time for which an answer is reused. Answers with long steps seldom change, but silent nodes come back.
-const KEPT: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 /// The most answers that are kept.
-const KEPT_MAX: usize = 32;
+const CACHE_MAX: usize = 32;
 
 /// A question to all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Subjects {
     pub(crate) window: Window,
     /// What the series are separated by; none for the series of the machines themselves.
-    pub(crate) by: Option<SeriesOf>,
+    pub(crate) by: Option<SeriesGrouping>,
     pub(crate) application: Option<ApplicationId>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Subjects {
 #[derive(Debug, Default)]
 pub(crate) struct MergedStatistics {
     /// The amounts by step; steps without activity are left out.
-    pub(crate) applications: BTreeMap<Subject, BTreeMap<u64, Amount>>,
+    pub(crate) applications: BTreeMap<Subject, BTreeMap<u64, PeriodMetrics>>,
     pub(crate) nodes: Vec<NodeSeries>,
     /// The nodes that did not answer.
     pub(crate) silent: BTreeSet<NodeId>,
@@ -58,65 +58,69 @@ type CachedAnswers = (Instant, Arc<OnceCell<Arc<MergedStatistics>>>);
 #[derive(Debug)]
 pub(crate) struct Rounds {
     requests: NodeRequests,
-    kept: Mutex<BTreeMap<Subjects, CachedAnswers>>,
+    cache: Mutex<BTreeMap<Subjects, CachedAnswers>>,
     /// Nodes that did not answer last time.
-    doubted: Mutex<BTreeSet<NodeId>>,
+    suspects: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Rounds {
     pub(crate) fn new(requests: NodeRequests) -> Self {
         Self {
             requests,
-            kept: Mutex::default(),
-            doubted: Mutex::default(),
+            cache: Mutex::default(),
+            suspects: Mutex::default(),
         }
     }
 
     /// The answers of these nodes, which may have just been given to another caller.
-    pub(crate) async fn ask(&self, subjects: Subjects, nodes: Vec<Node>) -> Arc<MergedStatistics> {
-        let answers = self.keep(subjects);
-        let asking = || async { Arc::new(self.ask_all(subjects, nodes).await) };
-        Arc::clone(answers.get_or_init(asking).await)
+    pub(crate) async fn query(
+        &self,
+        subjects: Subjects,
+        nodes: Vec<Node>,
+    ) -> Arc<MergedStatistics> {
+        let answers = self.cache_entry(subjects);
+        let fetch = || async { Arc::new(self.query_all(subjects, nodes).await) };
+        Arc::clone(answers.get_or_init(fetch).await)
     }
 
-    fn keep(&self, subjects: Subjects) -> Arc<OnceCell<Arc<MergedStatistics>>> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|subjects, (since, _)| {
-            since.elapsed() < subjects.window.moves_every().duration().min(KEPT)
+    fn cache_entry(&self, subjects: Subjects) -> Arc<OnceCell<Arc<MergedStatistics>>> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.retain(|subjects, (since, _)| {
+            since.elapsed() < subjects.window.shift_interval().duration().min(CACHE_TTL)
         });
-        if kept.len() >= KEPT_MAX
-            && let Some((oldest, _)) = kept.iter().min_by_key(|(_, (since, _))| *since)
+        if cache.len() >= CACHE_MAX
+            && let Some((oldest, _)) = cache.iter().min_by_key(|(_, (since, _))| *since)
         {
             // Callers that are still waiting for it get it anyway.
             let oldest = *oldest;
-            kept.remove(&oldest);
+            cache.remove(&oldest);
         }
-        let (_, answers) = kept
+        let (_, answers) = cache
             .entry(subjects)
             .or_insert_with(|| (Instant::now(), Arc::default()));
         Arc::clone(answers)
     }
 
-    fn doubted(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.doubted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn suspects(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.suspects.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn ask_all(&self, subjects: Subjects, nodes: Vec<Node>) -> MergedStatistics {
-        let deadline = Instant::now() + PATIENCE;
-        let asked = stream::iter(nodes).map(|node| async move {
-            let record = timeout_at(deadline, self.ask_one(&subjects, &node)).await;
+    async fn query_all(&self, subjects: Subjects, nodes: Vec<Node>) -> MergedStatistics {
+        let deadline = Instant::now() + TIMEOUT;
+        let requests = stream::iter(nodes).map(|node| async move {
+            let record = timeout_at(deadline, self.query_one(&subjects, &node)).await;
             let record = record.ok().flatten();
-            let mut doubted = self.doubted();
+            let mut suspects = self.suspects();
             match record {
-                Some(_) => doubted.remove(&node.id),
-                None => doubted.insert(node.id),
+                Some(_) => suspects.remove(&node.id),
+                None => suspects.insert(node.id),
             };
-            drop(doubted);
+            drop(suspects);
             (node, record)
         });
-        let mut asked = asked.buffer_unordered(ASKED_AT_ONCE);
+        let mut requests = requests.buffer_unordered(CONCURRENCY);
         let mut answers = MergedStatistics::default();
-        while let Some((node, record)) = asked.next().await {
+        while let Some((node, record)) = requests.next().await {
             match record {
                 Some(record) => answers.add(&subjects, &node, record),
                 None => _ = answers.silent.insert(node.id),
@@ -127,9 +131,9 @@ impl Rounds {
     }
 
     /// None if the node does not answer, or if its release is too old.
-    async fn ask_one(&self, subjects: &Subjects, node: &Node) -> Option<Record> {
+    async fn query_one(&self, subjects: &Subjects, node: &Node) -> Option<Record> {
         let Window { from, step, count } = subjects.window;
-        let question = Question {
+        let query = Question {
             from,
             step,
             count,
@@ -137,13 +141,13 @@ impl Rounds {
             application: subjects.application,
             now: wall_clock(),
         };
-        let patience = match self.doubted().contains(&node.id) {
-            true => DOUBTED_PATIENCE,
-            false => NODE_PATIENCE,
+        let timeout = match self.suspects().contains(&node.id) {
+            true => SUSPECT_TIMEOUT,
+            false => NODE_TIMEOUT,
         };
-        let asking = async {
-            let request = self.requests.get(node, OF_NODE.path)?;
-            let request = request.query(&question).timeout(patience);
+        let fetch = async {
+            let request = self.requests.get(node, QUERY_NODE.path)?;
+            let request = request.query(&query).timeout(timeout);
             let answer = request.send().await.map_err(|error| error_chain(&error))?;
             let answer = answer
                 .error_for_status()
@@ -151,7 +155,7 @@ impl Rounds {
             let bytes = answer.bytes().await.map_err(|error| error_chain(&error))?;
             Record::from_bytes(&bytes).map_err(|error| error_chain(&error))
         };
-        match asking.await {
+        match fetch.await {
             Ok(record) => Some(record),
             Err(error) => {
                 tracing::debug!(
@@ -168,13 +172,13 @@ impl Rounds {
 impl MergedStatistics {
     fn add(&mut self, subjects: &Subjects, node: &Node, record: Record) {
         let mut machine = BTreeMap::new();
-        for (step, moment) in record.steps {
-            if let Some(of_step) = moment.machine {
-                machine.insert(step, of_step);
+        for (step, sample) in record.steps {
+            if let Some(usage) = sample.machine {
+                machine.insert(step, usage);
             }
-            for (subject, amount) in moment.amounts {
+            for (subject, amount) in sample.amounts {
                 let steps = self.applications.entry(subject).or_default();
-                steps.entry(step).or_default().beside(&amount);
+                steps.entry(step).or_default().add_part(&amount);
             }
         }
         if subjects.by.is_none() {
@@ -200,7 +204,7 @@ fn node_point(machine: Option<&Machine>) -> NodePoint {
 }
 
 /// The activity in a step of this many seconds.
-pub(crate) fn point(amount: &Amount, seconds: u64) -> Point {
+pub(crate) fn point(amount: &PeriodMetrics, seconds: u64) -> Point {
     let latency = &amount.latency;
     Point {
         requests: latency.requests(),

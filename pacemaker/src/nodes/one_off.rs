@@ -22,7 +22,7 @@ use crate::consensus::replica::Replica;
 const FIRST_ONE_OFF: u64 = 1 << 48;
 /// The name under which a command is sealed: its arguments may contain secrets.
 pub(crate) const SEALED_COMMAND: &str = "PM_COMMAND";
-const SILENT: &str = "does not answer; `pm node list` shows its state";
+const NO_RESPONSE: &str = "does not answer; `pm node list` shows its state";
 
 /// What running a command needs; clones share their state.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct OneOffs {
 
 /// Why a command was not run.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NotRun {
+pub(crate) enum OneOffError {
     /// The application cannot have such an instance.
     #[error("{}", .0.message)]
     Refused(Rejection),
@@ -54,66 +54,66 @@ pub(crate) enum NotRun {
     #[error("could not serialize the instance: {0}")]
     Unwritten(#[from] serde_json::Error),
     /// The node refused, or did not answer.
-    #[error("node {node} ({name}) {why}")]
+    #[error("node {node} ({name}) {reason}")]
     Node {
         node: NodeId,
         name: String,
-        why: String,
+        reason: String,
     },
 }
 
 impl OneOffs {
     /// A number that no other instance has.
-    pub(crate) fn number() -> Result<InstanceId, NotRun> {
+    pub(crate) fn number() -> Result<InstanceId, OneOffError> {
         Ok(InstanceId(FIRST_ONE_OFF | (getrandom::u64()? >> 16)))
     }
 
     /// Prepares an instance of the current release with opened secrets, on a node that was not tried.
-    pub(crate) fn draw(
+    pub(crate) fn prepare(
         &self,
         application: ApplicationId,
         instance_type: Option<&InstanceTypeName>,
         tried: &[NodeId],
-    ) -> Result<(NodeId, AssignedInstance), NotRun> {
+    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
         let id = Self::number()?;
-        let drawn = self
+        let prepared = self
             .replica
             .read(|state| state.one_off(application, instance_type, id, tried));
-        self.complete(drawn)
+        self.complete(prepared)
     }
 
     /// Prepares an instance for the client of a service.
-    pub(crate) fn draw_client(
+    pub(crate) fn prepare_client(
         &self,
         application: ApplicationId,
         purpose: ClientPurpose,
         tried: &[NodeId],
-    ) -> Result<(NodeId, AssignedInstance), NotRun> {
+    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
         let id = Self::number()?;
-        let drawn = self
+        let prepared = self
             .replica
             .read(|state| state.one_off_client(application, purpose, id, tried));
-        self.complete(drawn)
+        self.complete(prepared)
     }
 
     /// Copies a running instance, with the number of a command instead of its own, and returns its node.
-    pub(crate) fn beside(
+    pub(crate) fn copy_instance(
         &self,
         application: ApplicationId,
-        resident: InstanceId,
-    ) -> Result<(NodeId, AssignedInstance), NotRun> {
+        original: InstanceId,
+    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
         let id = Self::number()?;
-        let drawn = self
+        let prepared = self
             .replica
-            .read(|state| state.beside(application, resident, id));
-        self.complete(drawn)
+            .read(|state| state.one_off_next_to(application, original, id));
+        self.complete(prepared)
     }
 
     fn complete(
         &self,
-        drawn: Result<(NodeId, AssignedInstance), Rejection>,
-    ) -> Result<(NodeId, AssignedInstance), NotRun> {
-        let (node, mut assigned) = drawn.map_err(NotRun::Refused)?;
+        prepared: Result<(NodeId, AssignedInstance), Rejection>,
+    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
+        let (node, mut assigned) = prepared.map_err(OneOffError::Refused)?;
         self.sealer.open_all(&mut assigned.env, &assigned.secrets)?;
         let AssignedInstance {
             env,
@@ -126,20 +126,20 @@ impl OneOffs {
         self.replica.read(|state| {
             state
                 .addresses(self.routers)
-                .complete(&mut assigned.subject);
+                .complete_urls(&mut assigned.subject);
         });
         Ok((node, assigned))
     }
 
-    /// Runs a command on a node. `input` consists of frames, of which the first is that of [`beginning`]. The command
+    /// Runs a command on a node. `input` consists of frames, of which the first is that of [`start_frame`]. The command
     /// is stopped when the input ends, or when the answer is dropped.
-    pub(crate) async fn begin(
+    pub(crate) async fn start(
         &self,
         node: NodeId,
         input: reqwest::Body,
-    ) -> Result<reqwest::Response, NotRun> {
+    ) -> Result<reqwest::Response, OneOffError> {
         let (name, base) = self.address(node);
-        let failed = |why: String| NotRun::Node { node, name, why };
+        let failed = |reason: String| OneOffError::Node { node, name, reason };
         let url = format!("{}{}", base.trim_end_matches('/'), HEART_RUN.path);
         let client = match self.nodes.to(node) {
             Ok(client) => client,
@@ -158,10 +158,10 @@ impl OneOffs {
             Ok(answer) => answer,
             Err(error) => {
                 tracing::debug!(node = node.0, error = %error_chain(&error), "could not reach a heart");
-                return Err(failed(SILENT.to_owned()));
+                return Err(failed(NO_RESPONSE.to_owned()));
             }
         };
-        let why = match answer.status() {
+        let reason = match answer.status() {
             status if status.is_success() => return Ok(answer),
             StatusCode::NOT_FOUND => {
                 "refused: its pm is too old to run commands, so upgrade it".to_owned()
@@ -171,14 +171,14 @@ impl OneOffs {
             }
             status => format!("refused: it answered {status}"),
         };
-        Err(failed(why))
+        Err(failed(reason))
     }
 
     /// The error for a node that did not answer in time.
-    pub(crate) fn silent(&self, node: NodeId) -> NotRun {
+    pub(crate) fn no_response(&self, node: NodeId) -> OneOffError {
         let (name, _) = self.address(node);
-        let why = SILENT.to_owned();
-        NotRun::Node { node, name, why }
+        let reason = NO_RESPONSE.to_owned();
+        OneOffError::Node { node, name, reason }
     }
 
     /// The node's name, and the URL of its API.
@@ -191,6 +191,6 @@ impl OneOffs {
 }
 
 /// The first frame, which tells a heart what to run.
-pub(crate) fn beginning(run: &HeartRun) -> Result<Vec<u8>, NotRun> {
+pub(crate) fn start_frame(run: &HeartRun) -> Result<Vec<u8>, OneOffError> {
     Ok(frame(FrameKind::Begin, &serde_json::to_vec(run)?))
 }

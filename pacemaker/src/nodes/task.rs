@@ -21,10 +21,10 @@ use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::one_off::{NotRun, OneOffs, beginning};
+use super::one_off::{OneOffError, OneOffs, start_frame};
 
 /// How much of the end of a task's output is kept.
-const KEPT_MAX_BYTES: usize = 2_000;
+const TAIL_MAX_BYTES: usize = 2_000;
 
 /// A task for `pm`.
 #[derive(Debug)]
@@ -56,9 +56,9 @@ pub(crate) struct TaskResult {
 
 /// A running task, which is stopped when this is dropped.
 pub(crate) struct RunningTask {
-    pieces: Pin<Box<dyn Stream<Item = reqwest::Result<Bytes>> + Send>>,
+    chunks: Pin<Box<dyn Stream<Item = reqwest::Result<Bytes>> + Send>>,
     frames: Frames,
-    _until_over: DropGuard,
+    _cancel_guard: DropGuard,
 }
 
 /// The application whose services a client uses, and its purpose.
@@ -74,7 +74,7 @@ impl OneOffs {
         &self,
         task: DelegatedTask,
         input: impl Stream<Item = Bytes> + Send + 'static,
-    ) -> Result<RunningTask, NotRun> {
+    ) -> Result<RunningTask, OneOffError> {
         self.run_task_except(Vec::new(), task, input).await
     }
 
@@ -84,10 +84,10 @@ impl OneOffs {
         tried: Vec<NodeId>,
         task: DelegatedTask,
         input: impl Stream<Item = Bytes> + Send + 'static,
-    ) -> Result<RunningTask, NotRun> {
-        let pieces = input.map(|piece| frame(FrameKind::Input, &piece));
+    ) -> Result<RunningTask, OneOffError> {
+        let chunks = input.map(|piece| frame(FrameKind::Input, &piece));
         let end = stream::once(async { frame(FrameKind::InputEnd, &[]) });
-        self.run_adjusted(tried, task, |_| {}, pieces.chain(end))
+        self.run_adjusted(tried, task, |_| {}, chunks.chain(end))
             .await
     }
 
@@ -98,41 +98,41 @@ impl OneOffs {
         task: DelegatedTask,
         adjust: impl Fn(&mut HeartRun),
         input: impl Stream<Item = Vec<u8>> + Send + 'static,
-    ) -> Result<RunningTask, NotRun> {
+    ) -> Result<RunningTask, OneOffError> {
         // The input is only taken once a node has accepted the task.
         let input = Arc::new(Mutex::new(Some(input)));
         let mut refusal = None;
         loop {
             let id = Self::number()?;
             let (workspace, name) = (&task.workspace, &task.application);
-            let drawn = self
+            let prepared = self
                 .replica
                 .read(|state| state.task(workspace, name, id, &tried));
-            let (node, assigned) = match drawn {
-                Ok(drawn) => drawn,
-                Err(rejection) => return Err(refusal.unwrap_or(NotRun::Refused(rejection))),
+            let (node, assigned) = match prepared {
+                Ok(prepared) => prepared,
+                Err(rejection) => return Err(refusal.unwrap_or(OneOffError::Refused(rejection))),
             };
-            let mut run = self.told(&task, assigned);
+            let mut run = self.heart_run(&task, assigned);
             adjust(&mut run);
-            let begin = beginning(&run)?;
-            let over = CancellationToken::new();
-            let until_over = over.clone().drop_guard();
+            let begin = start_frame(&run)?;
+            let cancel = CancellationToken::new();
+            let cancel_guard = cancel.clone().drop_guard();
             let (accept, accepted) = oneshot::channel();
-            let taken = Arc::clone(&input);
-            let pieces = stream::once(async move {
+            let input_slot = Arc::clone(&input);
+            let chunks = stream::once(async move {
                 accepted.await.ok()?;
-                take(&taken)
+                take(&input_slot)
             });
-            let pieces = pieces.filter_map(std::future::ready).flatten();
+            let chunks = chunks.filter_map(std::future::ready).flatten();
             // The task is stopped when its input ends.
-            let rest = stream::once(over.cancelled_owned()).filter_map(|()| async { None });
-            let all = stream::once(async { begin }).chain(pieces);
+            let rest = stream::once(cancel.cancelled_owned()).filter_map(|()| async { None });
+            let all = stream::once(async { begin }).chain(chunks);
             let all = all.chain(rest).map(Ok::<_, io::Error>);
-            match self.begin(node, Body::wrap_stream(all)).await {
+            match self.start(node, Body::wrap_stream(all)).await {
                 Ok(answer) => {
                     // If the receiver is gone, the node has closed the connection, which is noticed below.
                     accept.send(()).unwrap_or_default();
-                    return Ok(RunningTask::new(answer, until_over));
+                    return Ok(RunningTask::new(answer, cancel_guard));
                 }
                 Err(error) => {
                     refusal.get_or_insert(error);
@@ -150,14 +150,15 @@ impl OneOffs {
         tried: &mut Vec<NodeId>,
         arguments: Vec<String>,
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
-    ) -> Result<RunningTask, NotRun> {
-        let drawn = self.draw_client(client.application, client.purpose, tried);
+    ) -> Result<RunningTask, OneOffError> {
+        let prepared = self.prepare_client(client.application, client.purpose, tried);
         // All nodes have been tried, and may have recovered.
-        let drawn = drawn.or_else(|_| self.draw_client(client.application, client.purpose, &[]));
-        let (node, mut assigned) = drawn?;
+        let prepared =
+            prepared.or_else(|_| self.prepare_client(client.application, client.purpose, &[]));
+        let (node, mut assigned) = prepared?;
         tried.push(node);
         assigned.startup.clear();
-        let begin = beginning(&HeartRun {
+        let begin = start_frame(&HeartRun {
             assigned,
             command: arguments,
             terminal: None,
@@ -166,18 +167,18 @@ impl OneOffs {
             job: None,
             is_delegated: true,
         })?;
-        let over = CancellationToken::new();
-        let until_over = over.clone().drop_guard();
-        let pieces = input.map(|piece| Ok(frame(FrameKind::Input, &piece?)));
+        let cancel = CancellationToken::new();
+        let cancel_guard = cancel.clone().drop_guard();
+        let chunks = input.map(|piece| Ok(frame(FrameKind::Input, &piece?)));
         let end = stream::once(async { Ok(frame(FrameKind::InputEnd, &[])) });
-        let rest = stream::once(over.cancelled_owned()).filter_map(|()| async { None });
+        let rest = stream::once(cancel.cancelled_owned()).filter_map(|()| async { None });
         let all = stream::once(async { Ok::<_, io::Error>(begin) });
-        let all = all.chain(pieces).chain(end).chain(rest);
-        let answer = self.begin(node, Body::wrap_stream(all)).await?;
-        Ok(RunningTask::new(answer, until_over))
+        let all = all.chain(chunks).chain(end).chain(rest);
+        let answer = self.start(node, Body::wrap_stream(all)).await?;
+        Ok(RunningTask::new(answer, cancel_guard))
     }
 
-    fn told(&self, task: &DelegatedTask, mut assigned: AssignedInstance) -> HeartRun {
+    fn heart_run(&self, task: &DelegatedTask, mut assigned: AssignedInstance) -> HeartRun {
         if let Some(tls) = &self.tls {
             let authority = tls.identity().authority.clone();
             assigned.env.insert("PM_CA".to_owned(), authority);
@@ -204,11 +205,11 @@ fn take<T>(shared: &Mutex<Option<T>>) -> Option<T> {
 }
 
 impl RunningTask {
-    fn new(answer: reqwest::Response, until_over: DropGuard) -> Self {
+    fn new(answer: reqwest::Response, cancel_guard: DropGuard) -> Self {
         Self {
-            pieces: Box::pin(answer.bytes_stream()),
+            chunks: Box::pin(answer.bytes_stream()),
             frames: Frames::default(),
-            _until_over: until_over,
+            _cancel_guard: cancel_guard,
         }
     }
 
@@ -217,8 +218,8 @@ impl RunningTask {
         let (mut output, mut errors) = (Vec::new(), Vec::new());
         loop {
             match self.next().await {
-                TaskEvent::Output(bytes) => keep_last(&mut output, &bytes),
-                TaskEvent::Errors(bytes) => keep_last(&mut errors, &bytes),
+                TaskEvent::Output(bytes) => append_tail(&mut output, &bytes),
+                TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
                 TaskEvent::End(end) => {
                     return TaskResult {
                         end,
@@ -244,7 +245,7 @@ impl RunningTask {
                     FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size,
                     _,
                 ))) => {}
-                Ok(None) => match self.pieces.next().await {
+                Ok(None) => match self.chunks.next().await {
                     Some(Ok(piece)) => self.frames.push(&piece),
                     Some(Err(_)) | None => return lost(),
                 },
@@ -255,10 +256,10 @@ impl RunningTask {
 }
 
 /// Adds to a task's output, of which only the last part is kept.
-pub(crate) fn keep_last(kept: &mut Vec<u8>, more: &[u8]) {
-    kept.extend_from_slice(more);
-    let surplus = kept.len().saturating_sub(KEPT_MAX_BYTES);
-    kept.drain(..surplus);
+pub(crate) fn append_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
+    tail.extend_from_slice(bytes);
+    let surplus = tail.len().saturating_sub(TAIL_MAX_BYTES);
+    tail.drain(..surplus);
 }
 
 /// Why a task ended if its node was lost.

@@ -16,7 +16,7 @@ use openraft::storage::RaftLogStorage as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{ApplyContext, Outcome};
 
-use super::recovery::leap;
+use super::recovery::skip_ahead;
 use super::snapshot_files::{Image, SnapshotFiles};
 use super::types::{MemberNode, SnapshotMeta, StoredMembership, Vote};
 use super::{Proposer, SNAPSHOT_DIRECTORY, open_log};
@@ -37,7 +37,7 @@ impl Proposer {
                 last_log_id: metrics.last_applied,
                 last_membership: StoredMembership::clone(&metrics.membership_config),
             },
-            held: self.replica.copy(),
+            replica: self.replica.copy(),
             former: BTreeSet::clone(&self.former.borrow()),
         })
     }
@@ -53,11 +53,11 @@ impl StateCopy {
     }
 
     pub(crate) fn state(&self) -> &State {
-        &self.0.held.state
+        &self.0.replica.state
     }
 
     /// Adds a machine as a new node, and writes the log and snapshots of a group in which it is alone. Blocks.
-    pub(crate) async fn found(
+    pub(crate) async fn bootstrap(
         self,
         directory: &Path,
         description: &NodeDescription,
@@ -65,29 +65,29 @@ impl StateCopy {
     ) -> io::Result<NodeId> {
         let mut image = self.0;
         let last = image.meta.last_log_id.ok_or(io::ErrorKind::InvalidData)?;
-        let passed = now.since(image.held.now);
-        let begin = leap(last, 0, passed);
-        let index = Generation(begin.index());
-        image.held.now = image.held.now.max(now);
-        image.held.state.supersede(index, passed);
+        let elapsed = now.since(image.replica.now);
+        let first_id = skip_ahead(last, 0, elapsed);
+        let index = Generation(first_id.index());
+        image.replica.now = image.replica.now.max(now);
+        image.replica.state.supersede(index, elapsed);
         let context = ApplyContext {
-            now: image.held.now,
+            now: image.replica.now,
             index,
         };
-        let added = image.held.state.add_restored_node(description, context);
+        let added = image.replica.state.add_restored_node(description, context);
         let Outcome::Node(node) = added.map_err(io::Error::other)? else {
             return Err(io::Error::other("the machine did not become a node"));
         };
 
         let identity = Identity::load(directory, node.0, &description.key, false);
         let identity = identity.map_err(io::Error::other)?;
-        let seat = MemberNode {
+        let member_node = MemberNode {
             address: description.api.trim_start_matches("https://").to_owned(),
             incarnation: identity.incarnation.clone(),
         };
-        let alone = Membership::new(
+        let membership = Membership::new(
             vec![BTreeSet::from([node.0])],
-            BTreeMap::from([(node.0, seat)]),
+            BTreeMap::from([(node.0, member_node)]),
         );
         let lost = image
             .meta
@@ -96,8 +96,11 @@ impl StateCopy {
             .map(|(member, _)| *member);
         image.former.extend(lost);
         image.meta = SnapshotMeta {
-            last_log_id: Some(begin),
-            last_membership: StoredMembership::new(Some(begin), alone.map_err(io::Error::other)?),
+            last_log_id: Some(first_id),
+            last_membership: StoredMembership::new(
+                Some(first_id),
+                membership.map_err(io::Error::other)?,
+            ),
         };
 
         let (files, bytes) = (
@@ -109,11 +112,11 @@ impl StateCopy {
             files.write(Generation(name), &bytes)?;
         }
         let mut log = open_log(directory, &Metrics::new()).map_err(io::Error::other)?;
-        log.purge(begin).await?;
+        log.purge(first_id).await?;
         // Answered only when every earlier write to the log is on disk.
-        let vote = Vote::new_committed(begin.committed_leader_id().term, node.0);
+        let vote = Vote::new_committed(first_id.committed_leader_id().term, node.0);
         log.save_vote(&vote).await?;
-        identity.keep(directory).map_err(io::Error::other)?;
+        identity.save(directory).map_err(io::Error::other)?;
         Ok(node)
     }
 }

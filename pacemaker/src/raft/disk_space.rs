@@ -6,21 +6,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 use host::free_bytes;
 use pacemaker_core::command::{Command, Once};
 
 /// Room to keep for commands in progress: the largest entries, a snapshot, and the log's own growth, which comes in
 /// steps.
-const RESERVE_BYTES: u64 = DISK_KEPT_BYTES;
+const RESERVE_BYTES: u64 = DISK_RESERVE_BYTES;
 /// The part of the reserve that commands which end something, or carry out earlier decisions, may use only while the
-/// log has [`LOG_KEPT_BYTES`].
+/// log has [`LOG_RESERVE_BYTES`].
 const LAST_BYTES: u64 = RESERVE_BYTES / 2;
 /// The log has reserved space on the disk, which nothing else can fill. This much of it takes about a hundred such
 /// commands. With less, the log may have to wait for the disk.
-const LOG_KEPT_BYTES: u64 = 128 * 1024;
+const LOG_RESERVE_BYTES: u64 = 128 * 1024;
 /// How long to use an earlier answer of the system.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A cloneable handle that checks the disk of a directory.
 #[derive(Clone, Debug)]
@@ -29,40 +29,40 @@ pub(super) struct DiskSpace {
     /// Bytes that the log has reserved there.
     log: Arc<AtomicU64>,
     /// When the system was last asked, and the free bytes. A disk that does not report them is not considered full.
-    seen: Arc<Mutex<Option<(Instant, u64)>>>,
+    cached: Arc<Mutex<Option<(Instant, u64)>>>,
 }
 
 impl DiskSpace {
     /// Checks the disk that holds `directory`. `log` is how many bytes the log has reserved there.
-    pub(super) fn of(directory: PathBuf, log: Arc<AtomicU64>) -> Self {
+    pub(super) fn new(directory: PathBuf, log: Arc<AtomicU64>) -> Self {
         Self {
             directory,
             log,
-            seen: Arc::default(),
+            cached: Arc::default(),
         }
     }
 
     /// True if there is room for this command.
-    pub(super) fn is_there_for(&self, command: &Command) -> bool {
-        if is_way_out(command) {
-            self.free() >= LAST_BYTES || self.log.load(Ordering::Relaxed) >= LOG_KEPT_BYTES
+    pub(super) fn has_space_for(&self, command: &Command) -> bool {
+        if is_essential(command) {
+            self.free() >= LAST_BYTES || self.log.load(Ordering::Relaxed) >= LOG_RESERVE_BYTES
         } else {
             self.free() >= RESERVE_BYTES
         }
     }
 
     fn free(&self) -> u64 {
-        let mut seen = self
-            .seen
+        let mut cached = self
+            .cached
             .lock()
             .expect("nothing panics while holding this lock");
-        if let Some((at, free)) = *seen
-            && at.elapsed() < LOOK_INTERVAL
+        if let Some((at, free)) = *cached
+            && at.elapsed() < CHECK_INTERVAL
         {
             return free;
         }
         let free = free_bytes(&self.directory).unwrap_or(u64::MAX);
-        let before = seen.replace((Instant::now(), free));
+        let before = cached.replace((Instant::now(), free));
         let was_full = before.is_some_and(|(_, before)| before < RESERVE_BYTES);
         let is_full = free < RESERVE_BYTES;
         if is_full && !was_full {
@@ -76,15 +76,15 @@ impl DiskSpace {
 
 /// True for commands that a full disk must not prevent: those that end or remove something, those with which the
 /// leader carries out earlier decisions, those that notify users, and those that let them save or delete their own data.
-fn is_way_out(command: &Command) -> bool {
+fn is_essential(command: &Command) -> bool {
     match command {
-        Command::Once(Once { command, .. }) => is_way_out(command),
+        Command::Once(Once { command, .. }) => is_essential(command),
         Command::Act(_)
         | Command::AdoptProtocol(_)
         | Command::AbortJob(_)
         | Command::DeleteApplication(_)
         | Command::DeleteWithoutBackup(_)
-        | Command::NoteBackup(_)
+        | Command::RecordBackup(_)
         | Command::DeleteWorkspace(_)
         | Command::StopVersion(_)
         | Command::DeregisterVersion(_)
@@ -98,13 +98,13 @@ fn is_way_out(command: &Command) -> bool {
         | Command::RecordCleanup(_)
         | Command::DeleteBackup(_)
         | Command::ExpireFinalBackups(_)
-        | Command::NoteRemovedObjects(_)
+        | Command::RecordRemovedObjects(_)
         | Command::DeleteOldData(_)
-        | Command::NoteOldDataDeleted(_)
-        | Command::NoteIncidents(_)
-        | Command::NoteDelivery(_)
+        | Command::RecordOldDataDeleted(_)
+        | Command::RecordIncidents(_)
+        | Command::RecordDelivery(_)
         | Command::StartRun(_)
-        | Command::NoteTransfer(_)
+        | Command::RecordTransfer(_)
         | Command::ForgetPackages(_) => true,
         _ => false,
     }
@@ -120,18 +120,18 @@ mod tests {
     fn what_makes_room_is_taken_in_while_the_log_has_some() {
         let log = Arc::new(AtomicU64::new(0));
         let full = Some((Instant::now() + Duration::from_secs(3600), 0));
-        let room = DiskSpace {
+        let space = DiskSpace {
             directory: PathBuf::new(),
             log: Arc::clone(&log),
-            seen: Arc::new(Mutex::new(full)),
+            cached: Arc::new(Mutex::new(full)),
         };
         let node = common::id::NodeId(1);
-        let way_out = Command::DrainNode(DrainNode { node });
+        let essential = Command::DrainNode(DrainNode { node });
         let new = Command::UndrainNode(UndrainNode { node });
 
-        assert!(!room.is_there_for(&way_out));
-        log.store(LOG_KEPT_BYTES, Ordering::Relaxed);
-        assert!(room.is_there_for(&way_out));
-        assert!(!room.is_there_for(&new));
+        assert!(!space.has_space_for(&essential));
+        log.store(LOG_RESERVE_BYTES, Ordering::Relaxed);
+        assert!(space.has_space_for(&essential));
+        assert!(!space.has_space_for(&new));
     }
 }

@@ -18,7 +18,7 @@ use crate::consensus::peer::{Ballot, Event, Group, Member, PeerAddress, StoredLo
 use crate::raft::{Proposer, Status};
 
 /// Within this time, the others notice the same, and give up their leases, too.
-const NOTICE: Duration = Duration::from_millis(4);
+const DETECTION_TIME: Duration = Duration::from_millis(4);
 /// Time between the candidates, which stand in the order of their numbers. On a quick disk, the first one has won
 /// within this time. If two stand at once, both may lose.
 const STAGGER: Duration = Duration::from_millis(30);
@@ -29,9 +29,9 @@ const ROUNDS: u32 = 3;
 /// A pacemaker that stands last waits this long for the others: time for three of their elections.
 const LAST_CANDIDATE_DELAY: Duration = Duration::from_secs(2);
 /// For this long, a leader that abdicates keeps sending its last entries, which the successor needs.
-const ABDICATION_DELAY: Duration = Duration::from_millis(200);
+const STEP_DOWN_DELAY: Duration = Duration::from_millis(200);
 /// How long a leader that stops waits for its successor.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The leader must have heard from a successor within this time.
 const SUCCESSOR_SILENCE_MAX: Duration = Duration::from_millis(500);
 
@@ -39,10 +39,8 @@ impl Group {
     /// The members that could take over from this leader; none on a follower.
     pub(crate) fn successors(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| {
-            let is_near = member
-                .heard
-                .is_some_and(|heard| heard < SUCCESSOR_SILENCE_MAX);
-            self.is_leader && member.is_voter && member.number != self.own && is_near
+            let is_responsive = member.heard.is_some_and(|age| age < SUCCESSOR_SILENCE_MAX);
+            self.is_leader && member.is_voter && member.number != self.own && is_responsive
         })
     }
 }
@@ -54,34 +52,34 @@ impl Proposer {
         mut noticed: mpsc::UnboundedReceiver<Event>,
         stop: CancellationToken,
     ) {
-        let mut former = self.former();
+        let mut removed = self.removed();
         loop {
             let group = self.group();
-            let places = group
+            let addresses = group
                 .members
                 .iter()
-                .map(|member| (member.number, member.place()));
-            self.peers.keep(&places.collect());
-            if former.borrow_and_update().contains(&self.own()) {
-                self.step_aside();
+                .map(|member| (member.number, member.peer_address()));
+            self.peers.set_members(&addresses.collect());
+            if removed.borrow_and_update().contains(&self.local_id()) {
+                self.stop_campaigning();
             }
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 event = noticed.recv() => match event {
-                    Some(Event::Gone(peer)) => self.succeed(peer, &mut noticed, &stop).await,
-                    Some(Event::Removed) => self.step_aside(),
+                    Some(Event::Gone(peer)) => self.replace_leader(peer, &mut noticed, &stop).await,
+                    Some(Event::Removed) => self.stop_campaigning(),
                     Some(Event::Up(_)) => {}
                     None => return,
                 },
                 () = self.group_changed(&group) => {}
-                _ = former.changed() => {}
+                _ = removed.changed() => {}
             }
         }
     }
 
     /// Stops standing for election, because this pacemaker was removed from the group.
-    fn step_aside(&self) {
+    fn stop_campaigning(&self) {
         if !self.is_removed() {
             tracing::error!(
                 "this pacemaker was removed from the cluster, and has stopped taking part in it"
@@ -104,45 +102,45 @@ impl Proposer {
         }
     }
 
-    /// Stands for election in place of `gone`, if that was the leader.
-    async fn succeed(
+    /// Stands for election in place of `old_leader`, if that was the leader.
+    async fn replace_leader(
         &self,
-        gone: u64,
+        old_leader: u64,
         noticed: &mut mpsc::UnboundedReceiver<Event>,
         stop: &CancellationToken,
     ) {
         let started = Instant::now();
         let group = self.group();
         let mut voters = group.voters();
-        voters.remove(&gone);
-        let own = self.own();
-        if group.leader != Some(gone) || !voters.contains(&own) {
+        voters.remove(&old_leader);
+        let local_id = self.local_id();
+        if group.leader != Some(old_leader) || !voters.contains(&local_id) {
             return;
         }
-        tracing::info!(leader = gone, "the leader's process has ended");
+        tracing::info!(leader = old_leader, "the leader's process has ended");
         let vote = self.raft.metrics().borrow_watched().vote;
-        let release = TransferLeaderRequest::new(vote, gone, None);
+        let release = TransferLeaderRequest::new(vote, old_leader, None);
         if self.raft.handle_transfer_leader(release).await.is_err() {
             return;
         }
-        let is_last = self.stands_last.load(Ordering::Relaxed);
+        let is_last = self.defers_candidacy.load(Ordering::Relaxed);
         let rank = voters
             .iter()
-            .filter(|voter| is_last || **voter < own)
+            .filter(|voter| is_last || **voter < local_id)
             .count();
-        let mut at = started + NOTICE + STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
+        let mut at = started + DETECTION_TIME + STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
         for _ in 0..ROUNDS {
             loop {
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => return,
                     event = noticed.recv() => match event {
-                        Some(Event::Up(peer)) if peer == gone => return,
+                        Some(Event::Up(peer)) if peer == old_leader => return,
                         Some(Event::Up(_) | Event::Gone(_)) => {}
-                        Some(Event::Removed) => return self.step_aside(),
+                        Some(Event::Removed) => return self.stop_campaigning(),
                         None => return,
                     },
-                    () = self.leader_is_not(gone) => return,
+                    () = self.until_replaced(old_leader) => return,
                     () = tokio::time::sleep_until(at) => break,
                 }
             }
@@ -155,33 +153,33 @@ impl Proposer {
 
     /// Gives the others the first chance in elections for this long. This pacemaker stands only if the cluster has
     /// been without a leader for [`LAST_CANDIDATE_DELAY`]: a leader that few can reach is better than none.
-    pub(crate) async fn stand_last(&self, time: Duration) {
-        self.stands_last.store(true, Ordering::Relaxed);
+    pub(crate) async fn defer_candidacy(&self, time: Duration) {
+        self.defers_candidacy.store(true, Ordering::Relaxed);
         self.raft.runtime_config().elect(false);
         let until = Instant::now() + time;
-        let mut led = Instant::now();
-        let mut looks = tokio::time::interval(ROUND);
+        let mut leader_seen = Instant::now();
+        let mut ticker = tokio::time::interval(ROUND);
         let term = self.status().term;
         let leads_again = |status: Status| status.is_leader && status.term > term;
-        while looks.tick().await < until && !leads_again(self.status()) && !self.is_removed() {
-            if self.is_led() {
-                led = Instant::now();
-            } else if led.elapsed() >= LAST_CANDIDATE_DELAY {
-                led = Instant::now();
+        while ticker.tick().await < until && !leads_again(self.status()) && !self.is_removed() {
+            if self.has_leader() {
+                leader_seen = Instant::now();
+            } else if leader_seen.elapsed() >= LAST_CANDIDATE_DELAY {
+                leader_seen = Instant::now();
                 if self.raft.trigger().elect(true).await.is_err() {
                     break;
                 }
             }
         }
-        self.stands_last.store(false, Ordering::Relaxed);
+        self.defers_candidacy.store(false, Ordering::Relaxed);
         self.raft.runtime_config().elect(!self.is_removed());
     }
 
     /// Resolves when another pacemaker leads, or none.
-    pub(super) async fn leader_is_not(&self, gone: u64) {
+    pub(super) async fn until_replaced(&self, old_leader: u64) {
         loop {
             let status = self.status();
-            if status.leader != Some(gone) {
+            if status.leader != Some(old_leader) {
                 return;
             }
             self.leadership_changed(status).await;
@@ -200,12 +198,12 @@ impl Proposer {
     ///
     /// Raft would stay a leader that refuses everything, and could not stand again if the successor failed. So it votes
     /// for the successor unasked. That is safe, because the vote is counted nowhere, and only rules out other votes.
-    pub(crate) async fn abdicate(&self, successor: u64) {
+    pub(crate) async fn step_down_for(&self, successor: u64) {
         let before = self.group();
         if !self.begin_hand_over(successor).await {
             return;
         }
-        tokio::time::sleep_until(Instant::now() + ABDICATION_DELAY).await;
+        tokio::time::sleep_until(Instant::now() + STEP_DOWN_DELAY).await;
         let ballot = Ballot {
             vote: StoredVote {
                 term: before.term + 1,
@@ -233,18 +231,18 @@ impl Proposer {
         if !self.begin_hand_over(successor).await {
             return false;
         }
-        let own = self.own();
+        let local_id = self.local_id();
         let handed_over = async {
             loop {
                 let status = self.status();
-                if status.leader.is_some_and(|leader| leader != own) {
+                if status.leader.is_some_and(|leader| leader != local_id) {
                     return;
                 }
                 self.leadership_changed(status).await;
             }
         };
-        let in_time = tokio::time::timeout(HAND_OVER_PATIENCE, handed_over);
-        let is_handed_over = in_time.await.is_ok();
+        let result = tokio::time::timeout(HAND_OVER_TIMEOUT, handed_over);
+        let is_handed_over = result.await.is_ok();
         if !is_handed_over {
             tracing::warn!("no other pacemaker took over the cluster in time");
         }
@@ -252,7 +250,7 @@ impl Proposer {
     }
 
     /// The address of a member, and which log it has; `None` if the group does not know it.
-    pub(crate) fn place_of(&self, number: u64) -> Option<PeerAddress> {
-        self.group().member(number).map(Member::place)
+    pub(crate) fn address_of(&self, number: u64) -> Option<PeerAddress> {
+        self.group().member(number).map(Member::peer_address)
     }
 }

@@ -15,10 +15,10 @@ use crate::raft::{ProposeError, Proposer};
 /// nodes: a heart with exclusive instances takes an acknowledgment as a promise that they are not started elsewhere
 /// within a TTL. This is shorter than any TTL (at least a second), and longer than a machine stalls while it runs two
 /// compilers.
-const MAJORITY_SILENCE: Duration = Duration::from_millis(900);
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(900);
 
 impl Group {
-    pub(super) fn of(metrics: &RaftMetrics<TypeConfig>) -> Self {
+    pub(super) fn from_metrics(metrics: &RaftMetrics<TypeConfig>) -> Self {
         let effective = &metrics.membership_config;
         let voters: BTreeSet<u64> = effective.voter_ids().collect();
         let is_leader = metrics.state == ServerState::Leader;
@@ -36,8 +36,10 @@ impl Group {
             heard: if is_leader && *number == metrics.id {
                 Some(Duration::ZERO)
             } else {
-                let heard = metrics.heartbeat.as_ref();
-                heard.and_then(|heard| heard.get(number)?.as_ref().map(|at| at.elapsed()))
+                let last_contact = metrics.heartbeat.as_ref();
+                last_contact.and_then(|last_contact| {
+                    last_contact.get(number)?.as_ref().map(|at| at.elapsed())
+                })
             },
         });
         Self {
@@ -58,37 +60,40 @@ impl Group {
 impl Proposer {
     /// The group as it is now.
     pub(crate) fn group(&self) -> Group {
-        Group::of(&self.raft.metrics().borrow_watched())
+        Group::from_metrics(&self.raft.metrics().borrow_watched())
     }
 
     /// True on a leader that a majority has answered recently.
-    pub(crate) fn leads_a_majority(&self) -> bool {
+    pub(crate) fn has_quorum(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_alone = metrics.membership_config.voter_ids().count() <= 1;
-        let heard = metrics.last_quorum_acked.as_ref();
-        let is_heard = heard.is_some_and(|at| at.elapsed() < MAJORITY_SILENCE);
-        metrics.state == ServerState::Leader && (is_alone || is_heard)
+        let last_contact = metrics.last_quorum_acked.as_ref();
+        let is_recent = last_contact.is_some_and(|at| at.elapsed() < QUORUM_TIMEOUT);
+        metrics.state == ServerState::Leader && (is_alone || is_recent)
     }
 
     /// Resolves when the group may differ from `seen`.
     pub(crate) async fn group_changed(&self, seen: &Group) {
-        let seen = seen.essence();
+        let seen = seen.normalized();
         // Only the metrics that change all the time show how far a learner has come.
         let has_learners = seen.members.iter().any(|member| !member.is_voter);
-        self.until(|metrics| Group::of(metrics).essence() != seen, has_learners)
-            .await;
+        self.until(
+            |metrics| Group::from_metrics(metrics).normalized() != seen,
+            has_learners,
+        )
+        .await;
     }
 
     /// Adds a pacemaker that follows the log without a vote.
     pub(crate) async fn add_learner(
         &self,
         number: u64,
-        place: PeerAddress,
+        address: PeerAddress,
     ) -> Result<(), ProposeError> {
         let added = self
             .raft
-            .add_learner(number, MemberNode::from(place), false);
+            .add_learner(number, MemberNode::from(address), false);
         changed(added.await)
     }
 
@@ -98,7 +103,7 @@ impl Proposer {
     }
 
     /// Completes a change that a former leader left half done.
-    pub(crate) async fn settle(&self) -> Result<(), ProposeError> {
+    pub(crate) async fn finish_change(&self) -> Result<(), ProposeError> {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new()))
             .await
     }
@@ -106,24 +111,24 @@ impl Proposer {
     /// Records the new addresses of members.
     pub(crate) async fn move_members(
         &self,
-        places: BTreeMap<u64, PeerAddress>,
+        addresses: BTreeMap<u64, PeerAddress>,
     ) -> Result<(), ProposeError> {
-        let seats = places.into_iter();
-        let seats = seats.map(|(number, place)| (number, MemberNode::from(place)));
-        self.change(ChangeMembers::SetNodes(seats.collect())).await
+        let nodes = addresses.into_iter();
+        let nodes = nodes.map(|(number, address)| (number, MemberNode::from(address)));
+        self.change(ChangeMembers::SetNodes(nodes.collect())).await
     }
 
-    /// Removes a member, and gives `instead` a vote in the same change.
-    pub(crate) async fn expel(
+    /// Removes a member, and gives `replacements` a vote in the same change.
+    pub(crate) async fn remove_member(
         &self,
         number: u64,
-        instead: BTreeSet<u64>,
+        replacements: BTreeSet<u64>,
     ) -> Result<(), ProposeError> {
         let group = self.group();
         if group.member(number).is_some_and(|member| member.is_voter) {
             let mut voters = group.voters();
             voters.remove(&number);
-            voters.extend(instead);
+            voters.extend(replacements);
             self.change(ChangeMembers::ReplaceAllVoters(voters)).await
         } else {
             let number = BTreeSet::from([number]);
@@ -138,16 +143,18 @@ impl Proposer {
 
 impl Group {
     /// The group, without what changes all the time.
-    fn essence(&self) -> Self {
-        let mut essence = self.clone();
-        (essence.last, essence.committed) = (0, 0);
-        for member in &mut essence.members {
-            let is_near = |matched: u64| self.last.saturating_sub(matched) < CAUGHT_UP_ENTRIES;
+    fn normalized(&self) -> Self {
+        let mut normalized = self.clone();
+        (normalized.last, normalized.committed) = (0, 0);
+        for member in &mut normalized.members {
+            let is_caught_up = |matched: u64| self.last.saturating_sub(matched) < CAUGHT_UP_ENTRIES;
             // Only whether it has caught up matters.
-            member.matched = member.matched.map(|matched| u64::from(is_near(matched)));
+            member.matched = member
+                .matched
+                .map(|matched| u64::from(is_caught_up(matched)));
             member.heard = None;
         }
-        essence
+        normalized
     }
 }
 

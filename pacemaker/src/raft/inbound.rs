@@ -18,13 +18,13 @@ use crate::raft::types::{TypeConfig, Vote};
 use crate::raft::{LocalOutcome, ProposeError, Proposer, wire};
 
 /// The most appends of one stream that wait for openraft. Beyond that, reading the connection waits.
-const APPENDS_WAITING: usize = 64;
+const APPEND_QUEUE_MAX: usize = 64;
 /// The largest snapshot to accept. The state of a million instances takes a tenth of this.
 const SNAPSHOT_MAX_BYTES: u64 = 1024 * 1024 * 1024;
 
 impl Proposer {
     /// Handles an append that belongs to no stream.
-    pub(crate) async fn append_alone(&self, append: Append) -> PeerResponse {
+    pub(crate) async fn append_single(&self, append: Append) -> PeerResponse {
         let previous = append.previous;
         let request = match wire::append_request(append) {
             Ok(request) => request,
@@ -68,7 +68,7 @@ impl Proposer {
     }
 
     /// Installs a complete snapshot from the leader.
-    pub(crate) async fn take_snapshot(&self, received: ReceivedSnapshot) -> PeerResponse {
+    pub(crate) async fn install_snapshot(&self, received: ReceivedSnapshot) -> PeerResponse {
         let bytes = received.bytes.clone();
         let decoded = tokio::task::spawn_blocking(move || Image::decode(&bytes)).await;
         let meta = match decoded {
@@ -93,7 +93,11 @@ impl Proposer {
             Ok(linearizer) => PeerResponse::ReadIndex(linearizer.read_log_id().index()),
             Err(error) => {
                 tracing::debug!(%error, "could not confirm a read");
-                PeerResponse::NotLeader(self.status().leader.filter(|leader| *leader != self.own()))
+                PeerResponse::NotLeader(
+                    self.status()
+                        .leader
+                        .filter(|leader| *leader != self.local_id()),
+                )
             }
         }
     }
@@ -102,7 +106,7 @@ impl Proposer {
     pub(crate) async fn propose_for_peer(&self, command: Arc<Command>) -> PeerResponse {
         // A command that cannot get a fingerprint is refused when it is applied.
         let command = self.named(Arc::clone(&command)).unwrap_or(command);
-        match self.write_here(&command, None).await {
+        match self.write_locally(&command, None).await {
             Ok(LocalOutcome::Done { index, outcome }) => PeerResponse::Proposed { index, outcome },
             Ok(LocalOutcome::NotLeader(leader)) => PeerResponse::NotLeader(leader),
             Ok(LocalOutcome::Unknown) => PeerResponse::Unknown(
@@ -115,14 +119,14 @@ impl Proposer {
 }
 
 /// A request with the number that its answer carries.
-type Numbered = (u64, AppendEntriesRequest<TypeConfig>);
+type NumberedAppend = (u64, AppendEntriesRequest<TypeConfig>);
 
 /// The appends of one connection. They are taken in order, while answers to earlier ones are still in progress.
 #[derive(Debug)]
 pub(crate) struct AppendStream {
     proposer: Proposer,
     answers: ResponseSender,
-    current: Option<(u64, mpsc::Sender<Numbered>)>,
+    current: Option<(u64, mpsc::Sender<NumberedAppend>)>,
 }
 
 impl AppendStream {
@@ -136,7 +140,7 @@ impl AppendStream {
     }
 
     /// Takes the next append. Its answer is sent once it is on disk.
-    pub(crate) async fn take(&mut self, number: u64, append: Append) {
+    pub(crate) async fn receive(&mut self, number: u64, append: Append) {
         let stream = append.stream;
         let request = match wire::append_request(append) {
             Ok(request) => request,
@@ -147,7 +151,7 @@ impl AppendStream {
         };
         let is_current = matches!(&self.current, Some((current, _)) if *current == stream);
         if !is_current {
-            let (sender, receiver) = mpsc::channel(APPENDS_WAITING);
+            let (sender, receiver) = mpsc::channel(APPEND_QUEUE_MAX);
             tokio::spawn(run(self.proposer.clone(), receiver, self.answers.clone()));
             self.current = Some((stream, sender));
         }
@@ -162,14 +166,18 @@ impl AppendStream {
 }
 
 /// Feeds one stream to openraft and sends its answers, until it ends.
-async fn run(proposer: Proposer, receiver: mpsc::Receiver<Numbered>, answers: ResponseSender) {
+async fn run(
+    proposer: Proposer,
+    receiver: mpsc::Receiver<NumberedAppend>,
+    answers: ResponseSender,
+) {
     let numbers = Arc::new(Mutex::new(VecDeque::new()));
-    let given = Arc::clone(&numbers);
+    let submitted = Arc::clone(&numbers);
     let requests = futures_util::stream::unfold(receiver, move |mut receiver| {
-        let given = Arc::clone(&given);
+        let submitted = Arc::clone(&submitted);
         async move {
             let (number, request) = receiver.recv().await?;
-            given
+            submitted
                 .lock()
                 .expect("nothing panics while holding this lock")
                 .push_back(number);
@@ -208,7 +216,7 @@ pub(crate) struct SnapshotReceiver {
 
 impl SnapshotReceiver {
     /// Takes the next part, and returns the snapshot after the last one. If the part does not fit, returns the reason.
-    pub(crate) fn take(
+    pub(crate) fn receive(
         &mut self,
         chunk: &SnapshotChunk,
     ) -> Result<Option<ReceivedSnapshot>, String> {
@@ -216,11 +224,11 @@ impl SnapshotReceiver {
             self.transfer = chunk.transfer;
             self.bytes = BytesMut::new();
         }
-        let arrived = self.bytes.len() as u64;
+        let received = self.bytes.len() as u64;
         let end = chunk.offset.saturating_add(chunk.bytes.0.len() as u64);
-        if chunk.transfer != self.transfer || chunk.offset != arrived || end > chunk.total {
+        if chunk.transfer != self.transfer || chunk.offset != received || end > chunk.total {
             return Err(format!(
-                "a part begins at byte {}, but {arrived} bytes have arrived",
+                "a part begins at byte {}, but {received} bytes have arrived",
                 chunk.offset
             ));
         }

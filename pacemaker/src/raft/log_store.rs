@@ -95,7 +95,7 @@ impl LogStore {
         lengths: Lengths,
         metrics: &Metrics,
     ) -> Result<Self, OpenError> {
-        let (store, writer) = Self::of(replay::open(path, lengths)?, metrics);
+        let (store, writer) = Self::from_opened(replay::open(path, lengths)?, metrics);
         std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || writer.run())
@@ -115,20 +115,20 @@ impl LogStore {
     ) -> Result<(Self, Writer), OpenError> {
         let path = Path::new("simulated");
         let opened = replay::open_segments(path, Arc::new(segments), 0, lengths)?;
-        Ok(Self::of(opened, metrics))
+        Ok(Self::from_opened(opened, metrics))
     }
 
-    fn of(opened: OpenedLog, metrics: &Metrics) -> (Self, Writer) {
+    fn from_opened(opened: OpenedLog, metrics: &Metrics) -> (Self, Writer) {
         let OpenedLog {
             disk,
             tail,
             journal,
         } = opened;
         let tail = Arc::new(Mutex::new(tail));
-        let (queue, waiting) = mpsc::channel(QUEUE_LENGTH);
-        let pen = Appender::new(journal, Arc::clone(&tail), metrics.flush_seconds.clone());
+        let (queue, receiver) = mpsc::channel(QUEUE_LENGTH);
+        let appender = Appender::new(journal, Arc::clone(&tail), metrics.flush_seconds.clone());
         let store = Self { tail, disk, queue };
-        (store, Writer::new(pen, waiting))
+        (store, Writer::new(appender, receiver))
     }
 
     /// The last entry that was removed from the front.
@@ -137,28 +137,28 @@ impl LogStore {
     }
 
     /// Bytes that the log has reserved on the disk for its next writes, whatever else fills it.
-    pub(crate) fn kept_room(&self) -> Arc<AtomicU64> {
-        self.disk.kept_room()
+    pub(crate) fn reserved_bytes(&self) -> Arc<AtomicU64> {
+        self.disk.reserved_bytes()
     }
 
     /// The end of the first entries in a range that can be sent to a peer at once.
     fn end_of_append(&self, start: u64, end: u64) -> u64 {
         let mut bytes = 0;
-        let mut is_too_much = |length: usize| {
+        let mut exceeds_limit = |length: usize| {
             bytes += length;
             bytes > APPEND_MAX_BYTES
         };
         let oldest = self.tail().oldest().unwrap_or(start);
         if start < oldest {
-            let places = self.disk.places();
-            for (index, place) in places.of(start..end.min(oldest)) {
-                if is_too_much(place.length as usize) {
+            let locations = self.disk.locations();
+            for (index, location) in locations.in_range(start..end.min(oldest)) {
+                if exceeds_limit(location.length as usize) {
                     return index.max(start + 1);
                 }
             }
         }
         for (index, length) in self.tail().lengths(start..end) {
-            if is_too_much(length) {
+            if exceeds_limit(length) {
                 return index.max(start + 1);
             }
         }

@@ -25,24 +25,24 @@ use crate::raft::types::{MemberNode, SnapshotBytes, TypeConfig};
 use crate::raft::wire;
 
 /// The most appends in progress to one peer: enough to fill the line, few enough to limit memory.
-const PIPELINE: usize = 32;
+const PIPELINE_DEPTH: usize = 32;
 /// How long an append may take. A disk that stalls answers within seconds, and nothing else waits for it. If the peer
 /// is gone, its connection shows that.
-const APPEND_PATIENCE: Duration = Duration::from_secs(10);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a part of a snapshot may take on a slow line.
-const CHUNK_PATIENCE: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the peer may take to install a snapshot.
-const INSTALL_PATIENCE: Duration = Duration::from_secs(120);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Bytes of a snapshot in one frame: half a second on a line with one megabit per second.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The most parts of a snapshot in progress.
-const CHUNKS_AT_ONCE: usize = 16;
+const CHUNKS_IN_FLIGHT: usize = 16;
 /// The pauses before openraft tries an unreachable peer again.
 const PEER_BACKOFF: host::Backoff =
     host::Backoff::new(Duration::from_millis(25), Duration::from_millis(200));
 /// The pause after a stream could not begin. openraft pauses between requests, not between streams, and would try
 /// thousands of times a second. This is short compared to an election.
-const STREAM_PAUSE: Duration = Duration::from_millis(50);
+const STREAM_DELAY: Duration = Duration::from_millis(50);
 
 /// Creates a [`Peer`] for each member of the group.
 #[derive(Clone, Debug)]
@@ -57,12 +57,12 @@ impl Network {
     }
 
     fn peer(&self, target: u64, member: &MemberNode, lane: Lane) -> Peer {
-        let place = member.place();
+        let address = member.peer_address();
         Peer {
-            own: self.peers.credentials().member,
+            local_id: self.peers.credentials().member,
             target,
-            quick: self.peers.link(target, &place, Lane::Quick),
-            appends: self.peers.link(target, &place, lane),
+            quick: self.peers.link(target, &address, Lane::Quick),
+            appends: self.peers.link(target, &address, lane),
             is_heartbeat: lane == Lane::Quick,
         }
     }
@@ -83,7 +83,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// The connections to one peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
-    own: u64,
+    local_id: u64,
     target: u64,
     quick: Link,
     appends: Link,
@@ -95,40 +95,40 @@ impl Peer {
         &self,
         error: &CallError,
         action: RPCTypes,
-        patience: Duration,
+        timeout: Duration,
     ) -> RPCError<TypeConfig> {
         match error {
             CallError::NotSent { .. } => RPCError::Unreachable(Unreachable::new(error)),
             CallError::Lost(_) => RPCError::Network(NetworkError::new(error)),
             CallError::TimedOut(_) => RPCError::Timeout(Timeout {
                 action,
-                id: self.own,
+                id: self.local_id,
                 target: self.target,
-                timeout: patience,
+                timeout,
             }),
         }
     }
 
-    async fn ask(
+    async fn call(
         &self,
         request: &Request,
         option: &RPCOption,
         action: RPCTypes,
     ) -> Result<PeerResponse, RPCError<TypeConfig>> {
-        let patience = option.soft_ttl();
+        let timeout = option.soft_ttl();
         self.quick
-            .call(request, patience)
+            .call(request, timeout)
             .await
-            .map_err(|error| self.failed(&error, action, patience))
+            .map_err(|error| self.failed(&error, action, timeout))
     }
 
-    async fn ask_for_vote(
+    async fn request_vote(
         &self,
         request: &Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.ask(request, option, RPCTypes::Vote).await?;
-        wire::counted(answer).map_err(|answer| odd(&answer))
+        let answer = self.call(request, option, RPCTypes::Vote).await?;
+        wire::vote_response(answer).map_err(|answer| unexpected(&answer))
     }
 
     async fn send_chunks(
@@ -136,10 +136,13 @@ impl Peer {
         vote: &VoteOf<TypeConfig>,
         bytes: SnapshotBytes,
     ) -> Result<VoteOf<TypeConfig>, RPCError<TypeConfig>> {
-        let deadline = tokio::time::Instant::now() + CHUNK_PATIENCE;
+        let deadline = tokio::time::Instant::now() + CHUNK_TIMEOUT;
         let failed =
-            |error: CallError| self.failed(&error, RPCTypes::InstallSnapshot, CHUNK_PATIENCE);
-        self.appends.connected(deadline).await.map_err(failed)?;
+            |error: CallError| self.failed(&error, RPCTypes::InstallSnapshot, CHUNK_TIMEOUT);
+        self.appends
+            .wait_connected(deadline)
+            .await
+            .map_err(failed)?;
         let total = bytes.len();
         let transfer = self.appends.stream_number();
         let mut sent = futures_util::stream::iter((0..total).step_by(CHUNK_BYTES))
@@ -152,33 +155,33 @@ impl Peer {
                     total: total as u64,
                     bytes: wire::blob(bytes.slice(offset..end)),
                 });
-                let patience = if end == total {
-                    INSTALL_PATIENCE
+                let timeout = if end == total {
+                    INSTALL_TIMEOUT
                 } else {
-                    CHUNK_PATIENCE
+                    CHUNK_TIMEOUT
                 };
-                let asked = self.appends.begin(&chunk);
+                let pending = self.appends.start_call(&chunk);
                 async move {
                     let target = self.target;
-                    tokio::time::timeout(patience, asked?)
+                    tokio::time::timeout(timeout, pending?)
                         .await
                         .unwrap_or(Err(CallError::TimedOut(target)))
                 }
             })
-            .buffered(CHUNKS_AT_ONCE);
+            .buffered(CHUNKS_IN_FLIGHT);
         while let Some(answer) = sent.next().await {
             match answer.map_err(failed)? {
                 PeerResponse::Done => {}
                 PeerResponse::Snapshot(vote) => return Ok(vote.into()),
-                answer => return Err(odd(&answer)),
+                answer => return Err(unexpected(&answer)),
             }
         }
-        Err(odd(&PeerResponse::Done))
+        Err(unexpected(&PeerResponse::Done))
     }
 }
 
 /// The error for an answer that does not fit its request.
-fn odd(answer: &PeerResponse) -> RPCError<TypeConfig> {
+fn unexpected(answer: &PeerResponse) -> RPCError<TypeConfig> {
     let error = io::Error::other(format!("unexpected answer: {answer:?}"));
     RPCError::Unreachable(Unreachable::new(&error))
 }
@@ -194,9 +197,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let append = wire::append(0, &request)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let answer = self
-            .ask(&Request::Append(append), &option, RPCTypes::AppendEntries)
+            .call(&Request::Append(append), &option, RPCTypes::AppendEntries)
             .await?;
-        let result = wire::appended(answer).map_err(|answer| odd(&answer))?;
+        let result = wire::append_result(answer).map_err(|answer| unexpected(&answer))?;
         Ok(result.into())
     }
 
@@ -215,37 +218,38 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let this = &*self;
-        let (stream, patience, pipeline) = if this.is_heartbeat {
+        let (stream, timeout, pipeline) = if this.is_heartbeat {
             (0, option.soft_ttl(), 1)
         } else {
-            (this.appends.stream_number(), APPEND_PATIENCE, PIPELINE)
+            (this.appends.stream_number(), APPEND_TIMEOUT, PIPELINE_DEPTH)
         };
         async move {
             let failed =
-                move |error: CallError| this.failed(&error, RPCTypes::AppendEntries, patience);
+                move |error: CallError| this.failed(&error, RPCTypes::AppendEntries, timeout);
             let deadline = tokio::time::Instant::now() + option.soft_ttl();
-            if let Err(error) = this.appends.connected(deadline).await {
+            if let Err(error) = this.appends.wait_connected(deadline).await {
                 if !this.is_heartbeat {
-                    tokio::time::sleep_until(tokio::time::Instant::now() + STREAM_PAUSE).await;
+                    tokio::time::sleep_until(tokio::time::Instant::now() + STREAM_DELAY).await;
                 }
                 return Err(failed(error));
             }
             let answers = input
                 .map(move |request| {
-                    let asked = wire::append(stream, &request)
+                    let pending = wire::append(stream, &request)
                         .map_err(|error| CallError::NotSent {
                             target: this.target,
                             reason: error.to_string().into(),
                         })
-                        .and_then(|append| this.appends.begin(&Request::Append(append)));
+                        .and_then(|append| this.appends.start_call(&Request::Append(append)));
                     async move {
-                        let answer = tokio::time::timeout(patience, asked?).await;
+                        let answer = tokio::time::timeout(timeout, pending?).await;
                         answer.unwrap_or(Err(CallError::TimedOut(this.target)))
                     }
                 })
                 .buffered(pipeline)
                 .map(move |answer| {
-                    wire::appended(answer.map_err(failed)?).map_err(|answer| odd(&answer))
+                    wire::append_result(answer.map_err(failed)?)
+                        .map_err(|answer| unexpected(&answer))
                 });
             // What was sent after an answer other than a success is meaningless.
             let answers = answers.scan(false, |has_ended, answer| {
@@ -264,7 +268,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::Vote(wire::ballot(&request));
-        self.ask_for_vote(&request, &option).await
+        self.request_vote(&request, &option).await
     }
 
     async fn pre_vote(
@@ -273,7 +277,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::PreVote(wire::ballot(&request));
-        self.ask_for_vote(&request, &option).await
+        self.request_vote(&request, &option).await
     }
 
     async fn full_snapshot(
@@ -297,11 +301,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::TransferLeader(wire::transfer(&request));
         match self
-            .ask(&request, &option, RPCTypes::TransferLeader)
+            .call(&request, &option, RPCTypes::TransferLeader)
             .await?
         {
             PeerResponse::Done => Ok(Ok(())),
-            answer => Err(odd(&answer)),
+            answer => Err(unexpected(&answer)),
         }
     }
 

@@ -23,15 +23,15 @@ use crate::consensus::replica::Replica;
 use crate::monitoring::metrics::{Metrics, ResultLabel};
 
 /// How long a proposal waits for a leader with a valid lease.
-const LEADER_PATIENCE: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a change waits for a leader that has room on its disk. A leader without room looks for a successor twice a
 /// second.
-const RELIEF_PATIENCE: Duration = Duration::from_millis(1_500);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Time between two attempts while there is no leader. No event tells when the lease of a new leader begins.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long to wait, when stopping, for proposals in progress here or at the next leader.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a proposal has no outcome.
 #[derive(Debug, thiserror::Error)]
@@ -78,13 +78,13 @@ pub(crate) struct Proposer {
     /// Where commands go if another pacemaker leads.
     pub(super) peers: Peers,
     pub(super) former: watch::Receiver<Arc<BTreeSet<u64>>>,
-    pub(super) room: DiskSpace,
+    pub(super) disk_space: DiskSpace,
     /// Proposals in progress, for which stopping waits.
-    pub(super) working: TaskTracker,
+    pub(super) in_flight: TaskTracker,
     /// True once this pacemaker knows that it was removed from the group.
     pub(super) removed: Arc<watch::Sender<bool>>,
     /// True while the others get the first chance in an election.
-    pub(super) stands_last: Arc<AtomicBool>,
+    pub(super) defers_candidacy: Arc<AtomicBool>,
 }
 
 /// What happened to a command that was given to this pacemaker's Raft.
@@ -119,7 +119,7 @@ impl Proposer {
         command: Command,
     ) -> Result<Result<Outcome, Rejection>, ProposeError> {
         let started = Instant::now();
-        let _working = self.working.token();
+        let _in_flight = self.in_flight.token();
         let answer = match self.admit(command).await {
             Ok(command) => self.write(command).await,
             Err(rejection) => Ok(Err(rejection)),
@@ -136,7 +136,7 @@ impl Proposer {
         command: Command,
     ) -> Result<Result<Outcome, Rejection>, ProposeError> {
         let started = Instant::now();
-        let answer = match self.write_here(&Arc::new(command), Some(term)).await {
+        let answer = match self.write_locally(&Arc::new(command), Some(term)).await {
             Ok(LocalOutcome::Done { outcome, .. }) => Ok(outcome),
             Ok(LocalOutcome::NotLeader(leader)) => {
                 Err(leader.map_or(ProposeError::NoLeader, ProposeError::OtherLeader))
@@ -167,37 +167,37 @@ impl Proposer {
         &self,
         command: Arc<Command>,
     ) -> Result<Result<Outcome, Rejection>, ProposeError> {
-        let deadline = Instant::now() + LEADER_PATIENCE;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
-            let leader = match self.write_here(&command, None).await {
+            let leader = match self.write_locally(&command, None).await {
                 Ok(LocalOutcome::Done { outcome, .. }) => return Ok(outcome),
                 Ok(LocalOutcome::NotLeader(leader)) => leader,
                 Ok(LocalOutcome::Unknown) => {
-                    repeatable(&command)?;
+                    check_idempotent(&command)?;
                     None
                 }
                 Err(ProposeError::DiskFull) => {
-                    self.relief_of(self.own()).await?;
+                    self.await_takeover(self.local_id()).await?;
                     None
                 }
                 Err(error) => return Err(error),
             };
             if let Some(leader) = leader {
                 let request = Request::Propose(SharedCommand(Arc::clone(&command)));
-                match self.ask(leader, &request, deadline).await {
+                match self.call(leader, &request, deadline).await {
                     Ok(PeerResponse::Proposed { index, outcome }) => {
-                        self.applied(index, deadline).await;
+                        self.wait_applied(index, deadline).await;
                         return Ok(outcome);
                     }
                     Ok(PeerResponse::NotLeader(_)) | Err(CallError::NotSent { .. }) => {}
-                    Ok(PeerResponse::DiskFull) => self.relief_of(leader).await?,
+                    Ok(PeerResponse::DiskFull) => self.await_takeover(leader).await?,
                     Ok(answer) => {
                         tracing::debug!(?answer, "a command may or may not have taken effect");
-                        repeatable(&command)?;
+                        check_idempotent(&command)?;
                     }
                     Err(error @ (CallError::Lost(_) | CallError::TimedOut(_))) => {
                         tracing::debug!(%error, "a command may or may not have taken effect");
-                        repeatable(&command)?;
+                        check_idempotent(&command)?;
                     }
                 }
             }
@@ -205,11 +205,11 @@ impl Proposer {
         }
     }
 
-    /// Waits until a pacemaker other than `full`, whose disk is full, leads. Fails if none takes over.
-    async fn relief_of(&self, full: u64) -> Result<(), ProposeError> {
+    /// Waits until a pacemaker other than `full_leader`, whose disk is full, leads. Fails if none takes over.
+    async fn await_takeover(&self, full_leader: u64) -> Result<(), ProposeError> {
         let has_others = self.group().voters().len() > 1;
-        let relief = tokio::time::timeout(RELIEF_PATIENCE, self.leader_is_not(full));
-        if has_others && relief.await.is_ok() {
+        let takeover = tokio::time::timeout(TAKEOVER_TIMEOUT, self.until_replaced(full_leader));
+        if has_others && takeover.await.is_ok() {
             Ok(())
         } else {
             Err(ProposeError::DiskFull)
@@ -218,12 +218,12 @@ impl Proposer {
 
     /// Gives a command to this pacemaker's Raft, which accepts it only while it leads, and only in `term` if one is
     /// given.
-    pub(super) async fn write_here(
+    pub(super) async fn write_locally(
         &self,
         command: &Arc<Command>,
         term: Option<u64>,
     ) -> Result<LocalOutcome, ProposeError> {
-        if self.raft.is_leader() && !self.room.is_there_for(command) {
+        if self.raft.is_leader() && !self.disk_space.has_space_for(command) {
             return Err(ProposeError::DiskFull);
         }
         let proposal = Proposal::new(self.replica.now(), Arc::clone(command));
@@ -247,7 +247,9 @@ impl Proposer {
                     .expect("the answer to a command has an outcome"),
             }),
             Err(ClientWriteError::ForwardToLeader(forward)) => Ok(LocalOutcome::NotLeader(
-                forward.leader_id.filter(|leader| *leader != self.own()),
+                forward
+                    .leader_id
+                    .filter(|leader| *leader != self.local_id()),
             )),
             Err(ClientWriteError::LogEntryDiscarded(_)) => Ok(LocalOutcome::Unknown),
             Err(error) => Err(ProposeError::Failed(error.into())),
@@ -255,24 +257,24 @@ impl Proposer {
     }
 
     /// Sends a request to a peer over its quick link.
-    pub(crate) async fn ask(
+    pub(crate) async fn call(
         &self,
         peer: u64,
         request: &Request,
         deadline: Instant,
     ) -> Result<PeerResponse, CallError> {
-        let Some(link) = self.peers.quick(peer) else {
+        let Some(link) = self.peers.quick_link(peer) else {
             return Err(CallError::NotSent {
                 target: peer,
                 reason: "its address is not known".into(),
             });
         };
-        let patience = deadline.saturating_duration_since(Instant::now());
-        link.call(request, patience).await
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        link.call(request, timeout).await
     }
 
     /// Waits until an entry is applied here. If the deadline passes, the caller continues with an older state.
-    async fn applied(&self, index: u64, deadline: Instant) {
+    async fn wait_applied(&self, index: u64, deadline: Instant) {
         let applied = self.replica.applied_up_to(Generation(index));
         if tokio::time::timeout_at(deadline.into(), applied)
             .await
@@ -284,12 +286,12 @@ impl Proposer {
 
     /// Waits until everything that was acknowledged anywhere before this call is applied here.
     pub(crate) async fn barrier(&self) -> Result<(), ProposeError> {
-        let deadline = Instant::now() + LEADER_PATIENCE;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             if let Some(index) = self.barrier_index(deadline).await? {
                 let applied = self.replica.applied_up_to(Generation(index));
-                let in_time = tokio::time::timeout_at(deadline.into(), applied).await;
-                return in_time.map_err(|_| ProposeError::NoLeader);
+                let result = tokio::time::timeout_at(deadline.into(), applied).await;
+                return result.map_err(|_| ProposeError::NoLeader);
             }
             self.wait_for_leader(deadline).await?;
         }
@@ -299,10 +301,13 @@ impl Proposer {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(Some(linearizer.read_log_id().index())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-                let Some(leader) = forward.leader_id.filter(|leader| *leader != self.own()) else {
+                let Some(leader) = forward
+                    .leader_id
+                    .filter(|leader| *leader != self.local_id())
+                else {
                     return Ok(None);
                 };
-                match self.ask(leader, &Request::ReadIndex, deadline).await {
+                match self.call(leader, &Request::ReadIndex, deadline).await {
                     Ok(PeerResponse::ReadIndex(index)) => Ok(Some(index)),
                     Ok(_) | Err(_) => Ok(None),
                 }
@@ -325,7 +330,7 @@ impl Proposer {
     pub(crate) async fn wait_for_leader(&self, deadline: Instant) -> Result<(), ProposeError> {
         if Instant::now() >= deadline {
             return Err(match self.status().leader {
-                Some(leader) if leader != self.own() && self.reaches(leader) => {
+                Some(leader) if leader != self.local_id() && self.can_reach(leader) => {
                     ProposeError::OtherLeader(leader)
                 }
                 Some(_) | None => ProposeError::NoLeader,
@@ -341,28 +346,28 @@ impl Proposer {
     }
 
     /// True if this pacemaker is connected to that member, or is that member.
-    pub(crate) fn reaches(&self, member: u64) -> bool {
-        let link = self.peers.quick(member);
-        member == self.own() || link.is_some_and(|link| link.hello().is_some())
+    pub(crate) fn can_reach(&self, member: u64) -> bool {
+        let link = self.peers.quick_link(member);
+        member == self.local_id() || link.is_some_and(|link| link.hello().is_some())
     }
 
     /// True while a pacemaker leads. A follower whose leader is gone keeps naming it until there is another, which
     /// takes a majority.
-    pub(crate) fn is_led(&self) -> bool {
+    pub(crate) fn has_leader(&self) -> bool {
         match self.status().leader {
-            Some(leader) if leader == self.own() => self.leads_a_majority(),
-            Some(leader) => self.reaches(leader),
+            Some(leader) if leader == self.local_id() => self.has_quorum(),
+            Some(leader) => self.can_reach(leader),
             None => false,
         }
     }
 
     /// This pacemaker's number.
-    pub(crate) fn own(&self) -> u64 {
+    pub(crate) fn local_id(&self) -> u64 {
         *self.raft.node_id()
     }
 
     /// All members that were ever removed from the group.
-    pub(crate) fn former(&self) -> watch::Receiver<Arc<BTreeSet<u64>>> {
+    pub(crate) fn removed(&self) -> watch::Receiver<Arc<BTreeSet<u64>>> {
         self.former.clone()
     }
 
@@ -377,22 +382,22 @@ impl Proposer {
             .await;
     }
 
-    /// Resolves when `is_so` returns true. It is called when a vote, the leader or the members have changed; with
-    /// `is_close`, when anything has.
+    /// Resolves when `predicate` returns true. It is called when a vote, the leader or the members have changed; with
+    /// `on_any_change`, when anything has.
     ///
     /// Raft publishes its metrics after each of its steps, several times for each log entry. A task that woke for each
     /// of them would slow down writes.
     pub(super) async fn until(
         &self,
-        is_so: impl Fn(&RaftMetrics<TypeConfig>) -> bool,
-        is_close: bool,
+        predicate: impl Fn(&RaftMetrics<TypeConfig>) -> bool,
+        on_any_change: bool,
     ) {
         let mut server = self.raft.server_metrics();
         let mut metrics = self.raft.metrics();
         loop {
-            let is_whole = {
+            let is_in_sync = {
                 let (server, metrics) = (server.borrow_and_update(), metrics.borrow_and_update());
-                if is_so(&metrics) {
+                if predicate(&metrics) {
                     return;
                 }
                 // Raft publishes one of them before the other.
@@ -402,7 +407,7 @@ impl Proposer {
                     && server.membership_config == metrics.membership_config
                     && server.committed_membership_config == metrics.committed_membership_config
             };
-            let changed = if is_close || !is_whole {
+            let changed = if on_any_change || !is_in_sync {
                 metrics.changed().await
             } else {
                 server.changed().await
@@ -436,8 +441,8 @@ impl Proposer {
     /// Stops Raft in an orderly way. Everything that was acknowledged is already on disk.
     pub(crate) async fn stop(&self) {
         self.hand_over().await;
-        self.working.close();
-        let finished = tokio::time::timeout(STOP_PATIENCE, self.working.wait());
+        self.in_flight.close();
+        let finished = tokio::time::timeout(STOP_TIMEOUT, self.in_flight.wait());
         if finished.await.is_err() {
             tracing::warn!("proposals were still in progress when Raft stopped");
         }
@@ -448,7 +453,7 @@ impl Proposer {
 }
 
 /// Fails unless the command takes effect only once, however often it is proposed.
-fn repeatable(command: &Command) -> Result<(), ProposeError> {
+fn check_idempotent(command: &Command) -> Result<(), ProposeError> {
     match command {
         Command::Once(_) | Command::JoinNode(_) => Ok(()),
         _ => Err(ProposeError::OutcomeUnknown),

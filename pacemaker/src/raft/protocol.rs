@@ -20,7 +20,7 @@ use crate::raft::{ProposeError, Proposer};
 
 /// How long a command waits for the protocol version that it needs, if every pacemaker may have it. After the last of
 /// them has connected, the leader checks the group twice within this time.
-const ADOPTION_PATIENCE: Duration = Duration::from_secs(2);
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member of the group, and its protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Proposer {
                     is_connected: true,
                 };
             }
-            let link = self.peers.quick(member.number);
+            let link = self.peers.quick_link(member.number);
             MemberProtocol {
                 member: member.number,
                 protocol: link.as_ref().and_then(|link| link.protocol()),
@@ -61,8 +61,8 @@ impl Proposer {
         let Some(protocol) = common_protocol(&self.releases()) else {
             return Ok(());
         };
-        let is_later = |state: &State| state.is_initialized() && state.protocol() < protocol;
-        if !self.replica.read(is_later) {
+        let is_newer = |state: &State| state.is_initialized() && state.protocol() < protocol;
+        if !self.replica.read(is_newer) {
             return Ok(());
         }
         tracing::info!(%protocol, "every pacemaker has this protocol version: adopting it");
@@ -78,13 +78,13 @@ impl Proposer {
 
     /// Prepares a command for the log. Refuses it while some pacemaker would not understand it.
     pub(super) async fn admit(&self, command: Command) -> Result<Arc<Command>, Rejection> {
-        let knows_authors = self.replica.read(State::protocol) >= ProtocolVersion::SECOND;
-        let command = match knows_authors {
+        let supports_authors = self.replica.read(State::protocol) >= ProtocolVersion::SECOND;
+        let command = match supports_authors {
             true => command,
             false => command.with_author(None),
         };
         if let Some(feature) = command.needs() {
-            self.until_in_force(feature).await?;
+            self.until_active(feature).await?;
         }
         self.named(Arc::new(command))
     }
@@ -92,14 +92,14 @@ impl Proposer {
     /// Adds a fingerprint, which tells the command from others with the same key. The proposer does this from the
     /// second protocol version on.
     pub(super) fn named(&self, command: Arc<Command>) -> Result<Arc<Command>, Rejection> {
-        let is_nameless = matches!(
+        let no_fingerprint = matches!(
             &*command,
             Command::Once(Once {
                 fingerprint: None,
                 ..
             })
         );
-        if !is_nameless || self.replica.read(State::protocol) < ProtocolVersion::SECOND {
+        if !no_fingerprint || self.replica.read(State::protocol) < ProtocolVersion::SECOND {
             return Ok(command);
         }
         Arc::unwrap_or_clone(command)
@@ -107,38 +107,38 @@ impl Proposer {
             .map(Arc::new)
     }
 
-    async fn until_in_force(&self, feature: Feature) -> Result<(), Rejection> {
-        let mut in_force = self.replica.protocol();
+    async fn until_active(&self, feature: Feature) -> Result<(), Rejection> {
+        let mut active = self.replica.protocol();
         let is_old = |member: &MemberProtocol| {
             member
                 .protocol
                 .is_some_and(|protocol| protocol < feature.protocol)
         };
-        let patience = if self.releases().iter().any(is_old) {
+        let timeout = if self.releases().iter().any(is_old) {
             Duration::ZERO
         } else {
-            ADOPTION_PATIENCE
+            ADOPTION_TIMEOUT
         };
-        let adopted = in_force.wait_for(|protocol| *protocol >= feature.protocol);
-        match tokio::time::timeout(patience, adopted).await {
+        let adopted = active.wait_for(|protocol| *protocol >= feature.protocol);
+        match tokio::time::timeout(timeout, adopted).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(self.refusal(feature)),
         }
     }
 
     fn refusal(&self, feature: Feature) -> Rejection {
-        let Feature { protocol, what } = feature;
-        let lacking = self.releases().into_iter().filter(|member| {
+        let Feature { protocol, name } = feature;
+        let outdated = self.releases().into_iter().filter(|member| {
             !member.is_connected || member.protocol.is_none_or(|known| known < protocol)
         });
-        let mut reasons: Vec<String> = lacking.map(|member| self.in_words(member)).collect();
+        let mut reasons: Vec<String> = outdated.map(|member| self.describe(member)).collect();
         if reasons.is_empty() {
             reasons.push("it will be in force in a moment, so try again".to_owned());
         }
         Rejection {
             code: RejectionCode::ReleaseNotInForce,
             message: format!(
-                "the cluster does not support {what} yet, because that needs protocol version {protocol} on every pacemaker: {}",
+                "the cluster does not support {name} yet, because that needs protocol version {protocol} on every pacemaker: {}",
                 reasons.join("; ")
             ),
             other: None,
@@ -146,7 +146,7 @@ impl Proposer {
     }
 
     /// Why a member keeps a later protocol version from taking effect, and what to do.
-    fn in_words(&self, member: MemberProtocol) -> String {
+    fn describe(&self, member: MemberProtocol) -> String {
         let MemberProtocol {
             member,
             protocol,
@@ -237,7 +237,7 @@ mod tests {
             .await
             .unwrap();
 
-        assert_eq!(replica.read(State::protocol), ProtocolVersion::THIS);
+        assert_eq!(replica.read(State::protocol), ProtocolVersion::CURRENT);
         // A request that is repeated after an upgrade gets the answer from before it.
         assert_eq!(proposer.propose(once(1)).await.unwrap(), first);
         let other = proposer.propose(once(2)).await.unwrap().unwrap_err();
@@ -264,13 +264,13 @@ mod tests {
             .add_learner(2, PeerAddress::new("two:1"))
             .await
             .unwrap();
-        let novel = workspace(1).with_key("key").with_fingerprint().unwrap();
+        let newer = workspace(1).with_key("key").with_fingerprint().unwrap();
 
         proposer
             .adopt_protocol(proposer.status().term)
             .await
             .unwrap();
-        let refusal = proposer.propose(novel).await.unwrap().unwrap_err();
+        let refusal = proposer.propose(newer).await.unwrap().unwrap_err();
 
         assert_eq!(replica.read(State::protocol), ProtocolVersion::FIRST);
         assert_eq!(refusal.code, RejectionCode::ReleaseNotInForce);

@@ -29,16 +29,16 @@ use crate::raft::{OpenError, open};
 
 /// How many terms and entries to skip, in addition to those for the time that has passed: more than the old group can
 /// have had in a day that no clock has recorded.
-const LEAP: u64 = 1_000_000_000;
+const INDEX_GAP: u64 = 1_000_000_000;
 /// How many entries to skip for each millisecond since the last change; there are fewer terms. So if the same backup
 /// is used a second time, the result is newer than the first, and than everything that followed from it.
-const ENTRIES_A_MILLISECOND: u64 = 10;
+const ENTRIES_PER_MS: u64 = 10;
 
-/// The first entry of a new group: far beyond `last`, the term `voted`, and all that can have followed while `passed`.
-pub(super) fn leap(last: LogId, voted: u64, passed: Span) -> LogId {
-    let term = voted.max(last.committed_leader_id().term) + LEAP + passed.0;
-    let left_out = LEAP + ENTRIES_A_MILLISECOND * passed.0;
-    LogId::new(LeaderId { term }, last.index() + left_out)
+/// The first entry of a new group: far beyond `last`, the term `voted`, and all that can have followed while `elapsed`.
+pub(super) fn skip_ahead(last: LogId, voted: u64, elapsed: Span) -> LogId {
+    let term = voted.max(last.committed_leader_id().term) + INDEX_GAP + elapsed.0;
+    let skipped = INDEX_GAP + ENTRIES_PER_MS * elapsed.0;
+    LogId::new(LeaderId { term }, last.index() + skipped)
 }
 
 /// A pacemaker that is not running, with everything that is on its disk.
@@ -105,7 +105,7 @@ impl Survivor {
             machine.apply(stream::iter(entries)).await?;
         }
         let last = machine.applied().ok_or(RecoveryError::NotMember)?;
-        if machine.seats().all(|(number, _)| number != member) {
+        if machine.members().all(|(number, _)| number != member) {
             return Err(RecoveryError::NotMember);
         }
         Ok(Self {
@@ -133,7 +133,7 @@ impl Survivor {
     /// The other members of the group; none if it is already alone.
     #[must_use]
     pub fn others(&self) -> Vec<LostMember> {
-        let members = self.machine.seats();
+        let members = self.machine.members();
         let others = members.filter(|(number, _)| *number != self.member);
         let others = others.map(|(node, seat)| LostMember {
             node,
@@ -149,19 +149,19 @@ impl Survivor {
     ///
     /// # Errors
     /// When the disk cannot be read or written.
-    pub async fn go_on_alone(mut self, now: Timestamp) -> Result<(), RecoveryError> {
-        let passed = now.since(self.as_of());
+    pub async fn continue_alone(mut self, now: Timestamp) -> Result<(), RecoveryError> {
+        let elapsed = now.since(self.as_of());
         let voted = self.log.read_vote().await?;
         let term = voted.map_or(0, |vote| vote.leader_id.term);
-        let begin = leap(self.last, term, passed);
-        let term = begin.committed_leader_id().term;
+        let first_id = skip_ahead(self.last, term, elapsed);
+        let term = first_id.committed_leader_id().term;
         let vote = Vote::new_committed(term, self.member);
         self.log.save_vote(&vote).await?;
         let (member, mut machine) = (self.member, self.machine);
-        let writing = move || machine.found(member, begin, passed);
+        let writing = move || machine.bootstrap(member, first_id, elapsed);
         let written = tokio::task::spawn_blocking(writing).await;
         written.map_err(io::Error::other)??;
-        self.log.purge(begin).await?;
+        self.log.purge(first_id).await?;
         // Answered only when every earlier write to the log is on disk.
         self.log.save_vote(&vote).await?;
         Ok(())
@@ -196,14 +196,14 @@ mod tests {
         assert_eq!(survivor.others(), [expected]);
         assert!(survivor.last_entry() >= (before.term, before.last));
         let later = survivor.as_of().after(Span::seconds(60));
-        survivor.go_on_alone(later).await.unwrap();
+        survivor.continue_alone(later).await.unwrap();
 
         let (proposer, replica) = start(&directory).await;
         proposer.barrier().await.unwrap();
         let group = proposer.group();
         assert!(group.is_leader && group.members.len() == 1, "{group:?}");
-        assert!(group.term > before.term + LEAP && group.last > before.last + LEAP);
-        assert!(proposer.former().borrow().contains(&2));
+        assert!(group.term > before.term + INDEX_GAP && group.last > before.last + INDEX_GAP);
+        assert!(proposer.removed().borrow().contains(&2));
         proposer.propose(workspace(2)).await.unwrap().unwrap();
         let workspaces = replica.read(pacemaker_core::State::workspaces);
         let stubs: Vec<&str> = workspaces.iter().map(|one| one.stub.as_str()).collect();
@@ -214,7 +214,7 @@ mod tests {
         // An administrator may run the command again to be sure.
         let survivor = Survivor::open(directory.path(), 1).await.unwrap();
         assert_eq!(survivor.others(), []);
-        survivor.go_on_alone(later).await.unwrap();
+        survivor.continue_alone(later).await.unwrap();
         let (proposer, _replica) = start(&directory).await;
         proposer.barrier().await.unwrap();
     }

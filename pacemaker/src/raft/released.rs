@@ -24,8 +24,8 @@ async fn log_of_the_first_release_gives_the_very_snapshot_that_it_wrote() {
     let last = image.meta.last_log_id.unwrap().index();
 
     let replica = Arc::new(Replica::default());
-    let nothing = SnapshotFiles::open(data.path().join("no-snapshots")).unwrap();
-    let mut machine = StateMachine::open(nothing, Arc::clone(&replica)).unwrap();
+    let no_snapshots = SnapshotFiles::open(data.path().join("no-snapshots")).unwrap();
+    let mut machine = StateMachine::open(no_snapshots, Arc::clone(&replica)).unwrap();
     let mut log = LogStore::open(&pacemaker.join("raft"), &Metrics::new()).unwrap();
     let entries = log.try_get_log_entries(..=last).await.unwrap();
     assert_eq!(
@@ -36,10 +36,10 @@ async fn log_of_the_first_release_gives_the_very_snapshot_that_it_wrote() {
     let entries = entries.into_iter().map(|entry| Ok((entry, None)));
     machine.apply(stream::iter(entries)).await.unwrap();
 
-    let again = Image {
-        held: replica.copy(),
+    let rebuilt = Image {
+        replica: replica.copy(),
         ..image
     };
     let content = |bytes: &[u8]| zstd::decode_all(&bytes[HEADER_BYTES..]).unwrap();
-    assert!(content(&bytes) == content(&again.encode().unwrap()));
+    assert!(content(&bytes) == content(&rebuilt.encode().unwrap()));
 }

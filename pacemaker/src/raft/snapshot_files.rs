@@ -33,7 +33,7 @@ const FORMAT_VERSION: u8 = 1;
 /// The size of what precedes the compressed image: magic, version, SHA-256.
 pub(super) const HEADER_BYTES: usize = MAGIC.len() + 1 + 32;
 /// How many snapshots to keep. If the newest turns out to be damaged, the one before it is used.
-const KEPT: usize = 2;
+const SNAPSHOTS_KEPT: usize = 2;
 /// zstd's fastest regular level, because the machine does other things at the same time.
 const COMPRESSION: i32 = 1;
 const SUFFIX: &str = ".snapshot";
@@ -45,7 +45,7 @@ pub(crate) struct Image {
     /// The last log entry in it, and the members of the group.
     pub(crate) meta: SnapshotMeta,
     /// The state, with its time.
-    pub(crate) held: ReplicaState,
+    pub(crate) replica: ReplicaState,
     /// The numbers of members that were removed from the group.
     pub(crate) former: BTreeSet<u64>,
 }
@@ -83,8 +83,8 @@ impl Image {
             last: self.meta.last_log_id.map(Into::into),
             members_at: membership.log_id().map(Into::into),
             members: membership.membership().into(),
-            now: self.held.now,
-            state: &self.held.state,
+            now: self.replica.now,
+            state: &self.replica.state,
             former: &self.former,
         }
         .serialize(&mut rmp_serde::Serializer::new(&mut compressor).with_struct_map())
@@ -120,20 +120,20 @@ impl Image {
         }
         // From a slice, as for log entries: another kind of reader would compile the decoder of every record again.
         let content = zstd::decode_all(body).map_err(damaged)?;
-        let reading: ReadImage = rmp_serde::from_slice(&content).map_err(damaged)?;
+        let decoded: ReadImage = rmp_serde::from_slice(&content).map_err(damaged)?;
         Ok(Self {
             meta: SnapshotMeta {
-                last_log_id: reading.last.map(Into::into),
+                last_log_id: decoded.last.map(Into::into),
                 last_membership: StoredMembership::new(
-                    reading.members_at.map(Into::into),
-                    reading.members.membership()?,
+                    decoded.members_at.map(Into::into),
+                    decoded.members.membership()?,
                 ),
             },
-            held: ReplicaState {
-                state: reading.state,
-                now: reading.now,
+            replica: ReplicaState {
+                state: decoded.state,
+                now: decoded.now,
             },
-            former: reading.former,
+            former: decoded.former,
         })
     }
 }
@@ -141,7 +141,7 @@ impl Image {
 /// The directory of snapshots.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotFiles {
-    place: SnapshotStorage,
+    storage: SnapshotStorage,
 }
 
 impl SnapshotFiles {
@@ -149,24 +149,24 @@ impl SnapshotFiles {
     pub(crate) fn open(directory: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&directory)?;
         Ok(Self {
-            place: SnapshotStorage::Directory(directory),
+            storage: SnapshotStorage::Directory(directory),
         })
     }
 
     /// The snapshots on the disk of a simulated machine.
     #[cfg(test)]
-    pub(crate) fn simulated(shelf: SimulatedSnapshots) -> Self {
+    pub(crate) fn simulated(snapshots: SimulatedSnapshots) -> Self {
         Self {
-            place: SnapshotStorage::Shelf(shelf),
+            storage: SnapshotStorage::Shelf(snapshots),
         }
     }
 
     /// Writes a snapshot that includes `last`, and removes those that are no longer needed. Blocks.
     pub(crate) fn write(&self, last: Generation, bytes: &[u8]) -> io::Result<()> {
         let name = format!("{:020}{SUFFIX}", last.0);
-        self.place.write(&name, bytes)?;
-        for path in self.newest_first()?.into_iter().skip(KEPT) {
-            self.place.remove(&path)?;
+        self.storage.write(&name, bytes)?;
+        for path in self.newest_first()?.into_iter().skip(SNAPSHOTS_KEPT) {
+            self.storage.remove(&path)?;
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl SnapshotFiles {
     pub(crate) fn newest(&self) -> io::Result<Option<(SnapshotBytes, Image)>> {
         let mut unreadable = None;
         for path in self.newest_first()? {
-            let read = self.place.read(&path).inspect_err(|error| {
+            let read = self.storage.read(&path).inspect_err(|error| {
                 unreadable = Some(io::Error::new(error.kind(), error.to_string()));
             });
             match read.and_then(|bytes| Ok((Image::decode(&bytes)?, bytes))) {
@@ -190,7 +190,7 @@ impl SnapshotFiles {
     }
 
     fn newest_first(&self) -> io::Result<Vec<PathBuf>> {
-        let mut paths = self.place.list()?;
+        let mut paths = self.storage.list()?;
         paths.retain(|path| path.to_string_lossy().ends_with(SUFFIX));
         paths.sort_unstable();
         paths.reverse();
@@ -226,7 +226,7 @@ impl SnapshotStorage {
                 sync_directory(directory)
             }
             #[cfg(test)]
-            Self::Shelf(shelf) => shelf.write(name, bytes),
+            Self::Shelf(snapshots) => snapshots.write(name, bytes),
         }
     }
 
@@ -234,7 +234,7 @@ impl SnapshotStorage {
         match self {
             Self::Directory(_) => fs::read(path),
             #[cfg(test)]
-            Self::Shelf(shelf) => shelf.read(path),
+            Self::Shelf(snapshots) => snapshots.read(path),
         }
     }
 
@@ -242,7 +242,7 @@ impl SnapshotStorage {
         match self {
             Self::Directory(_) => fs::remove_file(path),
             #[cfg(test)]
-            Self::Shelf(shelf) => shelf.remove(path),
+            Self::Shelf(snapshots) => snapshots.remove(path),
         }
     }
 
@@ -252,7 +252,7 @@ impl SnapshotStorage {
                 .map(|item| Ok(item?.path()))
                 .collect(),
             #[cfg(test)]
-            Self::Shelf(shelf) => Ok(shelf.list()),
+            Self::Shelf(snapshots) => Ok(snapshots.list()),
         }
     }
 }
@@ -273,7 +273,7 @@ mod tests {
         let files = SnapshotFiles::open(directory.path().to_owned()).unwrap();
         let image = |now| Image {
             meta: SnapshotMeta::default(),
-            held: ReplicaState {
+            replica: ReplicaState {
                 state: State::default(),
                 now: Timestamp(now),
             },
@@ -284,9 +284,9 @@ mod tests {
             let bytes = image(index).encode().unwrap();
             files.write(Generation(index), &bytes).unwrap();
         }
-        assert_eq!(files.newest_first().unwrap().len(), KEPT);
+        assert_eq!(files.newest_first().unwrap().len(), SNAPSHOTS_KEPT);
         let (_, newest) = files.newest().unwrap().unwrap();
-        assert_eq!(newest.held.now, Timestamp(3));
+        assert_eq!(newest.replica.now, Timestamp(3));
 
         let path = &files.newest_first().unwrap()[0];
         let mut bytes = fs::read(path).unwrap();
@@ -294,13 +294,13 @@ mod tests {
         bytes[last] ^= 1;
         fs::write(path, bytes).unwrap();
         let (_, before) = files.newest().unwrap().unwrap();
-        assert_eq!(before.held.now, Timestamp(2));
+        assert_eq!(before.replica.now, Timestamp(2));
 
         // Like a file with a lost sector, a directory in its place cannot be read at all.
         fs::remove_file(path).unwrap();
         fs::create_dir(path).unwrap();
         let (_, before) = files.newest().unwrap().unwrap();
-        assert_eq!(before.held.now, Timestamp(2));
+        assert_eq!(before.replica.now, Timestamp(2));
         fs::remove_file(&files.newest_first().unwrap()[1]).unwrap();
         assert!(files.newest().is_err(), "it may have been whole");
     }

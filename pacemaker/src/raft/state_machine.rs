@@ -31,7 +31,7 @@ use crate::raft::types::{
 };
 
 /// Time between two attempts to write a snapshot to a full disk. Each may write most of it.
-const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 
 /// Applies the log.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct StateMachine {
     applied: Option<LogId>,
     membership: StoredMembership,
     /// The numbers of members that were removed from the group. They never come back.
-    former: watch::Sender<Arc<BTreeSet<u64>>>,
+    removed: watch::Sender<Arc<BTreeSet<u64>>>,
 }
 
 impl StateMachine {
@@ -52,11 +52,11 @@ impl StateMachine {
             files,
             applied: None,
             membership: StoredMembership::default(),
-            former: watch::Sender::default(),
+            removed: watch::Sender::default(),
         };
         if let Some((_, image)) = machine.files.newest()? {
-            let held = machine.take(image);
-            machine.replica.replace(held, generation(machine.applied));
+            let state = machine.load_image(image);
+            machine.replica.replace(state, generation(machine.applied));
         }
         Ok(machine)
     }
@@ -67,42 +67,49 @@ impl StateMachine {
     }
 
     /// All members that were ever removed from the group.
-    pub(crate) fn former(&self) -> watch::Receiver<Arc<BTreeSet<u64>>> {
-        self.former.subscribe()
+    pub(crate) fn removed(&self) -> watch::Receiver<Arc<BTreeSet<u64>>> {
+        self.removed.subscribe()
     }
 
     /// The members and their addresses, including this one if it is a member.
-    pub(super) fn seats(&self) -> impl Iterator<Item = (u64, &MemberNode)> {
+    pub(super) fn members(&self) -> impl Iterator<Item = (u64, &MemberNode)> {
         self.membership
             .nodes()
-            .map(|(number, seat)| (*number, seat))
+            .map(|(number, node)| (*number, node))
     }
 
-    /// Writes a snapshot as of `begin`, which comes after everything that ever was in the log, for a group with only
-    /// this member. `passed` is the time since the last change. Blocks.
-    pub(super) fn found(&mut self, member: u64, begin: LogId, passed: Span) -> io::Result<()> {
-        let seat = self.seats().find(|(number, _)| *number == member);
-        let seats: BTreeMap<u64, MemberNode> = seat
-            .map(|(number, seat)| (number, seat.clone()))
+    /// Writes a snapshot as of `first_id`, which comes after everything that ever was in the log, for a group with only
+    /// this member. `elapsed` is the time since the last change. Blocks.
+    pub(super) fn bootstrap(
+        &mut self,
+        member: u64,
+        first_id: LogId,
+        elapsed: Span,
+    ) -> io::Result<()> {
+        let node = self.members().find(|(number, _)| *number == member);
+        let members: BTreeMap<u64, MemberNode> = node
+            .map(|(number, node)| (number, node.clone()))
             .into_iter()
             .collect();
-        let alone =
-            Membership::new(vec![BTreeSet::from([member])], seats).map_err(io::Error::other)?;
-        self.change_members(StoredMembership::new(Some(begin), alone));
-        self.applied = Some(begin);
-        let mut held = self.replica.copy();
-        held.state.supersede(Generation(begin.index()), passed);
+        let membership =
+            Membership::new(vec![BTreeSet::from([member])], members).map_err(io::Error::other)?;
+        self.change_members(StoredMembership::new(Some(first_id), membership));
+        self.applied = Some(first_id);
+        let mut replica = self.replica.copy();
+        replica
+            .state
+            .supersede(Generation(first_id.index()), elapsed);
         let image = Image {
             meta: SnapshotMeta {
                 last_log_id: self.applied,
                 last_membership: self.membership.clone(),
             },
-            held,
-            former: BTreeSet::clone(&self.former.borrow()),
+            replica,
+            former: BTreeSet::clone(&self.removed.borrow()),
         };
         let bytes = image.encode()?;
         // Written twice, because there is no log left that could bring an older snapshot up to date.
-        for name in [begin.index() - 1, begin.index()] {
+        for name in [first_id.index() - 1, first_id.index()] {
             self.files.write(Generation(name), &bytes)?;
         }
         Ok(())
@@ -110,23 +117,23 @@ impl StateMachine {
 
     /// Adopts the new members, and remembers those that were removed.
     fn change_members(&mut self, membership: StoredMembership) {
-        let gone = self.membership.nodes().map(|(number, _)| *number);
-        let gone: BTreeSet<u64> = gone
+        let departed = self.membership.nodes().map(|(number, _)| *number);
+        let departed: BTreeSet<u64> = departed
             .filter(|number| membership.get_node(number).is_none())
             .collect();
         self.membership = membership;
-        if !gone.is_empty() {
-            self.former
-                .send_modify(|former| Arc::make_mut(former).extend(gone));
+        if !departed.is_empty() {
+            self.removed
+                .send_modify(|removed| Arc::make_mut(removed).extend(departed));
         }
     }
 
     /// Adopts what a snapshot says about the log and the group. Returns its state, which belongs into the replica.
-    fn take(&mut self, image: Image) -> ReplicaState {
-        self.former.send_replace(Arc::new(image.former));
+    fn load_image(&mut self, image: Image) -> ReplicaState {
+        self.removed.send_replace(Arc::new(image.former));
         self.applied = image.meta.last_log_id;
         self.membership = image.meta.last_membership;
-        image.held
+        image.replica
     }
 
     async fn apply_command(
@@ -136,14 +143,14 @@ impl StateMachine {
     ) -> io::Result<(Result<Outcome, Rejection>, bool)> {
         let (now, index) = (proposal.now, Generation(id.index()));
         if let Command::AdoptProtocol(AdoptProtocol { protocol }) = &*proposal.command
-            && *protocol > ProtocolVersion::THIS
+            && *protocol > ProtocolVersion::CURRENT
         {
             return Err(io::Error::other(format!(
                 "the cluster uses protocol version {protocol} from log entry {index} on, but this pm only knows version {}: install a newer pm",
-                ProtocolVersion::THIS
+                ProtocolVersion::CURRENT
             )));
         }
-        let applied = match self.replica.apply_soon(&proposal.command, now, index) {
+        let applied = match self.replica.try_apply(&proposal.command, now, index) {
             Some(applied) => applied,
             // Something reads a large part of the state. This thread has more to do than to wait for that.
             None => {
@@ -208,7 +215,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 responder.send(reply);
             }
             if is_change {
-                self.replica.tell(index);
+                self.replica.notify(index);
             }
         }
         Ok(())
@@ -221,16 +228,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> Builder {
         let replica = Arc::clone(&self.replica);
         // Nothing is applied meanwhile, because openraft waits for this.
-        let held = blocking(move || Ok(replica.copy())).await;
+        let state = blocking(move || Ok(replica.copy())).await;
         Builder {
             files: self.files.clone(),
-            image: held.map(|held| Image {
+            image: state.map(|state| Image {
                 meta: SnapshotMeta {
                     last_log_id: self.applied,
                     last_membership: self.membership.clone(),
                 },
-                held,
-                former: BTreeSet::clone(&self.former.borrow()),
+                replica: state,
+                former: BTreeSet::clone(&self.removed.borrow()),
             }),
         }
     }
@@ -243,11 +250,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let bytes = snapshot.clone();
         let image = blocking(move || Image::decode(&bytes)).await?;
         let last = generation(image.meta.last_log_id);
-        write_when_there_is_room(&self.files, last, &snapshot).await?;
-        let held = self.take(image);
+        write_when_space_allows(&self.files, last, &snapshot).await?;
+        let state = self.load_image(image);
         let (replica, index) = (Arc::clone(&self.replica), generation(self.applied));
         blocking(move || {
-            replica.replace(held, index);
+            replica.replace(state, index);
             Ok(())
         })
         .await
@@ -283,14 +290,14 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let image = std::mem::replace(&mut self.image, Err(built))?;
         let (meta, snapshot) = blocking(move || Ok((image.meta.clone(), image.encode()?))).await?;
         let last = generation(meta.last_log_id);
-        write_when_there_is_room(&self.files, last, &snapshot).await?;
+        write_when_space_allows(&self.files, last, &snapshot).await?;
         Ok(Snapshot { meta, snapshot })
     }
 }
 
 /// Writes a snapshot. openraft considers the disk broken after any error, so this waits while the disk is full.
 /// Meanwhile, the log keeps the entries that the snapshot would have made unnecessary.
-async fn write_when_there_is_room(
+async fn write_when_space_allows(
     files: &SnapshotFiles,
     last: Generation,
     bytes: &SnapshotBytes,
@@ -306,7 +313,7 @@ async fn write_when_there_is_room(
             }
             written => return written,
         }
-        pause(ROOM_INTERVAL).await;
+        sleep(DISK_FULL_RETRY).await;
     }
 }
 
@@ -314,7 +321,7 @@ async fn write_when_there_is_room(
     clippy::disallowed_methods,
     reason = "a disk that has room again gives no event to wait for"
 )]
-async fn pause(time: Duration) {
+async fn sleep(time: Duration) {
     tokio::time::sleep(time).await;
 }
 

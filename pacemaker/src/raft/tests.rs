@@ -364,9 +364,9 @@ async fn panic_while_applying_is_reported_within_a_second() {
 
 /// Counts how often a task is woken.
 #[derive(Default)]
-struct Wakes(AtomicUsize);
+struct WakeCounter(AtomicUsize);
 
-impl Wake for Wakes {
+impl Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
@@ -383,7 +383,7 @@ async fn writes_wake_nobody_who_waits_for_another_leader_or_group() {
         proposer.group_changed(&group),
         proposer.failed(),
     ));
-    let wakes = Arc::new(Wakes::default());
+    let wakes = Arc::new(WakeCounter::default());
     let waker = Waker::from(Arc::clone(&wakes));
     let polled = waiting.as_mut().poll(&mut Context::from_waker(&waker));
     assert!(polled.is_pending());
@@ -463,18 +463,18 @@ async fn who_looks_at_the_state_for_long_holds_up_what_is_applied_and_no_heartbe
     let directory = tempfile::tempdir().unwrap();
     let (proposer, replica) = start(&directory).await;
     proposer.propose(initialize()).await.unwrap().unwrap();
-    let (looks, is_looking) = oneshot::channel();
+    let (entered, has_entered) = oneshot::channel();
     let (release, released) = mpsc::channel();
-    let looking = tokio::task::spawn_blocking({
+    let reader = tokio::task::spawn_blocking({
         let replica = Arc::clone(&replica);
         move || {
             replica.read(|_| {
-                looks.send(()).unwrap();
+                entered.send(()).unwrap();
                 released.recv_timeout(Duration::from_secs(10))
             })
         }
     });
-    is_looking.await.unwrap();
+    has_entered.await.unwrap();
 
     let mut proposing = pin!(proposer.propose(workspace(1)));
     let early = tokio::time::timeout(Duration::from_millis(50), &mut proposing).await;
@@ -484,7 +484,7 @@ async fn who_looks_at_the_state_for_long_holds_up_what_is_applied_and_no_heartbe
         "it was applied while the state was being read"
     );
     release.send(()).unwrap();
-    looking.await.unwrap().unwrap();
+    reader.await.unwrap().unwrap();
     proposing.await.unwrap().unwrap();
 }
 
@@ -493,7 +493,7 @@ pub(super) async fn start(directory: &TempDir) -> (Proposer, Arc<Replica>) {
     let (peers, _) = Peers::new(Credentials {
         member: 1,
         incarnation: "first".to_owned(),
-        protocol: ProtocolVersion::THIS,
+        protocol: ProtocolVersion::CURRENT,
         cluster: None,
         tls: None,
         node_token: "token".to_owned(),

@@ -59,7 +59,7 @@ pub(crate) struct MemberNode {
 
 impl MemberNode {
     /// Where links find it, and which log it must have.
-    pub(crate) fn place(&self) -> PeerAddress {
+    pub(crate) fn peer_address(&self) -> PeerAddress {
         PeerAddress {
             address: self.address.clone(),
             incarnation: self.incarnation.clone(),
@@ -68,10 +68,10 @@ impl MemberNode {
 }
 
 impl From<PeerAddress> for MemberNode {
-    fn from(place: PeerAddress) -> Self {
+    fn from(peer_address: PeerAddress) -> Self {
         Self {
-            address: place.address,
-            incarnation: place.incarnation,
+            address: peer_address.address,
+            incarnation: peer_address.incarnation,
         }
     }
 }
@@ -333,8 +333,8 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> io::Result
 }
 
 /// The error for data that cannot be right.
-pub(crate) fn damaged(what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+pub(crate) fn damaged(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, cause)
 }
 
 #[cfg(test)]
@@ -356,8 +356,8 @@ mod tests {
         let mut received = decode_entry(&bytes).unwrap();
         assert!(attach(&mut received, &bytes));
         assert_eq!(received, entry);
-        let again = encode_entry(&received).unwrap();
-        assert_eq!(again.as_ptr(), bytes.as_ptr(), "not encoded again");
+        let reencoded = encode_entry(&received).unwrap();
+        assert_eq!(reencoded.as_ptr(), bytes.as_ptr(), "not encoded again");
 
         received.log_id = id(8);
         let other = decode_entry(&encode_entry(&received).unwrap()).unwrap();
@@ -365,9 +365,9 @@ mod tests {
 
         received.log_id = id(7);
         detach(&mut received);
-        let again = encode_entry(&received).unwrap();
-        assert_eq!(again, bytes);
-        assert_ne!(again.as_ptr(), bytes.as_ptr());
+        let reencoded = encode_entry(&received).unwrap();
+        assert_eq!(reencoded, bytes);
+        assert_ne!(reencoded.as_ptr(), bytes.as_ptr());
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub(super) fn append_answer(result: &StreamAppendResult<TypeConfig>) -> PeerResp
 }
 
 /// Converts an answer back, or returns it if it is not one to an append.
-pub(super) fn appended(
+pub(super) fn append_result(
     answer: PeerResponse,
 ) -> Result<StreamAppendResult<TypeConfig>, PeerResponse> {
     match answer {
@@ -98,7 +98,9 @@ pub(super) fn count(response: &VoteResponse<TypeConfig>) -> PeerResponse {
     })
 }
 
-pub(super) fn counted(answer: PeerResponse) -> Result<VoteResponse<TypeConfig>, PeerResponse> {
+pub(super) fn vote_response(
+    answer: PeerResponse,
+) -> Result<VoteResponse<TypeConfig>, PeerResponse> {
     match answer {
         PeerResponse::Ballot(counted) => Ok(VoteResponse {
             vote: counted.vote.into(),

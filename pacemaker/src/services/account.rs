@@ -16,7 +16,7 @@ const CLUSTER_DIGITS: usize = 4;
 /// The end of every password: servers may require upper and lower case and another character.
 const POLICY: &str = "-A";
 /// Digits that distinguish shortened names.
-const MARK_DIGITS: usize = 6;
+const HASH_DIGITS: usize = 6;
 
 /// The address of a service, and the account that uses it.
 ///
@@ -35,21 +35,21 @@ pub(super) struct Account {
 }
 
 impl Account {
-    pub(super) fn of(order: &ServiceRequest) -> io::Result<Self> {
-        let offer = order.offer()?;
-        let (owner, service) = (order.owner, &order.service.name);
+    pub(super) fn for_request(request: &ServiceRequest) -> io::Result<Self> {
+        let offer = request.offer()?;
+        let (owner, service) = (request.owner, &request.service.name);
         // Another cluster may use the same server.
-        let cluster = order.sealer.password("the names of accounts");
+        let cluster = request.sealer.password("the names of accounts");
         let (cluster, _) = cluster.reveal().split_at(CLUSTER_DIGITS);
-        let purpose = match order.password {
+        let purpose = match request.password {
             0 => format!("{owner} {service}"),
             number => format!("{owner} {service} {number}"),
         };
-        let password = order.sealer.password(&purpose);
-        let end = format!("_{owner}_{cluster}");
-        let name = name(order.name.as_str(), service.as_str(), &end);
+        let password = request.sealer.password(&purpose);
+        let suffix = format!("_{owner}_{cluster}");
+        let name = name(request.name.as_str(), service.as_str(), &suffix);
         Ok(Self {
-            login: login(&name, order.password),
+            login: login(&name, request.password),
             name,
             password: Secret::new(format!("{}{POLICY}", password.reveal())),
             hostname: offer.hostname.clone(),
@@ -86,7 +86,7 @@ impl Account {
     }
 
     /// The logins that are no longer valid.
-    pub(super) fn former(&self) -> impl Iterator<Item = String> {
+    pub(super) fn stale_logins(&self) -> impl Iterator<Item = String> {
         self.logins()
             .into_iter()
             .filter(|login| *login != self.login)
@@ -120,8 +120,8 @@ pub(super) fn object(value: Value) -> Map<String, Value> {
 }
 
 /// `shop_db` with its ending, shortened if it is too long.
-fn name(application: &str, service: &str, end: &str) -> String {
-    let plain = |text: &str| -> String {
+fn name(application: &str, service: &str, suffix: &str) -> String {
+    let sanitize = |text: &str| -> String {
         let letters = text.to_ascii_lowercase();
         let letters = letters.chars().map(|one| match one {
             'a'..='z' | '0'..='9' => one,
@@ -129,22 +129,22 @@ fn name(application: &str, service: &str, end: &str) -> String {
         });
         letters.collect()
     };
-    let first = plain(application);
-    let whole = format!("{first}_{}{end}", plain(service));
+    let first = sanitize(application);
+    let full_name = format!("{first}_{}{suffix}", sanitize(service));
     // Names that only differ in other characters must stay different.
-    let is_plain = plain(service) == service;
-    if whole.len() <= NAME_MAX_BYTES && is_plain {
-        return whole;
+    let is_plain = sanitize(service) == service;
+    if full_name.len() <= NAME_MAX_BYTES && is_plain {
+        return full_name;
     }
-    let mark = Digest::of(service.as_bytes());
-    let (mark, _) = mark.as_str().split_at(MARK_DIGITS);
-    let end = format!("_{mark}{end}");
-    let room = NAME_MAX_BYTES.saturating_sub(end.len());
-    let beginning: String = format!("{first}_{}", plain(service))
+    let hash = Digest::of(service.as_bytes());
+    let (hash, _) = hash.as_str().split_at(HASH_DIGITS);
+    let suffix = format!("_{hash}{suffix}");
+    let max_len = NAME_MAX_BYTES.saturating_sub(suffix.len());
+    let prefix: String = format!("{first}_{}", sanitize(service))
         .chars()
-        .take(room)
+        .take(max_len)
         .collect();
-    format!("{}{end}", beginning.trim_end_matches('_'))
+    format!("{}{suffix}", prefix.trim_end_matches('_'))
 }
 
 #[cfg(test)]

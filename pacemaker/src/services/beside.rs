@@ -9,7 +9,7 @@
 //! The names show how far a restore has got, so that the next leader can finish it. The numbers are milliseconds since
 //! 1970.
 
-use common::manifest::service::loaded_database;
+use common::manifest::service::staging_database;
 
 use super::account::Account;
 
@@ -19,7 +19,7 @@ const ABANDONED_AFTER: u64 = 10 * 24 * 60 * 60 * 1_000;
 
 /// Data next to the live data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DataBeside {
+pub(crate) enum SideDatabase {
     /// Loaded under this number, at least in part.
     Loaded(u64),
     /// Live until this order.
@@ -29,7 +29,7 @@ pub(crate) enum DataBeside {
 /// The data that becomes live, and what happens to the data that it replaces.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Swap {
-    pub(crate) from: DataBeside,
+    pub(crate) from: SideDatabase,
     /// The number under which the replaced data is kept.
     pub(crate) keep: u64,
     /// True if only tables of the same names are replaced.
@@ -38,28 +38,28 @@ pub(crate) struct Swap {
 
 impl Account {
     /// The name of a database next to the live one.
-    pub(super) fn beside(&self, data: DataBeside) -> String {
+    pub(super) fn side_name(&self, data: SideDatabase) -> String {
         match data {
-            DataBeside::Loaded(number) => loaded_database(&self.name, number),
-            DataBeside::Kept(number) => format!("{}_old_{number}", self.name),
+            SideDatabase::Loaded(number) => staging_database(&self.name, number),
+            SideDatabase::Kept(number) => format!("{}_old_{number}", self.name),
         }
     }
 
     /// Reads the name of a database next to the live one. The names of other applications may begin in the same way.
-    fn data_of(&self, database: &str) -> Option<DataBeside> {
+    fn data_of(&self, database: &str) -> Option<SideDatabase> {
         let rest = database.strip_prefix(&self.name)?;
         let number = |rest: &str| rest.parse().ok();
         match rest.strip_prefix("_new_") {
-            Some(rest) => number(rest).map(DataBeside::Loaded),
+            Some(rest) => number(rest).map(SideDatabase::Loaded),
             None => rest
                 .strip_prefix("_old_")
                 .and_then(number)
-                .map(DataBeside::Kept),
+                .map(SideDatabase::Kept),
         }
     }
 
     /// Selects the databases next to the live one.
-    pub(super) fn all_beside(&self, databases: Vec<String>) -> impl Iterator<Item = String> {
+    pub(super) fn side_names(&self, databases: Vec<String>) -> impl Iterator<Item = String> {
         let databases = databases.into_iter();
         databases.filter(|name| self.data_of(name).is_some())
     }
@@ -74,10 +74,10 @@ impl Account {
         databases
             .into_iter()
             .filter(move |name| match self.data_of(name) {
-                Some(DataBeside::Loaded(begun)) => {
+                Some(SideDatabase::Loaded(begun)) => {
                     begun == number || begun.saturating_add(ABANDONED_AFTER) < number
                 }
-                Some(DataBeside::Kept(_)) | None => false,
+                Some(SideDatabase::Kept(_)) | None => false,
             })
     }
 }
@@ -113,7 +113,7 @@ mod tests {
         let account = account();
 
         let leftovers: Vec<String> = account.leftovers(names.clone(), now).collect();
-        let all: Vec<String> = account.all_beside(names.clone()).collect();
+        let all: Vec<String> = account.side_names(names.clone()).collect();
 
         assert_eq!(leftovers, [names[1].clone(), names[3].clone()]);
         assert_eq!(all, names[1..5]);

@@ -22,18 +22,18 @@ use tokio::time::Instant;
 
 use self::iam::{Key, Server};
 use super::account::{Account, object};
-use super::{Checked, Made, Provider, ServiceRequest};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest};
 
 pub(super) struct Bucket;
 
 /// The name of the policy with an account's rights.
 const POLICY: &str = "paasmaker";
 /// Digits that distinguish a bucket from those of other customers.
-const MARK_DIGITS: usize = 12;
+const HASH_DIGITS: usize = 12;
 /// Some servers need seconds until they accept a new key.
 const KEY_LIMIT: Duration = Duration::from_secs(30);
 /// The time between two attempts to use a new key.
-const KEY_PAUSE: Duration = Duration::from_millis(500);
+const KEY_DELAY: Duration = Duration::from_millis(500);
 
 #[async_trait]
 impl Provider for Bucket {
@@ -41,43 +41,43 @@ impl Provider for Bucket {
         service::BUCKET
     }
 
-    async fn make(&self, order: ServiceRequest) -> Made {
-        let (server, account) = (server(&order)?, Account::of(&order)?);
-        check_region(&order, &server)?;
-        let (bucket, login) = (name(&order, &account), &account.login);
-        server.make_bucket(&bucket).await?;
-        server.make_account(login).await?;
+    async fn create(&self, request: ServiceRequest) -> CreateResult {
+        let (server, account) = (server(&request)?, Account::for_request(&request)?);
+        check_region(&request, &server)?;
+        let (bucket, login) = (name(&request, &account), &account.login);
+        server.create_bucket(&bucket).await?;
+        server.create_account(login).await?;
         server
-            .allow(login, POLICY, &rights(&server.resource(&bucket)))
+            .allow(login, POLICY, &policy(&server.resource(&bucket)))
             .await?;
         let known = server.keys(login).await?;
-        let told = order.told()?.into_iter().find_map(|told| {
-            let text = |name: &str| told.get(name)?.as_str().map(ToOwned::to_owned);
+        let issued = request.issued()?.into_iter().find_map(|issued| {
+            let text = |name: &str| issued.get(name)?.as_str().map(ToOwned::to_owned);
             let id = text("access_key").filter(|id| known.contains(id))?;
             Some(Key::new(id, text("secret_key")?))
         });
         for id in &known {
-            if told.as_ref().is_none_or(|told| told.id != *id) {
+            if issued.as_ref().is_none_or(|issued| issued.id != *id) {
                 server.remove_key(login, id).await?;
             }
         }
-        let key = match told {
+        let key = match issued {
             Some(key) => key,
             None => {
-                let key = server.make_key(login).await?;
-                until_known(&server, &bucket, &key).await?;
+                let key = server.create_key(login).await?;
+                wait_for_key(&server, &bucket, &key).await?;
                 key
             }
         };
         Ok(credentials(&server, &bucket, &key))
     }
 
-    async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
-        let (server, account) = (server(&order)?, Account::of(&order)?);
+    async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
+        let (server, account) = (server(&request)?, Account::for_request(&request)?);
         for login in account.logins() {
             server.remove_account(&login, POLICY).await?;
         }
-        let bucket = name(&order, &account);
+        let bucket = name(&request, &account);
         let objects = server.open(&bucket, server.key())?;
         let found = objects.list(None).map_ok(|object| object.location);
         let mut removed = objects.delete_stream(found.boxed());
@@ -90,74 +90,74 @@ impl Provider for Bucket {
         server.remove_bucket(&bucket).await
     }
 
-    async fn retire(&self, order: ServiceRequest) -> io::Result<()> {
-        let (server, account) = (server(&order)?, Account::of(&order)?);
-        for login in account.former() {
+    async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
+        let (server, account) = (server(&request)?, Account::for_request(&request)?);
+        for login in account.stale_logins() {
             server.remove_account(&login, POLICY).await?;
         }
         Ok(())
     }
 
-    async fn check(&self, order: ServiceRequest) -> Checked {
-        let server = server(&order)?;
+    async fn check(&self, request: ServiceRequest) -> CheckResult {
+        let server = server(&request)?;
         server.check().await?;
         Ok(format!("S3 at {}", server.endpoint))
     }
 }
 
-fn server(order: &ServiceRequest) -> io::Result<Server> {
-    let offer = order.offer()?;
-    let secret = order.administrators_password()?.reveal().to_owned();
+fn server(request: &ServiceRequest) -> io::Result<Server> {
+    let offer = request.offer()?;
+    let secret = request.administrators_password()?.reveal().to_owned();
     let key = Key::new(offer.username.clone(), secret);
     Server::new(&offer.hostname, offer.port, key)
 }
 
 /// Amazon's bucket names must be unique among all customers.
-fn name(order: &ServiceRequest, account: &Account) -> String {
+fn name(request: &ServiceRequest, account: &Account) -> String {
     let purpose = format!("the name of the bucket {}", account.name);
-    let mark = order.sealer.password(&purpose);
-    let (mark, _) = mark.reveal().split_at(MARK_DIGITS);
+    let hash = request.sealer.password(&purpose);
+    let (hash, _) = hash.reveal().split_at(HASH_DIGITS);
     let name = account.name.replace('_', "-");
-    format!("{}-{mark}", name.trim_start_matches('-'))
+    format!("{}-{hash}", name.trim_start_matches('-'))
 }
 
 /// Manifests from 2013 may name a region, which must be that of the server.
-fn check_region(order: &ServiceRequest, server: &Server) -> io::Result<()> {
-    let wanted = order.service.parameters.reveal().get("region");
+fn check_region(request: &ServiceRequest, server: &Server) -> io::Result<()> {
+    let wanted = request.service.parameters.reveal().get("region");
     let wanted = wanted.and_then(Value::as_str).unwrap_or_default();
     if wanted.is_empty() || wanted == server.region {
         return Ok(());
     }
-    let (plugin, region) = (&order.service.plugin, &server.region);
+    let (plugin, region) = (&request.service.plugin, &server.region);
     Err(io::Error::other(format!(
         "its manifest requires the region {wanted}, but `{plugin}` is in {region}: an administrator can offer another server under a different name"
     )))
 }
 
 /// All rights, except for those with which the bucket could not be deleted together with its application.
-fn rights(bucket: &str) -> String {
+fn policy(bucket: &str) -> String {
     let all = [bucket.to_owned(), format!("{bucket}/*")];
-    let rights = json!({
+    let policy = json!({
         "Version": "2012-10-17",
         "Statement": [
             { "Effect": "Allow", "Action": "s3:*", "Resource": all },
             { "Effect": "Deny", "Action": ["s3:DeleteBucket", "s3:PutBucketVersioning"], "Resource": bucket },
         ],
     });
-    rights.to_string()
+    policy.to_string()
 }
 
-async fn until_known(server: &Server, bucket: &str, key: &Key) -> io::Result<()> {
+async fn wait_for_key(server: &Server, bucket: &str, key: &Key) -> io::Result<()> {
     let objects = server.open(bucket, key)?;
-    let latest = Instant::now() + KEY_LIMIT;
-    let mut tries = tokio::time::interval(KEY_PAUSE);
+    let deadline = Instant::now() + KEY_LIMIT;
+    let mut ticker = tokio::time::interval(KEY_DELAY);
     loop {
-        tries.tick().await;
+        ticker.tick().await;
         match objects.list(None).next().await {
             None | Some(Ok(_)) => return Ok(()),
-            Some(Err(error)) if Instant::now() > latest => {
-                let why = format!("could not open the bucket with its new key: {error}");
-                return Err(io::Error::other(why));
+            Some(Err(error)) if Instant::now() > deadline => {
+                let reason = format!("could not open the bucket with its new key: {error}");
+                return Err(io::Error::other(reason));
             }
             Some(Err(_)) => {}
         }

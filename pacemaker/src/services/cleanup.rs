@@ -7,21 +7,21 @@ use host::Backoff;
 use pacemaker_core::command::{Command, RecordCleanup};
 use pacemaker_core::services::{CleanupKind, ServiceCleanup, Source};
 
-use super::providing::{ServiceDuty, in_time};
+use super::providing::{ServiceDuty, with_timeout};
 use super::servers::ManagedService;
-use super::{existing, provider};
+use super::{provider, request_for};
 use crate::context::ClusterContext;
 use crate::duties::runner::AttemptOutcome;
 
 /// The pauses between attempts, which become long, because this is not urgent.
-pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 impl ServiceDuty {
     /// Carries out a cleanup, and records it.
     pub(super) async fn clean_up(
         &self,
         cleanup: &ServiceCleanup,
-        pauses: &mut Backoff,
+        backoff: &mut Backoff,
     ) -> AttemptOutcome {
         let is_wanted = self
             .context
@@ -33,16 +33,16 @@ impl ServiceDuty {
         let (application, service) = (&cleanup.name, &cleanup.service.name);
         if let Err(error) = self.clean_up_once(cleanup).await {
             tracing::info!(%application, %service, %error, "could not clean up a service: trying again");
-            return AttemptOutcome::RetryAfter(pauses.next_wait());
+            return AttemptOutcome::RetryAfter(backoff.next_wait());
         }
         let command = Command::RecordCleanup(RecordCleanup {
             application: cleanup.application,
             service: service.clone(),
             task: cleanup.task,
         });
-        if let Err(error) = self.leading.propose(command).await {
+        if let Err(error) = self.proposer.propose(command).await {
             tracing::debug!(%error, "could not record a cleanup: trying again");
-            return AttemptOutcome::RetryAfter(pauses.next_wait());
+            return AttemptOutcome::RetryAfter(backoff.next_wait());
         }
         AttemptOutcome::Done
     }
@@ -55,13 +55,13 @@ impl ServiceDuty {
         let source = replica.read(|state| state.source_of(cleanup.application, service));
         let is_removed = cleanup.task == CleanupKind::Remove;
         if is_removed && matches!(source, Source::Own(_)) {
-            let own = ManagedService {
+            let managed = ManagedService {
                 replica,
                 sealer,
                 owner: cleanup.application,
                 service,
             };
-            return own.remove(&self.leading).await;
+            return managed.remove(&self.proposer).await;
         }
         let application =
             replica.read(|state| state.applications().get(&cleanup.application).cloned());
@@ -69,11 +69,11 @@ impl ServiceDuty {
         let Some(application) = application.filter(|_| !has_none) else {
             return Ok(());
         };
-        let order = existing(&application, service, &self.context)?;
-        let provider = provider(&order)?;
+        let request = request_for(&application, service, &self.context)?;
+        let provider = provider(&request)?;
         match is_removed {
-            true => in_time(provider.remove(order)).await,
-            false => in_time(provider.retire(order)).await,
+            true => with_timeout(provider.remove(request)).await,
+            false => with_timeout(provider.retire(request)).await,
         }
     }
 }

@@ -7,7 +7,7 @@ use std::io;
 use async_trait::async_trait;
 use common::manifest::service;
 
-use super::{Checked, Made, Provider, ServiceRequest, shared_directory};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest, shared_directory};
 
 pub(super) struct Filesystem;
 
@@ -17,24 +17,24 @@ impl Provider for Filesystem {
         service::FILESYSTEM
     }
 
-    async fn make(&self, order: ServiceRequest) -> Made {
-        let mut credentials = service::directory_credentials(&order.service.name);
-        if order.offer.is_some() {
-            shared_directory::create(&order).await?;
+    async fn create(&self, request: ServiceRequest) -> CreateResult {
+        let mut credentials = service::directory_credentials(&request.service.name);
+        if request.offer.is_some() {
+            shared_directory::create(&request).await?;
             credentials.insert("shared".to_owned(), true.into());
         }
         Ok(credentials)
     }
 
-    async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
-        match order.offer {
-            Some(_) => shared_directory::remove(&order).await,
+    async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
+        match request.offer {
+            Some(_) => shared_directory::remove(&request).await,
             // The node deletes the directory.
             None => Ok(()),
         }
     }
 
-    async fn check(&self, order: ServiceRequest) -> Checked {
-        shared_directory::check(&order).await
+    async fn check(&self, request: ServiceRequest) -> CheckResult {
+        shared_directory::check(&request).await
     }
 }

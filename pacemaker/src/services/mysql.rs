@@ -14,9 +14,9 @@ use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, OptsBuilder};
 
 use super::account::Account;
-use super::beside::{DataBeside, Swap};
+use super::beside::{SideDatabase, Swap};
 use super::transfer::Content;
-use super::{Checked, Made, Provider, ServiceRequest, greeted};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest, await_greeting};
 
 pub(super) struct Mysql;
 
@@ -26,13 +26,13 @@ impl Provider for Mysql {
         service::MYSQL
     }
 
-    async fn make(&self, order: ServiceRequest) -> Made {
-        let account = Account::of(&order)?;
+    async fn create(&self, request: ServiceRequest) -> CreateResult {
+        let account = Account::for_request(&request)?;
         let (name, login) = (&account.name, &account.login);
         let password = account.password.reveal();
         let pattern = pattern(name);
         run(
-                connect(&order).await?,
+                connect(&request).await?,
                 [
                     format!("CREATE DATABASE IF NOT EXISTS `{name}` CHARACTER SET utf8mb4"),
                     format!("CREATE USER IF NOT EXISTS '{login}'@'%' IDENTIFIED BY '{password}'"),
@@ -48,9 +48,9 @@ impl Provider for Mysql {
         Ok(account.credentials("mysql", "mysql"))
     }
 
-    async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
-        let account = Account::of(&order)?;
-        let mut connection = connect(&order).await?;
+    async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
+        let account = Account::for_request(&request)?;
+        let mut connection = connect(&request).await?;
         beside::discard_all(&mut connection, &account).await?;
         let database = format!("DROP DATABASE IF EXISTS `{}`", account.name);
         let logins = account
@@ -60,103 +60,109 @@ impl Provider for Mysql {
         run(connection, statements).await
     }
 
-    async fn retire(&self, order: ServiceRequest) -> io::Result<()> {
-        let account = Account::of(&order)?;
-        let mut connection = connect(&order).await?;
-        for login in account.former() {
+    async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
+        let account = Account::for_request(&request)?;
+        let mut connection = connect(&request).await?;
+        for login in account.stale_logins() {
             let known = "SELECT 1 FROM mysql.user WHERE user = ?";
             let known: Option<u8> = connection
                 .exec_first(known, (&login,))
                 .await
-                .map_err(said)?;
+                .map_err(io_error)?;
             if known.is_none() {
                 continue;
             }
             // Not deleted, because views and triggers that it has created run in its name.
             let lock = format!("ALTER USER '{login}'@'%' ACCOUNT LOCK");
-            connection.query_drop(lock).await.map_err(said)?;
+            connection.query_drop(lock).await.map_err(io_error)?;
             end_sessions(&mut connection, &login, "%").await?;
         }
-        connection.disconnect().await.map_err(said)
+        connection.disconnect().await.map_err(io_error)
     }
 
-    async fn size(&self, order: ServiceRequest) -> io::Result<Option<u64>> {
-        let Account { name, .. } = Account::of(&order)?;
-        let mut connection = connect(&order).await?;
+    async fn size(&self, request: ServiceRequest) -> io::Result<Option<u64>> {
+        let Account { name, .. } = Account::for_request(&request)?;
+        let mut connection = connect(&request).await?;
         let size = size(&mut connection, &name).await?;
-        connection.disconnect().await.map_err(said)?;
+        connection.disconnect().await.map_err(io_error)?;
         Ok(size)
     }
 
-    async fn prepare(&self, order: ServiceRequest, number: u64) -> io::Result<Option<String>> {
-        beside::prepare(&order, number).await
+    async fn prepare(&self, request: ServiceRequest, number: u64) -> io::Result<Option<String>> {
+        beside::prepare(&request, number).await
     }
 
-    async fn swap(&self, order: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
-        beside::swap(&order, swap).await
+    async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+        beside::swap(&request, swap).await
     }
 
-    async fn discard(&self, order: ServiceRequest, data: DataBeside) -> io::Result<()> {
-        beside::discard(&order, data).await
+    async fn discard(&self, request: ServiceRequest, data: SideDatabase) -> io::Result<()> {
+        beside::discard(&request, data).await
     }
 
-    async fn export(&self, order: ServiceRequest, _: Option<DataBeside>) -> io::Result<Content> {
-        let Account { name, .. } = Account::of(&order)?;
-        let mut connection = connect(&order).await?;
+    async fn export(
+        &self,
+        request: ServiceRequest,
+        _: Option<SideDatabase>,
+    ) -> io::Result<Content> {
+        let Account { name, .. } = Account::for_request(&request)?;
+        let mut connection = connect(&request).await?;
         let dump = routines::read(&mut connection, &name).await?;
-        connection.disconnect().await.map_err(said)?;
+        connection.disconnect().await.map_err(io_error)?;
         Ok(stream::once(ready(Ok(dump.into()))).boxed())
     }
 
-    async fn check(&self, order: ServiceRequest) -> Checked {
-        let mut connection = connect(&order).await?;
+    async fn check(&self, request: ServiceRequest) -> CheckResult {
+        let mut connection = connect(&request).await?;
         let version: Option<String> = connection
             .query_first("SELECT VERSION()")
             .await
-            .map_err(said)?;
-        let grants: Vec<String> = connection.query("SHOW GRANTS").await.map_err(said)?;
-        let may = |grant: &String| {
-            let is_everywhere = grant.contains("ON *.*");
+            .map_err(io_error)?;
+        let grants: Vec<String> = connection.query("SHOW GRANTS").await.map_err(io_error)?;
+        let is_sufficient = |grant: &String| {
+            let is_global = grant.contains("ON *.*");
             let has_all = grant.contains("ALL PRIVILEGES") || grant.contains("CREATE USER");
-            is_everywhere && has_all && grant.contains("GRANT OPTION")
+            is_global && has_all && grant.contains("GRANT OPTION")
         };
-        connection.disconnect().await.map_err(said)?;
-        if !grants.iter().any(may) {
-            let why = "the account may not create databases and users for others: GRANT ALL PRIVILEGES ON *.* TO … WITH GRANT OPTION";
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        connection.disconnect().await.map_err(io_error)?;
+        if !grants.iter().any(is_sufficient) {
+            let reason = "the account may not create databases and users for others: GRANT ALL PRIVILEGES ON *.* TO … WITH GRANT OPTION";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
         }
         Ok(version.unwrap_or_default())
     }
 }
 
-async fn connect(order: &ServiceRequest) -> io::Result<Conn> {
-    let offer = order.offer()?;
+async fn connect(request: &ServiceRequest) -> io::Result<Conn> {
+    let offer = request.offer()?;
     let options = OptsBuilder::default()
         .ip_or_hostname(offer.hostname.clone())
         .tcp_port(offer.port)
         .user(Some(offer.username.clone()))
-        .pass(Some(order.administrators_password()?.reveal().to_owned()))
+        .pass(Some(request.administrators_password()?.reveal().to_owned()))
         // The socket may be that of another machine.
         .prefer_socket(false);
-    let away = |error| io::Error::new(io::ErrorKind::NotConnected, said(error));
-    greeted(offer, Conn::new(options)).await?.map_err(away)
+    let unreachable = |error| io::Error::new(io::ErrorKind::NotConnected, io_error(error));
+    await_greeting(offer, Conn::new(options))
+        .await?
+        .map_err(unreachable)
 }
 
 /// Names and passwords only contain letters, digits and harmless signs, so they can be part of a statement.
 async fn run(mut connection: Conn, statements: impl IntoIterator<Item = String>) -> io::Result<()> {
     for statement in statements {
-        connection.query_drop(statement).await.map_err(said)?;
+        connection.query_drop(statement).await.map_err(io_error)?;
     }
-    connection.disconnect().await.map_err(said)
+    connection.disconnect().await.map_err(io_error)
 }
 
 async fn size(connection: &mut Conn, database: &str) -> io::Result<Option<u64>> {
-    let asked = "SELECT CAST(COALESCE(SUM(data_length + index_length), 0) AS UNSIGNED) \
+    let query = "SELECT CAST(COALESCE(SUM(data_length + index_length), 0) AS UNSIGNED) \
                  FROM information_schema.tables WHERE table_schema = ?";
     connection
-        .exec_first(asked, (database,))
+        .exec_first(query, (database,))
         .await
-        .map_err(said)
+        .map_err(io_error)
 }
 
 /// In a grant, `_` matches any character.
@@ -170,11 +176,11 @@ async fn grant(connection: &mut Conn, account: &Account, database: &str) -> io::
     let known = "SELECT user FROM mysql.user WHERE host = '%' AND user IN (?, ?, ?)";
     let [first, second, third] = account.logins();
     let known = connection.exec(known, (first, second, third)).await;
-    let known: Vec<String> = known.map_err(said)?;
+    let known: Vec<String> = known.map_err(io_error)?;
     for login in known {
         let pattern = pattern(database);
         let grant = format!("GRANT ALL PRIVILEGES ON `{pattern}`.* TO '{login}'@'%'");
-        connection.query_drop(grant).await.map_err(said)?;
+        connection.query_drop(grant).await.map_err(io_error)?;
     }
     Ok(())
 }
@@ -183,11 +189,14 @@ async fn grant(connection: &mut Conn, account: &Account, database: &str) -> io::
 async fn revoke(connection: &mut Conn, account: &Account, database: &str) -> io::Result<()> {
     let pattern = pattern(database);
     let granted = "SELECT user FROM mysql.db WHERE host = '%' AND db = ?";
-    let granted: Vec<String> = connection.exec(granted, (&pattern,)).await.map_err(said)?;
+    let granted: Vec<String> = connection
+        .exec(granted, (&pattern,))
+        .await
+        .map_err(io_error)?;
     for login in account.logins() {
         if granted.contains(&login) {
             let revoke = format!("REVOKE ALL PRIVILEGES ON `{pattern}`.* FROM '{login}'@'%'");
-            connection.query_drop(revoke).await.map_err(said)?;
+            connection.query_drop(revoke).await.map_err(io_error)?;
         }
         end_sessions(connection, &login, &pattern).await?;
     }
@@ -198,23 +207,26 @@ async fn revoke(connection: &mut Conn, account: &Account, database: &str) -> io:
 async fn end_sessions(connection: &mut Conn, login: &str, pattern: &str) -> io::Result<()> {
     let of =
         "SELECT id FROM information_schema.processlist WHERE user = ? AND COALESCE(db, '') LIKE ?";
-    let open: Vec<u64> = connection.exec(of, (login, pattern)).await.map_err(said)?;
+    let open: Vec<u64> = connection
+        .exec(of, (login, pattern))
+        .await
+        .map_err(io_error)?;
     for id in open {
         // The session may have ended already.
         let ended = connection.query_drop(format!("KILL {id}")).await;
         ended.or_else(|error| match error {
             mysql_async::Error::Server(_) => Ok(()),
-            error => Err(said(error)),
+            error => Err(io_error(error)),
         })?;
     }
     Ok(())
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-fn said(error: mysql_async::Error) -> io::Error {
-    let words = match &error {
+fn io_error(error: mysql_async::Error) -> io::Error {
+    let message = match &error {
         mysql_async::Error::Server(error) => error.message.clone(),
         error => host::error_chain(error),
     };
-    io::Error::other(words)
+    io::Error::other(message)
 }

@@ -5,7 +5,7 @@ use std::io;
 use async_trait::async_trait;
 use common::manifest::service;
 
-use super::{Made, Provider, ServiceRequest};
+use super::{CreateResult, Provider, ServiceRequest};
 
 pub(super) struct Parameters;
 
@@ -15,8 +15,8 @@ impl Provider for Parameters {
         service::PARAMETERS
     }
 
-    async fn make(&self, order: ServiceRequest) -> Made {
-        let parameters = order.service.parameters.reveal().clone();
+    async fn create(&self, request: ServiceRequest) -> CreateResult {
+        let parameters = request.service.parameters.reveal().clone();
         Ok(parameters.into_iter().collect())
     }
 

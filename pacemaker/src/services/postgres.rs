@@ -14,11 +14,11 @@ use postgres_protocol::password::scram_sha_256;
 use tokio_postgres::{Client, Config, NoTls};
 
 use super::account::Account;
-use super::beside::{DataBeside, Swap};
-use super::{Checked, Made, Provider, ServiceRequest, greeted};
+use super::beside::{SideDatabase, Swap};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest, await_greeting};
 
 /// The database that every server has, for creating others.
-const MAINTENANCE: &str = "postgres";
+const MAINTENANCE_DB: &str = "postgres";
 
 pub(super) struct Postgres;
 
@@ -28,19 +28,19 @@ impl Provider for Postgres {
         service::POSTGRES
     }
 
-    async fn make(&self, order: ServiceRequest) -> Made {
-        let account = Account::of(&order)?;
-        let client = connect(&order).await?;
+    async fn create(&self, request: ServiceRequest) -> CreateResult {
+        let account = Account::for_request(&request)?;
+        let client = connect(&request).await?;
         make(&client, &account)
             .await
-            .map_err(|error| said(&error))?;
-        extensions::create(&order, &account.name).await?;
+            .map_err(|error| io_error(&error))?;
+        extensions::create(&request, &account.name).await?;
         Ok(account.credentials("pgsql", "postgres"))
     }
 
-    async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
-        let account = Account::of(&order)?;
-        let client = connect(&order).await?;
+    async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
+        let account = Account::for_request(&request)?;
+        let client = connect(&request).await?;
         beside::discard_all(&client, &account).await?;
         // There may still be clients.
         let database = format!("DROP DATABASE IF EXISTS \"{}\" WITH (FORCE)", account.name);
@@ -50,16 +50,16 @@ impl Provider for Postgres {
             client
                 .batch_execute(&statement)
                 .await
-                .map_err(|error| said(&error))?;
+                .map_err(|error| io_error(&error))?;
         }
         Ok(())
     }
 
-    async fn retire(&self, order: ServiceRequest) -> io::Result<()> {
-        let account = Account::of(&order)?;
-        let client = connect(&order).await?;
+    async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
+        let account = Account::for_request(&request)?;
+        let client = connect(&request).await?;
         let retire = async {
-            for login in account.former() {
+            for login in account.stale_logins() {
                 if !has_role(&client, &login).await? {
                     continue;
                 }
@@ -72,67 +72,67 @@ impl Provider for Postgres {
             }
             Ok(())
         };
-        retire.await.map_err(|error| said(&error))
+        retire.await.map_err(|error| io_error(&error))
     }
 
-    async fn size(&self, order: ServiceRequest) -> io::Result<Option<u64>> {
-        let Account { name, .. } = Account::of(&order)?;
-        size(&connect(&order).await?, &name).await
+    async fn size(&self, request: ServiceRequest) -> io::Result<Option<u64>> {
+        let Account { name, .. } = Account::for_request(&request)?;
+        size(&connect(&request).await?, &name).await
     }
 
-    async fn activity(&self, order: ServiceRequest) -> io::Result<DatabaseActivity> {
-        activity::read(&order).await
+    async fn activity(&self, request: ServiceRequest) -> io::Result<DatabaseActivity> {
+        activity::read(&request).await
     }
 
-    async fn prepare(&self, order: ServiceRequest, number: u64) -> io::Result<Option<String>> {
-        beside::prepare(&order, number).await
+    async fn prepare(&self, request: ServiceRequest, number: u64) -> io::Result<Option<String>> {
+        beside::prepare(&request, number).await
     }
 
-    async fn swap(&self, order: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
-        beside::swap(&order, swap).await
+    async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+        beside::swap(&request, swap).await
     }
 
-    async fn discard(&self, order: ServiceRequest, data: DataBeside) -> io::Result<()> {
-        beside::discard(&order, data).await
+    async fn discard(&self, request: ServiceRequest, data: SideDatabase) -> io::Result<()> {
+        beside::discard(&request, data).await
     }
 
-    async fn check(&self, order: ServiceRequest) -> Checked {
-        let client = connect(&order).await?;
-        let asked = client.query_one(
+    async fn check(&self, request: ServiceRequest) -> CheckResult {
+        let client = connect(&request).await?;
+        let query = client.query_one(
             "SELECT current_setting('server_version'), rolsuper OR (rolcreatedb AND rolcreaterole) \
                  FROM pg_roles WHERE rolname = current_user",
             &[],
         );
-        let row = asked.await.map_err(|error| said(&error))?;
+        let row = query.await.map_err(|error| io_error(&error))?;
         if !row.get::<_, bool>(1) {
-            let why =
+            let reason =
                 "the account may not create databases and roles: ALTER ROLE … CREATEDB CREATEROLE";
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
         }
         Ok(format!("PostgreSQL {}", row.get::<_, String>(0)))
     }
 }
 
-async fn connect(order: &ServiceRequest) -> io::Result<Client> {
-    connect_to(MAINTENANCE, order).await
+async fn connect(request: &ServiceRequest) -> io::Result<Client> {
+    connect_to(MAINTENANCE_DB, request).await
 }
 
-async fn connect_to(database: &str, order: &ServiceRequest) -> io::Result<Client> {
-    let offer = order.offer()?;
+async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Client> {
+    let offer = request.offer()?;
     let mut config = Config::new();
     config
         .host(&offer.hostname)
         .port(offer.port)
         .user(&offer.username)
-        .password(order.administrators_password()?.reveal())
+        .password(request.administrators_password()?.reveal())
         .dbname(database)
         // If an application has created functions with the same names, they must not run with the administrator's
         // rights.
         .options("-c search_path=pg_catalog")
         .application_name("paasmaker");
-    let connected = greeted(offer, config.connect(NoTls)).await?;
-    let away = |error| io::Error::new(io::ErrorKind::NotConnected, said(&error));
-    let (client, connection) = connected.map_err(away)?;
+    let connected = await_greeting(offer, config.connect(NoTls)).await?;
+    let unreachable = |error| io::Error::new(io::ErrorKind::NotConnected, io_error(&error));
+    let (client, connection) = connected.map_err(unreachable)?;
     // This task ends when the client is dropped.
     tokio::spawn(async move {
         if let Err(error) = connection.await {
@@ -187,7 +187,7 @@ async fn make(client: &Client, account: &Account) -> Result<(), tokio_postgres::
         client.batch_execute(&grant).await?;
         return create_database(client, name, name).await;
     }
-    close_to_others(client, name).await
+    revoke_public(client, name).await
 }
 
 async fn create_database(
@@ -200,18 +200,18 @@ async fn create_database(
         "CREATE DATABASE \"{name}\" OWNER \"{owner}\" TEMPLATE template0 ENCODING 'UTF8'"
     );
     client.batch_execute(&create).await?;
-    close_to_others(client, name).await
+    revoke_public(client, name).await
 }
 
-async fn close_to_others(client: &Client, name: &str) -> Result<(), tokio_postgres::Error> {
+async fn revoke_public(client: &Client, name: &str) -> Result<(), tokio_postgres::Error> {
     let others = format!("REVOKE ALL ON DATABASE \"{name}\" FROM PUBLIC");
     client.batch_execute(&others).await
 }
 
 async fn size(client: &Client, database: &str) -> io::Result<Option<u64>> {
-    let asked = "SELECT pg_database_size(datname) FROM pg_database WHERE datname = $1";
-    let row = client.query_opt(asked, &[&database]).await;
-    let row = row.map_err(|error| said(&error))?;
+    let query = "SELECT pg_database_size(datname) FROM pg_database WHERE datname = $1";
+    let row = client.query_opt(query, &[&database]).await;
+    let row = row.map_err(|error| io_error(&error))?;
     Ok(row.and_then(|row| u64::try_from(row.get::<_, i64>(0)).ok()))
 }
 
@@ -221,10 +221,10 @@ async fn has_role(client: &Client, name: &str) -> Result<bool, tokio_postgres::E
 }
 
 /// The server's own message, which the library hides behind its error.
-fn said(error: &tokio_postgres::Error) -> io::Error {
-    let words = match error.as_db_error() {
+fn io_error(error: &tokio_postgres::Error) -> io::Error {
+    let message = match error.as_db_error() {
         Some(error) => error.message().to_owned(),
         None => host::error_chain(error),
     };
-    io::Error::other(words)
+    io::Error::other(message)
 }

@@ -16,8 +16,8 @@ use async_trait::async_trait;
 use common::manifest::service;
 use serde_json::{Map, Value, json};
 
-use super::{Checked, Made, Provider, ServiceRequest};
-use crate::hook::{self, absent};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest};
+use crate::hook::{self, spawn_error};
 
 pub(super) struct Program;
 
@@ -27,25 +27,25 @@ impl Provider for Program {
         service::PROGRAM
     }
 
-    async fn make(&self, order: ServiceRequest) -> Made {
-        ask(&order, "create").await?;
-        let said = ask(&order, "bind").await?;
+    async fn create(&self, request: ServiceRequest) -> CreateResult {
+        invoke(&request, "create").await?;
+        let output = invoke(&request, "bind").await?;
         // The error does not quote the output, which may contain secrets.
-        let said = serde_json::from_slice::<Map<String, Value>>(&said).ok();
-        let is_flat = |value: &Value| !value.is_object() && !value.is_array();
-        let said = said.filter(|said| said.values().all(is_flat));
-        said.ok_or_else(|| {
-            let why = "its output for `bind` is not a JSON object of texts and numbers";
-            io::Error::new(io::ErrorKind::InvalidData, why)
+        let output = serde_json::from_slice::<Map<String, Value>>(&output).ok();
+        let is_scalar = |value: &Value| !value.is_object() && !value.is_array();
+        let output = output.filter(|output| output.values().all(is_scalar));
+        output.ok_or_else(|| {
+            let reason = "its output for `bind` is not a JSON object of texts and numbers";
+            io::Error::new(io::ErrorKind::InvalidData, reason)
         })
     }
 
-    async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
-        ask(&order, "remove").await.map(drop)
+    async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
+        invoke(&request, "remove").await.map(drop)
     }
 
-    async fn check(&self, order: ServiceRequest) -> Checked {
-        let program = program(&order);
+    async fn check(&self, request: ServiceRequest) -> CheckResult {
+        let program = program(&request);
         let mode = tokio::fs::metadata(&program).await;
         let mode = mode.map(|metadata| metadata.permissions().mode());
         match mode {
@@ -53,26 +53,26 @@ impl Provider for Program {
             Ok(_) => Err(io::Error::other(
                 "its program is not executable: run chmod +x",
             )),
-            Err(error) => Err(absent(&program, &error)),
+            Err(error) => Err(spawn_error(&program, &error)),
         }
     }
 }
 
 /// The names of offers contain no slashes.
-fn program(order: &ServiceRequest) -> PathBuf {
-    order.programs.join(order.service.plugin.as_str())
+fn program(request: &ServiceRequest) -> PathBuf {
+    request.programs.join(request.service.plugin.as_str())
 }
 
 /// Runs the program, and returns its output.
-async fn ask(order: &ServiceRequest, word: &str) -> io::Result<Vec<u8>> {
-    let purpose = format!("{} {} of a program", order.owner, order.service.name);
-    let question = json!({
-        "application": order.name,
-        "application_id": order.owner,
-        "service": order.service.name,
-        "parameters": order.service.parameters.reveal(),
+async fn invoke(request: &ServiceRequest, action: &str) -> io::Result<Vec<u8>> {
+    let purpose = format!("{} {} of a program", request.owner, request.service.name);
+    let input = json!({
+        "application": request.name,
+        "application_id": request.owner,
+        "service": request.service.name,
+        "parameters": request.service.parameters.reveal(),
         // A password for programs that need one; it is always the same for a service.
-        "password": order.sealer.password(&purpose).reveal(),
+        "password": request.sealer.password(&purpose).reveal(),
     });
-    hook::ask(&program(order), word, &question).await
+    hook::call(&program(request), action, &input).await
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::settings::overrides_in_words;
+use common::api::settings::describe_overrides;
 use common::application::ServiceSpec;
 use common::assignment::{ServiceCredentials, with_provider};
 use common::credentials;
@@ -19,9 +19,9 @@ use pacemaker_core::records::applications::Application;
 use pacemaker_core::services::{CleanupKind, ServiceCleanup, ServiceGoal, ServiceWork, Source};
 use serde_json::{Map, Value};
 
-use super::cleanup::PAUSES;
+use super::cleanup::BACKOFF;
 use super::servers::ManagedService;
-use super::{PATIENCE, ServiceRequest, provider};
+use super::{ServiceRequest, TIMEOUT, provider};
 use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -29,7 +29,7 @@ use crate::raft::{ProposeError, Proposer};
 use crate::storage::blobs::JobLogs;
 
 /// The pause between two attempts at what a job waits for.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Credentials that are not secret. Others may come from an administrator's program, so they could be.
 const OPEN: [&str; 9] = [
@@ -43,9 +43,9 @@ pub(crate) struct ServiceDuty {
     pub(super) context: ClusterContext,
     /// Users who wait for a job can read the reason here.
     logs: JobLogs,
-    pub(super) leading: TermProposer,
+    pub(super) proposer: TermProposer,
     /// Changes of the state have been handled up to here.
-    noticed: Generation,
+    handled: Generation,
 }
 
 /// What only one task handles at a time.
@@ -70,31 +70,31 @@ impl Duty for ServiceDuty {
     type Key = ServiceTaskKey;
     type Task = ServiceTask;
     /// Short, because deployments wait for services.
-    const LOOK_PAUSE: Duration = Duration::from_millis(5);
+    const POLL_DELAY: Duration = Duration::from_millis(5);
 
     fn begin(&mut self, term: u64) {
-        self.leading.term = term;
+        self.proposer.term = term;
     }
 
     fn due(&mut self, state: &State) -> Vec<(ServiceTaskKey, ServiceTask)> {
-        let noticed = std::mem::replace(&mut self.noticed, state.applied());
-        let renewals = state.misled(noticed).into_iter();
+        let handled = std::mem::replace(&mut self.handled, state.applied());
+        let renewals = state.maybe_outdated(handled).into_iter();
         let renewals =
             renewals.map(|one| (ServiceTaskKey::Renewal(one), ServiceTask::Renewal(one)));
-        let cleanups = state.cleanups(noticed).into_iter().map(|one| {
+        let cleanups = state.cleanups(handled).into_iter().map(|one| {
             let service = one.service.name.clone();
             let key = ServiceTaskKey::Cleanup(one.application, service, one.task);
-            (key, ServiceTask::Cleanup(one, PAUSES))
+            (key, ServiceTask::Cleanup(one, BACKOFF))
         });
-        let jobs = state.service_work(noticed).into_iter();
+        let jobs = state.service_work(handled).into_iter();
         let jobs = jobs.map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, None)));
         renewals.chain(cleanups).chain(jobs).collect()
     }
 
     async fn attempt(&self, task: &mut ServiceTask) -> AttemptOutcome {
         match task {
-            ServiceTask::Job(work, told) => self.finish(work, told).await,
-            ServiceTask::Cleanup(cleanup, pauses) => self.clean_up(cleanup, pauses).await,
+            ServiceTask::Job(work, reported) => self.finish(work, reported).await,
+            ServiceTask::Cleanup(cleanup, delays) => self.clean_up(cleanup, delays).await,
             ServiceTask::Renewal(application) => self.renew(*application).await,
         }
     }
@@ -105,78 +105,78 @@ impl ServiceDuty {
         Self {
             context,
             logs: logs.clone(),
-            leading: TermProposer {
+            proposer: TermProposer {
                 proposer: proposer.clone(),
                 term: 0,
             },
-            noticed: Generation(0),
+            handled: Generation(0),
         }
     }
 
     /// Creates or deletes a job's services, and records it.
-    async fn finish(&self, work: &ServiceWork, told: &mut Option<String>) -> AttemptOutcome {
+    async fn finish(&self, work: &ServiceWork, reported: &mut Option<String>) -> AttemptOutcome {
         let job = work.job;
-        if told.is_none() && work.goal == ServiceGoal::Present {
-            self.tell_left(work).await;
-            self.tell_overridden(work).await;
-            self.tell_without_standby(work).await;
+        if reported.is_none() && work.goal == ServiceGoal::Present {
+            self.report_unused(work).await;
+            self.report_overridden(work).await;
+            self.report_no_standby(work).await;
         }
-        let told = told.get_or_insert_default();
+        let reported = reported.get_or_insert_default();
         let has_ended = |state: &State| (!state.waits_for_services(job)).then_some(());
-        let made = tokio::select! {
+        let result = tokio::select! {
             biased;
             // An aborted job's work must not undo what a later one has done.
             () = self.context.replica.wait_for(has_ended) => return AttemptOutcome::Done,
-            made = self.carry_out(work) => made,
+            result = self.execute(work) => result,
         };
-        let credentials = match made {
+        let credentials = match result {
             Ok(credentials) => credentials,
             Err(error) => {
-                let words = error.to_string();
-                if words != *told {
+                let message = error.to_string();
+                if message != *reported {
                     tracing::info!(%job, %error, "could not prepare the services of an application: trying again");
                     self.logs
-                        .add_line(job, &format!("waiting: {words}\n"))
+                        .add_line(job, &format!("waiting: {message}\n"))
                         .await;
-                    *told = words;
+                    *reported = message;
                 }
-                return AttemptOutcome::RetryAfter(RETRY_PAUSE);
+                return AttemptOutcome::RetryAfter(RETRY_DELAY);
             }
         };
         for line in unknown_credentials(work, &credentials) {
             self.logs.add_line(job, &line).await;
         }
         let command = Command::RecordServices(RecordServices { job, credentials });
-        match self.leading.propose(command).await {
+        match self.proposer.propose(command).await {
             Ok(Ok(_)) => {}
             Ok(Err(rejection)) => {
                 tracing::debug!(%job, %rejection, "created services for a job that has ended");
             }
             Err(error) => {
                 tracing::debug!(%job, %error, "could not record created services: trying again");
-                return AttemptOutcome::RetryAfter(RETRY_PAUSE);
+                return AttemptOutcome::RetryAfter(RETRY_DELAY);
             }
         }
         AttemptOutcome::Done
     }
 
     /// Reports which services a deployment no longer uses, because a name may have been mistyped.
-    async fn tell_left(&self, work: &ServiceWork) {
-        let left: Vec<String> = self.context.replica.read(|state| {
+    async fn report_unused(&self, work: &ServiceWork) {
+        let unused: Vec<String> = self.context.replica.read(|state| {
             let application = state.applications().get(&work.application);
             let before = application.and_then(Application::current_version);
             let before = before
                 .into_iter()
                 .flat_map(|version| &version.spec.services);
-            let is_left = |service: &&ServiceSpec| {
+            let is_unused = |service: &&ServiceSpec| {
                 service.has_data() && work.services.iter().all(|one| one.name != service.name)
             };
             before
-                .filter(is_left)
+                .filter(is_unused)
                 .map(|service| service.name.to_string())
                 .collect()
         });
-        for name in left {
+        for name in unused {
             let application = &work.name;
             let line = format!(
                 "notice: the manifest no longer has service `{name}`; its data is kept until `pm service delete {application} {name}`\n"
@@ -187,7 +187,7 @@ impl ServiceDuty {
 
     /// Reports which new services the application will not use, because its settings override them: it may have
     /// received a `.env` file before its first deployment.
-    async fn tell_overridden(&self, work: &ServiceWork) {
+    async fn report_overridden(&self, work: &ServiceWork) {
         let warnings = self.context.replica.read(|state| {
             let application = state.applications().get(&work.application)?;
             let before = application.current_version();
@@ -196,7 +196,7 @@ impl ServiceDuty {
             let settings = newest.settings.all.keys();
             let mut overrides = state.overrides(application, Some(newest), settings);
             overrides.retain(|_, service| before.iter().all(|one| one.name != *service));
-            Some(overrides_in_words(&overrides, work.name.as_str()))
+            Some(describe_overrides(&overrides, work.name.as_str()))
         });
         for warning in warnings.unwrap_or_default() {
             self.logs
@@ -206,7 +206,7 @@ impl ServiceDuty {
     }
 
     /// Reports which services get no standby, although their manifest asks for one.
-    async fn tell_without_standby(&self, work: &ServiceWork) {
+    async fn report_no_standby(&self, work: &ServiceWork) {
         for service in work.services.iter().filter(|service| service.standby) {
             let source = self
                 .context
@@ -222,7 +222,7 @@ impl ServiceDuty {
         }
     }
 
-    async fn carry_out(&self, work: &ServiceWork) -> io::Result<ServiceCredentials> {
+    async fn execute(&self, work: &ServiceWork) -> io::Result<ServiceCredentials> {
         let ClusterContext {
             replica,
             sealer,
@@ -233,7 +233,7 @@ impl ServiceDuty {
             let named = |error: io::Error| {
                 io::Error::new(error.kind(), format!("service `{}`: {error}", service.name))
             };
-            let own = ManagedService {
+            let managed = ManagedService {
                 replica,
                 sealer,
                 owner: work.application,
@@ -241,53 +241,57 @@ impl ServiceDuty {
             };
             // An administrator may have corrected the offer in the meantime.
             let source = replica.read(|state| state.source_of(work.application, service));
-            let is_own = matches!(source, Source::Own(_));
+            let is_managed = matches!(source, Source::Own(_));
             let offer = match (source, work.goal) {
                 (Source::Own(_), ServiceGoal::Absent) => {
-                    own.remove(&self.leading).await.map_err(named)?;
+                    managed.remove(&self.proposer).await.map_err(named)?;
                     continue;
                 }
                 // By removing the offer, an administrator has said that the server is gone.
                 (Source::Gone | Source::Borrowed(_), ServiceGoal::Absent) => continue,
                 (Source::Borrowed(origin), ServiceGoal::Present) => {
-                    let told = replica.read(|state| state.told_of(&origin).cloned());
-                    let gone = || {
+                    let issued = replica.read(|state| state.owner_credentials(&origin).cloned());
+                    let not_found = || {
                         io::Error::other("the application that it belongs to does not use it now")
                     };
-                    let told = told.ok_or_else(gone).map_err(named)?;
-                    let told = told.reveal().as_object().cloned().unwrap_or_default();
-                    credentials.extend([with_provider(service, told)]);
+                    let issued = issued.ok_or_else(not_found).map_err(named)?;
+                    let issued = issued.reveal().as_object().cloned().unwrap_or_default();
+                    credentials.extend([with_provider(service, issued)]);
                     continue;
                 }
                 (Source::Own(kind), ServiceGoal::Present) => {
-                    Some(own.find(kind, &self.leading).await.map_err(named)?)
+                    Some(managed.find(kind, &self.proposer).await.map_err(named)?)
                 }
                 (Source::Offered(offer), _) => Some(offer),
                 (Source::Free | Source::Gone, _) => None,
             };
             let has_secrets = offer.as_ref().is_some_and(|offer| offer.storage.is_none());
             let password = work.rotations.get(&service.name);
-            let order = ServiceRequest {
+            let request = ServiceRequest {
                 owner: work.application,
                 name: work.name.clone(),
                 service: service.clone(),
                 password: password.copied().unwrap_or_default(),
                 offer,
-                is_own,
-                told: replica.read(|state| state.all_told(work.application, service)),
+                is_managed,
+                issued: replica.read(|state| state.all_credentials(work.application, service)),
                 sealer: Arc::clone(sealer),
                 programs: Arc::clone(programs),
             };
-            let provider = provider(&order).map_err(named)?;
+            let provider = provider(&request).map_err(named)?;
             match work.goal {
                 ServiceGoal::Present => {
-                    let mut made = in_time(provider.make(order)).await.map_err(named)?;
+                    let mut result = with_timeout(provider.create(request))
+                        .await
+                        .map_err(named)?;
                     if has_secrets {
-                        seal(&mut made, sealer);
+                        seal(&mut result, sealer);
                     }
-                    credentials.extend([with_provider(service, made)]);
+                    credentials.extend([with_provider(service, result)]);
                 }
-                ServiceGoal::Absent => in_time(provider.remove(order)).await.map_err(named)?,
+                ServiceGoal::Absent => with_timeout(provider.remove(request))
+                    .await
+                    .map_err(named)?,
             }
         }
         Ok(credentials)
@@ -323,35 +327,37 @@ fn unknown_credentials(work: &ServiceWork, credentials: &ServiceCredentials) -> 
             let parts = template.split('{').skip(1);
             let names = parts.filter_map(|part| Some(part.split_once('}')?.0));
             let unknown = names.filter(|name| !known.contains_key(*name));
-            let there_is = known
+            let available = known
                 .keys()
                 .map(String::as_str)
                 .collect::<Vec<_>>()
                 .join(", ");
             lines.extend(unknown.map(|name| {
                 let service = &service.name;
-                format!("notice: `{variable}` of service `{service}` has `{{{name}}}`, which is unknown and stays as it is; known are {there_is}\n")
+                format!("notice: `{variable}` of service `{service}` has `{{{name}}}`, which is unknown and stays as it is; known are {available}\n")
             }));
         }
     }
     lines
 }
 
-pub(super) async fn in_time<T>(doing: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| {
+pub(super) async fn with_timeout<T>(action: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed_out = |_| {
         io::Error::new(
             io::ErrorKind::TimedOut,
             "its server does not answer in time",
         )
     };
-    tokio::time::timeout(PATIENCE, doing).await.map_err(late)?
+    tokio::time::timeout(TIMEOUT, action)
+        .await
+        .map_err(timed_out)?
 }
 
 /// Seals secret credentials, so that only pacemakers can read them in the log and in the state.
-fn seal(made: &mut Map<String, Value>, sealer: &Sealer) {
+fn seal(result: &mut Map<String, Value>, sealer: &Sealer) {
     // The endpoint of a program's service may contain a password.
-    let has_open_endpoint = made.get("protocol").and_then(Value::as_str) == Some("s3");
-    credentials::replace(made, |name, value| {
+    let has_open_endpoint = result.get("protocol").and_then(Value::as_str) == Some("s3");
+    credentials::replace(result, |name, value| {
         let is_open = OPEN.contains(&name) || name == "endpoint" && has_open_endpoint;
         let text = value.as_str().filter(|_| !is_open)?;
         Some(sealer.seal_credential(name, text))

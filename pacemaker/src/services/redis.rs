@@ -11,17 +11,17 @@ use async_trait::async_trait;
 use common::manifest::service;
 use serde_json::{Map, Value, json};
 
-use self::wire::Wire;
+use self::wire::RespClient;
 use super::account::{Account, object};
-use super::beside::{DataBeside, Swap};
-use super::transfer::{Content, ImportTarget, reading, writing};
-use super::{Checked, Made, Provider, ServiceRequest, greeted};
+use super::beside::{SideDatabase, Swap};
+use super::transfer::{Content, ImportTarget, spawn_reader, spawn_writer};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest, await_greeting};
 use crate::consensus::thread::spawn_blocking;
 
 pub(super) struct Redis;
 
 /// What an account may do with its keys. It must not see the names of others' keys.
-const RIGHTS: [&str; 6] = [
+const ACL_RULES: [&str; 6] = [
     "+@all",
     "-@admin",
     "-@dangerous",
@@ -38,92 +38,99 @@ impl Provider for Redis {
         service::REDIS
     }
 
-    async fn make(&self, order: ServiceRequest) -> Made {
-        let is_own = order.is_own;
-        waiting(order, move |wire, account| {
+    async fn create(&self, request: ServiceRequest) -> CreateResult {
+        let is_managed = request.is_managed;
+        run_blocking(request, move |client, account| {
             let password = format!(">{}", account.password.reveal());
-            if is_own {
+            if is_managed {
                 // Old clients also know this account, which may have several passwords.
-                change_accounts(wire, &["SETUSER", DEFAULT, &password])?;
+                change_accounts(client, &["SETUSER", DEFAULT, &password])?;
             } else {
                 let [keys, channels] = ['~', '&'].map(|sign| format!("{sign}{}:*", account.name));
                 let user = ["SETUSER", &account.login, "reset", "on", &password];
-                change_accounts(wire, &[&user[..], &[&keys, &channels], &RIGHTS].concat())?;
+                change_accounts(
+                    client,
+                    &[&user[..], &[&keys, &channels], &ACL_RULES].concat(),
+                )?;
             }
-            Ok(credentials(account, is_own))
+            Ok(credentials(account, is_managed))
         })
         .await
     }
 
-    async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
-        let prefix = prefix(&order)?;
-        waiting(order, move |wire, account| {
-            delete_accounts(wire, account.logins())?;
-            transfer::empty(wire, &prefix)?;
-            transfer::empty(wire, &beside::prefix(account))
+    async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
+        let prefix = prefix(&request)?;
+        run_blocking(request, move |client, account| {
+            delete_accounts(client, account.logins())?;
+            transfer::empty(client, &prefix)?;
+            transfer::empty(client, &beside::prefix(account))
         })
         .await
     }
 
-    async fn retire(&self, order: ServiceRequest) -> io::Result<()> {
-        let (is_own, administrator) = (order.is_own, order.administrators_password()?);
-        waiting(order, move |wire, account| {
-            if !is_own {
-                return delete_accounts(wire, account.former());
+    async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
+        let (is_managed, administrator) = (request.is_managed, request.administrators_password()?);
+        run_blocking(request, move |client, account| {
+            if !is_managed {
+                return delete_accounts(client, account.stale_logins());
             }
             let [first, second] =
                 [&administrator, &account.password].map(|one| format!(">{}", one.reveal()));
-            change_accounts(wire, &["SETUSER", DEFAULT, "resetpass", &first, &second])
+            change_accounts(client, &["SETUSER", DEFAULT, "resetpass", &first, &second])
         })
         .await
     }
 
-    async fn export(&self, order: ServiceRequest, data: Option<DataBeside>) -> io::Result<Content> {
-        Ok(writing(move |out| {
-            let account = Account::of(&order)?;
+    async fn export(
+        &self,
+        request: ServiceRequest,
+        data: Option<SideDatabase>,
+    ) -> io::Result<Content> {
+        Ok(spawn_writer(move |out| {
+            let account = Account::for_request(&request)?;
             let (prefix, hidden) = match data {
                 Some(data) => (format!("{}:", beside::name(&account, data)), None),
-                None => (prefix(&order)?, Some(beside::prefix(&account))),
+                None => (prefix(&request)?, Some(beside::prefix(&account))),
             };
-            transfer::export(&mut wire(&order)?, &prefix, hidden.as_deref(), out)
+            transfer::export(&mut open_client(&request)?, &prefix, hidden.as_deref(), out)
         }))
     }
 
-    async fn swap(&self, order: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
-        let prefix = prefix(&order)?;
-        waiting(order, move |wire, account| {
-            beside::swap(wire, account, &prefix, swap)
+    async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+        let prefix = prefix(&request)?;
+        run_blocking(request, move |client, account| {
+            beside::swap(client, account, &prefix, swap)
         })
         .await?;
         // The size is known after the export.
         Ok(Some(0))
     }
 
-    async fn discard(&self, order: ServiceRequest, data: DataBeside) -> io::Result<()> {
-        waiting(order, move |wire, account| {
-            beside::discard(wire, account, data)
+    async fn discard(&self, request: ServiceRequest, data: SideDatabase) -> io::Result<()> {
+        run_blocking(request, move |client, account| {
+            beside::discard(client, account, data)
         })
         .await
     }
 
     async fn import(
         &self,
-        order: ServiceRequest,
+        request: ServiceRequest,
         content: Content,
-        taking: ImportTarget,
+        target: ImportTarget,
     ) -> io::Result<()> {
-        reading(content, move |input| {
-            let (prefix, mut wire) = (prefix(&order)?, wire(&order)?);
+        spawn_reader(content, move |input| {
+            let (prefix, mut client) = (prefix(&request)?, open_client(&request)?);
             let mut input = BufReader::new(input);
-            if !order.is_own && !matches!(taking, ImportTarget::Loaded(_)) {
-                has_values_checked(&mut wire)?;
+            if !request.is_managed && !matches!(target, ImportTarget::Loaded(_)) {
+                enable_value_checks(&mut client)?;
             }
-            let imported = match taking {
+            let imported = match target {
                 ImportTarget::Loaded(number) | ImportTarget::Uploaded(number) => {
-                    let account = Account::of(&order)?;
-                    beside::load(&mut wire, &account, number, &mut input)
+                    let account = Account::for_request(&request)?;
+                    beside::load(&mut client, &account, number, &mut input)
                 }
-                ImportTarget::Live => transfer::import(&mut wire, &prefix, &mut input),
+                ImportTarget::Live => transfer::import(&mut client, &prefix, &mut input),
             };
             if imported.is_err() {
                 // If the input were not read to its end, the sender would not receive the error.
@@ -134,48 +141,51 @@ impl Provider for Redis {
         .await
     }
 
-    async fn check(&self, order: ServiceRequest) -> Checked {
-        let offer = order.offer()?.clone();
+    async fn check(&self, request: ServiceRequest) -> CheckResult {
+        let offer = request.offer()?.clone();
         let checking = spawn_blocking(move || {
-            let mut wire = wire(&order)?;
-            save_accounts(&mut wire)?;
-            wire.info(b"server")
+            let mut client = open_client(&request)?;
+            save_accounts(&mut client)?;
+            client.info(b"server")
         });
-        let told = greeted(&offer, checking).await???;
-        let mut lines = told.lines();
+        let info = await_greeting(&offer, checking).await???;
+        let mut lines = info.lines();
         let version = lines.find_map(|line| line.strip_prefix("redis_version:"));
         Ok(format!("Redis {}", version.unwrap_or_default()))
     }
 }
 
 /// The prefix of an application's keys; empty if the whole server belongs to it.
-fn prefix(order: &ServiceRequest) -> io::Result<String> {
-    let account = Account::of(order)?;
-    Ok(match order.is_own {
+fn prefix(request: &ServiceRequest) -> io::Result<String> {
+    let account = Account::for_request(request)?;
+    Ok(match request.is_managed {
         true => String::new(),
         false => format!("{}:", account.name),
     })
 }
 
-fn wire(order: &ServiceRequest) -> io::Result<Wire> {
-    Wire::open(order.offer()?, order.administrators_password()?.reveal())
+fn open_client(request: &ServiceRequest) -> io::Result<RespClient> {
+    RespClient::open(
+        request.offer()?,
+        request.administrators_password()?.reveal(),
+    )
 }
 
 /// Talks to the server on a thread that may block.
-async fn waiting<T: Send + 'static>(
-    order: ServiceRequest,
-    talk: impl FnOnce(&mut Wire, &Account) -> io::Result<T> + Send + 'static,
+async fn run_blocking<T: Send + 'static>(
+    request: ServiceRequest,
+    work: impl FnOnce(&mut RespClient, &Account) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let talking = spawn_blocking(move || {
-        let account = Account::of(&order)?;
-        talk(&mut wire(&order)?, &account)
+    let task = spawn_blocking(move || {
+        let account = Account::for_request(&request)?;
+        work(&mut open_client(&request)?, &account)
     });
-    talking.await.map_err(io::Error::other)?
+    task.await.map_err(io::Error::other)?
 }
 
 /// Makes the server check values: a forged one could crash the server for all applications.
-fn has_values_checked(wire: &mut Wire) -> io::Result<()> {
-    let checked = wire.ask(&[b"CONFIG", b"SET", b"sanitize-dump-payload", b"clients"]);
+fn enable_value_checks(client: &mut RespClient) -> io::Result<()> {
+    let checked = client.execute(&[b"CONFIG", b"SET", b"sanitize-dump-payload", b"clients"]);
     checked.map_err(|error| {
         io::Error::other(format!(
             "the server cannot check imported values, which needs Redis 6.2 or later ({error})"
@@ -184,23 +194,26 @@ fn has_values_checked(wire: &mut Wire) -> io::Result<()> {
 }
 
 /// Sends an `ACL` command, and stores its result.
-fn change_accounts(wire: &mut Wire, arguments: &[&str]) -> io::Result<()> {
+fn change_accounts(client: &mut RespClient, arguments: &[&str]) -> io::Result<()> {
     let command = ["ACL"].iter().chain(arguments).map(|word| word.as_bytes());
-    wire.ask(&command.collect::<Vec<_>>())?;
-    save_accounts(wire)
+    client.execute(&command.collect::<Vec<_>>())?;
+    save_accounts(client)
 }
 
-fn delete_accounts(wire: &mut Wire, logins: impl IntoIterator<Item = String>) -> io::Result<()> {
+fn delete_accounts(
+    client: &mut RespClient,
+    logins: impl IntoIterator<Item = String>,
+) -> io::Result<()> {
     for login in logins {
-        wire.ask(&[b"ACL", b"DELUSER", login.as_bytes()])?;
+        client.execute(&[b"ACL", b"DELUSER", login.as_bytes()])?;
     }
-    save_accounts(wire)
+    save_accounts(client)
 }
 
 /// Makes the server store its accounts for its next start.
-fn save_accounts(wire: &mut Wire) -> io::Result<()> {
-    let saved = wire.ask(&[b"ACL", b"SAVE"]);
-    saved.or_else(|_| wire.ask(&[b"CONFIG", b"REWRITE"])).map_err(|error| {
+fn save_accounts(client: &mut RespClient) -> io::Result<()> {
+    let saved = client.execute(&[b"ACL", b"SAVE"]);
+    saved.or_else(|_| client.execute(&[b"CONFIG", b"REWRITE"])).map_err(|error| {
         io::Error::other(format!(
             "the server would lose its accounts at its next start ({error}): start it with an `aclfile`, or with a configuration file that it can write"
         ))
@@ -208,7 +221,7 @@ fn save_accounts(wire: &mut Wire) -> io::Result<()> {
 }
 
 /// The credentials for an application: with the prefix of its keys, unless the whole server belongs to it.
-fn credentials(account: &Account, is_own: bool) -> Map<String, Value> {
+fn credentials(account: &Account, is_managed: bool) -> Map<String, Value> {
     let Account {
         name,
         login,
@@ -218,7 +231,7 @@ fn credentials(account: &Account, is_own: bool) -> Map<String, Value> {
         ..
     } = account;
     let (password, address) = (password.reveal(), account.address());
-    let username = if is_own { DEFAULT } else { login };
+    let username = if is_managed { DEFAULT } else { login };
     let mut credentials = object(json!({
         "protocol": "redis",
         "hostname": hostname,
@@ -227,7 +240,7 @@ fn credentials(account: &Account, is_own: bool) -> Map<String, Value> {
         "password": password,
         "url": format!("redis://{username}:{password}@{address}"),
     }));
-    if !is_own {
+    if !is_managed {
         credentials.insert("prefix".to_owned(), format!("{name}:").into());
     }
     credentials

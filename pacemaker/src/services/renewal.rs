@@ -10,14 +10,14 @@ use super::providing::ServiceDuty;
 use crate::duties::runner::AttemptOutcome;
 
 /// The pause between two attempts. If a release fails, it is not repeated at once, because it may need a backup first.
-const PAUSE: Duration = Duration::from_secs(30);
+const DELAY: Duration = Duration::from_secs(30);
 
 impl ServiceDuty {
     /// Makes a new release of an application that has outdated addresses of its servers.
     pub(super) async fn renew(&self, application: ApplicationId) -> AttemptOutcome {
         let replica = &self.context.replica;
-        let is_misled = |state: &State| state.is_misled(application);
-        if !replica.read(is_misled) {
+        let is_stale = |state: &State| state.is_outdated(application);
+        if !replica.read(is_stale) {
             return AttemptOutcome::Done;
         }
         let rotate = None;
@@ -25,7 +25,7 @@ impl ServiceDuty {
             application,
             rotate,
         });
-        match self.leading.propose(command).await {
+        match self.proposer.propose(command).await {
             Ok(Ok(_)) => {
                 tracing::info!(%application, "giving an application the new addresses of its servers");
             }
@@ -42,8 +42,8 @@ impl ServiceDuty {
             (!is_busy).then_some(())
         };
         replica.wait_for(is_idle).await;
-        if replica.read(is_misled) {
-            AttemptOutcome::RetryAfter(PAUSE)
+        if replica.read(is_stale) {
+            AttemptOutcome::RetryAfter(DELAY)
         } else {
             AttemptOutcome::Done
         }

@@ -21,7 +21,7 @@ use crate::consensus::replica::Replica;
 /// The name under which the password is sealed.
 const PASSWORD: &str = "SERVER_PASSWORD";
 /// How long to wait after a server could not be started: each start is a job that users see.
-const PAUSE: Duration = Duration::from_secs(20);
+const DELAY: Duration = Duration::from_secs(20);
 
 /// A service that has a server of its own.
 pub(super) struct ManagedService<'a> {
@@ -36,9 +36,9 @@ impl ManagedService<'_> {
     /// The server's address, and the account that creates others there. While it is not running, the error has its
     /// state.
     pub(super) fn running(&self, kind: &Server) -> Result<Offer, ServerState> {
-        let (address, port) = match self.standing() {
+        let (address, port) = match self.server_state() {
             ServerState::Running { address, port } => (address, port),
-            standing => return Err(standing),
+            server_state => return Err(server_state),
         };
         // All names of this release are valid.
         let plugin = PluginName::parse(kind.shared).unwrap_or_else(|_| self.service.plugin.clone());
@@ -55,49 +55,49 @@ impl ManagedService<'_> {
     }
 
     /// Like `running`, but creates the server if there is none. While it is not running, the error says why.
-    pub(super) async fn find(&self, kind: &Server, leading: &TermProposer) -> io::Result<Offer> {
-        let why = match self.running(kind) {
+    pub(super) async fn find(&self, kind: &Server, proposer: &TermProposer) -> io::Result<Offer> {
+        let reason = match self.running(kind) {
             Ok(offer) => return Ok(offer),
-            Err(ServerState::Waiting(why)) => why,
+            Err(ServerState::Waiting(reason)) => reason,
             Err(ServerState::Absent | ServerState::Running { .. }) => {
-                self.make(leading).await?;
+                self.create(proposer).await?;
                 format!("{} is being started for it", kind.title)
             }
-            Err(ServerState::Failed(why)) => {
-                tokio::time::sleep_until(Instant::now() + PAUSE).await;
-                self.make(leading).await?;
-                why
+            Err(ServerState::Failed(reason)) => {
+                tokio::time::sleep_until(Instant::now() + DELAY).await;
+                self.create(proposer).await?;
+                reason
             }
         };
-        Err(io::Error::new(io::ErrorKind::NotConnected, why))
+        Err(io::Error::new(io::ErrorKind::NotConnected, reason))
     }
 
     /// Lets the cluster delete the server; returns an error until it is gone.
-    pub(super) async fn remove(&self, leading: &TermProposer) -> io::Result<()> {
-        if self.standing() == ServerState::Absent {
+    pub(super) async fn remove(&self, proposer: &TermProposer) -> io::Result<()> {
+        if self.server_state() == ServerState::Absent {
             return Ok(());
         }
         let command = Command::RemoveServer(RemoveServer {
             application: self.owner,
             service: self.service.name.clone(),
         });
-        propose(leading, command).await?;
+        propose(proposer, command).await?;
         Err(io::Error::other("its server is being deleted"))
     }
 
-    fn standing(&self) -> ServerState {
-        let look = |state: &State| state.standing(self.owner, &self.service.name);
-        self.replica.read(look)
+    fn server_state(&self) -> ServerState {
+        let read = |state: &State| state.server_state(self.owner, &self.service.name);
+        self.replica.read(read)
     }
 
-    async fn make(&self, leading: &TermProposer) -> io::Result<()> {
+    async fn create(&self, proposer: &TermProposer) -> io::Result<()> {
         let command = Command::MakeServer(MakeServer {
             application: self.owner,
             service: self.service.name.clone(),
             plugin: self.service.plugin.clone(),
             password: self.sealer.seal(PASSWORD, &self.password()),
         });
-        propose(leading, command).await
+        propose(proposer, command).await
     }
 
     fn password(&self) -> String {
@@ -113,8 +113,8 @@ pub(crate) fn password(sealer: &Sealer, owner: ApplicationId, service: &ServiceN
     sealer.password(&format!("the server of {owner} {service}"))
 }
 
-async fn propose(leading: &TermProposer, command: Command) -> io::Result<()> {
-    match leading.propose(command).await {
+async fn propose(proposer: &TermProposer, command: Command) -> io::Result<()> {
+    match proposer.propose(command).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(rejection)) => Err(io::Error::other(rejection.message)),
         Err(error) => Err(io::Error::other(error)),

@@ -10,7 +10,7 @@ use host::{check_mounted, create_private_directory, remove_if_present};
 use rustix::process::geteuid;
 use tokio::sync::Semaphore;
 
-use super::{Checked, ServiceRequest};
+use super::{CheckResult, ServiceRequest};
 
 /// Limits the threads that wait for storage that hangs: a thread outlives its request, which is then repeated.
 static ACCESSES: Semaphore = Semaphore::const_new(4);
@@ -20,13 +20,13 @@ static REMOVALS: Semaphore = Semaphore::const_new(1);
 /// Creates the folder of a new service.
 pub(super) async fn create(request: &ServiceRequest) -> io::Result<()> {
     // If a folder has disappeared, the wrong storage is mounted, and an empty folder would hide that.
-    if !request.told.is_empty() {
+    if !request.issued.is_empty() {
         return Ok(());
     }
     let storage = storage(request)?.clone();
     let directory = directory(request)?.ok_or_else(|| {
-        let why = "its name becomes that of a folder, so it cannot be `.` or `..`";
-        io::Error::new(io::ErrorKind::InvalidInput, why)
+        let reason = "its name becomes that of a folder, so it cannot be `.` or `..`";
+        io::Error::new(io::ErrorKind::InvalidInput, reason)
     })?;
     blocking(&ACCESSES, move || {
         open(&storage)?;
@@ -46,7 +46,7 @@ pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
     };
     blocking(&REMOVALS, move || {
         // Otherwise, the folder would only seem to be gone.
-        check_mounted_here(&storage)?;
+        check_local_mount(&storage)?;
         remove_if_present(&folder)?;
         match folder.parent().map_or(Ok(()), fs::remove_dir) {
             Err(error)
@@ -64,7 +64,7 @@ pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
 }
 
 /// Checks that this pacemaker could create folders.
-pub(super) async fn check(request: &ServiceRequest) -> Checked {
+pub(super) async fn check(request: &ServiceRequest) -> CheckResult {
     let storage = storage(request)?.clone();
     let result = format!("{} is mounted", storage.mount_point);
     blocking(&ACCESSES, move || open(&storage)).await?;
@@ -73,11 +73,11 @@ pub(super) async fn check(request: &ServiceRequest) -> Checked {
 
 /// Creates the cluster's folder, but never in a bare mount point.
 fn open(storage: &SharedStorage) -> io::Result<()> {
-    check_mounted_here(storage)?;
+    check_local_mount(storage)?;
     let folder = storage.cluster_folder();
-    let refused = |kind: io::ErrorKind, why: String| {
+    let refused = |kind: io::ErrorKind, reason: String| {
         let next = "the storage must be writable for the agent's user (NFS: export it with `no_root_squash`)";
-        io::Error::new(kind, format!("{why}: {next}"))
+        io::Error::new(kind, format!("{reason}: {next}"))
     };
     create_private_directory(&folder).map_err(|error| {
         refused(
@@ -87,18 +87,18 @@ fn open(storage: &SharedStorage) -> io::Result<()> {
     })?;
     let owner = fs::metadata(&folder)?.uid();
     if owner != geteuid().as_raw() {
-        let why = format!("{} belongs to user {owner}", folder.display());
-        return Err(refused(io::ErrorKind::PermissionDenied, why));
+        let reason = format!("{} belongs to user {owner}", folder.display());
+        return Err(refused(io::ErrorKind::PermissionDenied, reason));
     }
     Ok(())
 }
 
-fn check_mounted_here(storage: &SharedStorage) -> io::Result<()> {
+fn check_local_mount(storage: &SharedStorage) -> io::Result<()> {
     check_mounted(storage.mount_point.as_ref()).map_err(|error| {
-        let why = format!(
+        let reason = format!(
             "{error}: mount the shared storage there on every node with a pacemaker or a heart"
         );
-        io::Error::new(error.kind(), why)
+        io::Error::new(error.kind(), reason)
     })
 }
 

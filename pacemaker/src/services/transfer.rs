@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Read, Write as _};
 
 use bytes::Bytes;
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::{self, Copies, FILESYSTEM};
+use common::manifest::service::{self, ExportedData, FILESYSTEM};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
@@ -15,8 +15,8 @@ use pacemaker_core::services::Source;
 use tokio::io::DuplexStream;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
-use super::beside::{DataBeside, Swap};
-use super::{Provider, ServiceRequest, WalReader, existing, provider};
+use super::beside::{SideDatabase, Swap};
+use super::{Provider, ServiceRequest, WalReader, provider, request_for};
 use crate::consensus::thread::spawn_blocking;
 use crate::context::ClusterContext;
 
@@ -42,12 +42,12 @@ pub(crate) enum ImportTarget {
 /// A service, and the provider that copies its data.
 pub(crate) struct Transfer {
     provider: &'static dyn Provider,
-    order: ServiceRequest,
+    request: ServiceRequest,
 }
 
 impl Transfer {
     /// The transfer of a service that an application has, or that another application shares with it.
-    pub(crate) fn of(
+    pub(crate) fn new(
         application: ApplicationId,
         service: &ServiceName,
         context: &ClusterContext,
@@ -65,16 +65,16 @@ impl Transfer {
                 _ => Some((found, service)),
             }
         });
-        let absent = || io::Error::new(io::ErrorKind::NotFound, "there is no such service");
-        let (application, service) = found.ok_or_else(absent)?;
-        let order = existing(&application, &service, context)?;
-        let provider = provider(&order)?;
-        Ok(Self { provider, order })
+        let not_found = || io::Error::new(io::ErrorKind::NotFound, "there is no such service");
+        let (application, service) = found.ok_or_else(not_found)?;
+        let request = request_for(&application, &service, context)?;
+        let provider = provider(&request)?;
+        Ok(Self { provider, request })
     }
 
     /// What the provider copies.
-    pub(crate) fn copies(&self) -> Copies {
-        service::copies(self.provider.name())
+    pub(crate) fn copies(&self) -> ExportedData {
+        service::exported_data(self.provider.name())
     }
 
     /// True for files, which the service's own client swaps.
@@ -84,64 +84,64 @@ impl Transfer {
 
     /// True if a dump is loaded next to the live database, and only replaces what it names.
     pub(crate) fn merges_databases(&self) -> bool {
-        service::database(self.provider.name()).is_some_and(|kind| kind.imports_beside)
+        service::database(self.provider.name()).is_some_and(|kind| kind.stages_imports)
     }
 
     /// The application that the service belongs to, and the service's name there.
     pub(crate) fn origin(&self) -> (ApplicationId, ServiceName) {
-        (self.order.owner, self.order.service.name.clone())
+        (self.request.owner, self.request.service.name.clone())
     }
 
     /// True if a client inside the application loads backups.
     pub(crate) fn has_client(&self) -> bool {
-        self.copies() != Copies::All
+        self.copies() != ExportedData::All
     }
 
     /// Creates the application's account and an empty database on a new server. The password is the same as before.
     pub(crate) async fn create(&self) -> io::Result<()> {
-        super::providing::in_time(self.provider.make(self.order.clone()))
+        super::providing::with_timeout(self.provider.create(self.request.clone()))
             .await
             .map(drop)
     }
 
     /// The size of the service in bytes, if its server reports it.
     pub(crate) async fn size(&self) -> io::Result<Option<u64>> {
-        self.provider.size(self.order.clone()).await
+        self.provider.size(self.request.clone()).await
     }
 
     /// Connects to a managed PostgreSQL server to read its files.
     pub(crate) async fn wal_reader(&self) -> io::Result<WalReader> {
-        WalReader::open(&self.order).await
+        WalReader::open(&self.request).await
     }
 
     /// Reads the live data, or other data next to it.
-    pub(crate) async fn export(&self, data: Option<DataBeside>) -> io::Result<Content> {
-        self.provider.export(self.order.clone(), data).await
+    pub(crate) async fn export(&self, data: Option<SideDatabase>) -> io::Result<Content> {
+        self.provider.export(self.request.clone(), data).await
     }
 
-    pub(crate) async fn import(&self, content: Content, taking: ImportTarget) -> io::Result<()> {
-        let order = self.order.clone();
-        self.provider.import(order, content, taking).await
+    pub(crate) async fn import(&self, content: Content, target: ImportTarget) -> io::Result<()> {
+        let request = self.request.clone();
+        self.provider.import(request, content, target).await
     }
 
     /// Creates an empty database for data with this number; none if it is already loaded.
     pub(crate) async fn prepare(&self, number: u64) -> io::Result<Option<String>> {
-        self.provider.prepare(self.order.clone(), number).await
+        self.provider.prepare(self.request.clone(), number).await
     }
 
     /// Makes other data live, and keeps the previous data. Returns the size of that, if there was any.
     pub(crate) async fn swap(&self, swap: Swap) -> io::Result<Option<u64>> {
-        self.provider.swap(self.order.clone(), swap).await
+        self.provider.swap(self.request.clone(), swap).await
     }
 
     /// Deletes data next to the live data.
-    pub(crate) async fn discard(&self, data: DataBeside) -> io::Result<()> {
-        self.provider.discard(self.order.clone(), data).await
+    pub(crate) async fn discard(&self, data: SideDatabase) -> io::Result<()> {
+        self.provider.discard(self.request.clone(), data).await
     }
 }
 
 /// Streams what a thread writes. If the thread fails, the stream ends with its error.
-pub(super) fn writing(
+pub(super) fn spawn_writer(
     write: impl FnOnce(&mut Output) -> io::Result<()> + Send + 'static,
 ) -> Content {
     let (reader, writer) = tokio::io::duplex(PIPE_BYTES);
@@ -159,7 +159,7 @@ pub(super) fn writing(
 }
 
 /// Lets a thread read a stream.
-pub(super) async fn reading(
+pub(super) async fn spawn_reader(
     content: Content,
     read: impl FnOnce(Box<dyn Read>) -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {

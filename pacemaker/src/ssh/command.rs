@@ -75,8 +75,8 @@ impl SessionCommand {
         let (input, output) = channel.split();
         let closed = CancellationToken::new();
         let input = frames(input, closed.clone().drop_guard());
-        let share = self.server.commands.take(self.user.name.clone());
-        let started = match share {
+        let permit = self.server.commands.acquire(self.user.name.clone());
+        let started = match permit {
             Some(_) => self.start(command, input).await,
             None => Err(format!(
                 "you have {COMMANDS_PER_USER_MAX} commands and forwarded connections over SSH, which is the limit"
@@ -92,9 +92,9 @@ impl SessionCommand {
                         message: Some("the connection to the node was lost".to_owned()),
                     },
                 },
-                Err(why) => RunEnd {
+                Err(reason) => RunEnd {
                     code: None,
-                    message: Some(why),
+                    message: Some(reason),
                 },
             };
             finish(&output, kind, end).await
@@ -177,8 +177,8 @@ async fn finish(
     kind: ChannelKind,
     end: RunEnd,
 ) -> Result<(), Error> {
-    if let Some(why) = end.message {
-        let text = format!("error: could not run the command\r\n  why: {why}\r\n");
+    if let Some(reason) = end.message {
+        let text = format!("error: could not run the command\r\n  why: {reason}\r\n");
         send_error(output, kind, text.into_bytes()).await?;
     }
     if kind == ChannelKind::Session {
@@ -196,8 +196,8 @@ async fn send_error(
     if kind == ChannelKind::Session {
         return output.extended_data_bytes(STDERR, text).await;
     }
-    let why = String::from_utf8_lossy(&text);
-    tracing::info!(why = why.trim(), "could not forward a port over SSH");
+    let reason = String::from_utf8_lossy(&text);
+    tracing::info!(why = reason.trim(), "could not forward a port over SSH");
     Ok(())
 }
 

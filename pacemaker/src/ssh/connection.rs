@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::launch::quoted;
 use common::secret::Secret;
-use common::user::PersonName;
+use common::user::UserName;
 use pacemaker_core::users::Rights;
 use russh::keys::PublicKey;
 use russh::server::{
@@ -22,15 +22,15 @@ use super::{SshServer, keys};
 use crate::config::token_hash;
 
 /// How long a client may take to log in, including the passphrase of its key, as with OpenSSH.
-const LOGIN_PATIENCE: Duration = Duration::from_secs(120);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a client may take to say that it speaks SSH.
-const GREETING_PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the user's rights are checked, so that a connection ends within a second of losing them.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The user of a connection.
 pub(super) struct SshUser {
-    pub(super) name: PersonName,
+    pub(super) name: UserName,
     pub(super) token: Secret,
     pub(super) rights: Rights,
 }
@@ -49,24 +49,24 @@ pub(super) async fn serve(
         user: Arc::clone(&user),
         channels: JoinSet::new(),
     };
-    let greeting = start_stream(Arc::clone(&server.config), stream, connection);
-    let (_, session) = timeout(GREETING_PATIENCE, greeting).await??;
-    let deadline = Instant::now() + LOGIN_PATIENCE;
-    let is_welcome = || match user.get() {
+    let handshake = start_stream(Arc::clone(&server.config), stream, connection);
+    let (_, session) = timeout(HANDSHAKE_TIMEOUT, handshake).await??;
+    let deadline = Instant::now() + LOGIN_TIMEOUT;
+    let is_authorized = || match user.get() {
         Some(user) => server
             .rights_of(&user.token)
-            .is_some_and(|now| now.include(&user.rights)),
+            .is_some_and(|now| now.includes(&user.rights)),
         None => Instant::now() < deadline,
     };
-    let welcome = async {
-        let mut looks = tokio::time::interval(LOOK_INTERVAL);
-        while is_welcome() {
-            looks.tick().await;
+    let access_check = async {
+        let mut ticker = tokio::time::interval(CHECK_INTERVAL);
+        while is_authorized() {
+            ticker.tick().await;
         }
     };
     tokio::select! {
         ended = session => ended,
-        () = welcome => Ok(()),
+        () = access_check => Ok(()),
     }
 }
 

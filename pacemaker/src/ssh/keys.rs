@@ -57,9 +57,9 @@ pub(crate) fn read(text: &str) -> Result<UserKey, String> {
     let (data, comment) = match lines[..] {
         [first, ref rest @ .., _] if first.starts_with("---- BEGIN") => from_rfc_4716(rest),
         [line] => {
-            let mut words = line.split_whitespace().skip(1);
-            let data = words.next().unwrap_or_default().to_owned();
-            (data, words.collect::<Vec<_>>().join(" "))
+            let mut fields = line.split_whitespace().skip(1);
+            let data = fields.next().unwrap_or_default().to_owned();
+            (data, fields.collect::<Vec<_>>().join(" "))
         }
         _ => return Err("expected one key on one line, as in `id_ed25519.pub`".to_owned()),
     };
@@ -129,7 +129,7 @@ mod tests {
             read(&format!("ssh-ed25519 {data}")).unwrap().name,
             "ssh-ed25519"
         );
-        for (text, why) in [
+        for (text, reason) in [
             ("-----BEGIN OPENSSH PRIVATE KEY-----\nabc", "private key"),
             (
                 &format!("ssh-ed25519 {data}\nssh-ed25519 {data}"),
@@ -142,7 +142,7 @@ mod tests {
                 "not a public SSH key",
             ),
         ] {
-            assert!(read(text).unwrap_err().contains(why), "{text}");
+            assert!(read(text).unwrap_err().contains(reason), "{text}");
         }
     }
 }

@@ -7,28 +7,28 @@ use parking_lot::Mutex;
 
 /// The shares in use, by client.
 pub(super) struct Quota<K> {
-    most: usize,
-    shares: Mutex<BTreeMap<K, Share>>,
+    limit: usize,
+    permits: Mutex<BTreeMap<K, Permit>>,
 }
 
 /// Counts against a quota until it is dropped.
-pub(super) type Share = Arc<()>;
+pub(super) type Permit = Arc<()>;
 
 impl<K: Ord> Quota<K> {
-    pub(super) fn new(most: usize) -> Self {
+    pub(super) fn new(limit: usize) -> Self {
         Self {
-            most,
-            shares: Mutex::default(),
+            limit,
+            permits: Mutex::default(),
         }
     }
 
     /// One more share, unless the client has reached the limit.
-    pub(super) fn take(&self, client: K) -> Option<Share> {
-        let mut shares = self.shares.lock();
+    pub(super) fn acquire(&self, client: K) -> Option<Permit> {
+        let mut permits = self.permits.lock();
         // The map's own reference is not a share.
-        shares.retain(|_, share| Arc::strong_count(share) > 1);
-        let share = shares.entry(client).or_default();
-        (Arc::strong_count(share) <= self.most).then(|| Arc::clone(share))
+        permits.retain(|_, permit| Arc::strong_count(permit) > 1);
+        let permit = permits.entry(client).or_default();
+        (Arc::strong_count(permit) <= self.limit).then(|| Arc::clone(permit))
     }
 }
 
@@ -39,12 +39,12 @@ mod tests {
     #[test]
     fn a_client_at_its_limit_does_not_affect_others() {
         let quota = Quota::new(2);
-        let held = [quota.take("one"), quota.take("one")];
+        let permits = [quota.acquire("one"), quota.acquire("one")];
 
-        assert!(held.iter().all(Option::is_some));
-        assert!(quota.take("one").is_none());
-        assert!(quota.take("other").is_some());
-        drop(held);
-        assert!(quota.take("one").is_some());
+        assert!(permits.iter().all(Option::is_some));
+        assert!(quota.acquire("one").is_none());
+        assert!(quota.acquire("other").is_some());
+        drop(permits);
+        assert!(quota.acquire("one").is_some());
     }
 }

@@ -33,17 +33,17 @@ use std::time::Duration;
 
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
-use common::manifest::service::Copies;
+use common::manifest::service::ExportedData;
 use common::protocol::ProtocolVersion;
 use futures_util::{StreamExt as _, stream};
 use host::bugs::contain;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteBackup};
-use pacemaker_core::records::backups::{BackupLocation, BackupReading};
+use pacemaker_core::command::{Command, RecordBackup};
+use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_core::services::DueBackup;
 use tokio::sync::oneshot;
 
-use self::waiting::{Turns, in_turn};
+use self::waiting::{BackupPermits, with_permit};
 use super::blobs::Packages;
 use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -54,7 +54,7 @@ use crate::services::Transfer;
 
 pub(crate) use self::archive::Archiver;
 use self::client::output;
-use self::gzip::packed;
+use self::gzip::compress;
 pub(crate) use self::recovery::Recoveries;
 pub(crate) use self::storage::read;
 pub(crate) use self::test_restore::TestRestores;
@@ -65,26 +65,26 @@ pub(crate) use self::waiting::JobProgress;
 /// Attempts at an order before it fails: nodes and servers may be unavailable for a moment.
 const TRIES: u32 = 3;
 /// The pause between two attempts.
-const PAUSE: Duration = Duration::from_secs(5);
+const DELAY: Duration = Duration::from_secs(5);
 
 /// Carries out backup orders; clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct BackupKeeper {
+pub(crate) struct BackupRunner {
     pub(crate) proposer: Proposer,
     pub(crate) leader: Leader,
     pub(crate) context: ClusterContext,
     pub(crate) one_offs: OneOffs,
     pub(crate) packages: Packages,
-    pub(crate) turns: Arc<Turns>,
+    pub(crate) permits: Arc<BackupPermits>,
 }
 
 /// Bytes that an order has stored.
 struct StoredObject {
     content: PackageReference,
-    place: BackupLocation,
+    location: BackupLocation,
     /// The size of the data in the service at that time, if known.
     restored_size: Option<u64>,
-    reading: Option<BackupReading>,
+    reading: Option<BackupReadInfo>,
 }
 
 /// An order, and the nodes on which it has been tried.
@@ -101,7 +101,7 @@ pub(crate) struct PendingOrder {
     is_half_done: bool,
 }
 
-impl Duty for BackupKeeper {
+impl Duty for BackupRunner {
     /// The order's number, and whether this is the second half of a move.
     type Key = (ApplicationId, ServiceName, u64, bool);
     type Task = PendingOrder;
@@ -139,7 +139,7 @@ impl Duty for BackupKeeper {
         self.abandon_move(due).await;
         return AttemptOutcome::Done;
         }
-        outcome = contain(self.carry_out((due, &mut pending.tried))) => outcome.flatten(),
+        outcome = contain(self.execute((due, &mut pending.tried))) => outcome.flatten(),
         };
         let failure = outcome.as_ref().err().map(io::Error::kind);
         let swaps =
@@ -157,7 +157,7 @@ impl Duty for BackupKeeper {
         match outcome {
             Err(error) if pending.is_half_done || may_repeat => {
                 tracing::info!(application = %due.application, service = %due.service, %error, "could not carry out a backup order: trying again");
-                AttemptOutcome::RetryAfter(PAUSE)
+                AttemptOutcome::RetryAfter(DELAY)
             }
             outcome => {
                 self.record(due, outcome).await;
@@ -167,7 +167,7 @@ impl Duty for BackupKeeper {
     }
 }
 
-impl BackupKeeper {
+impl BackupRunner {
     async fn record(&self, due: &DueBackup, outcome: io::Result<Option<StoredObject>>) {
         let has_failed = outcome.is_err();
         if has_failed {
@@ -181,12 +181,12 @@ impl BackupKeeper {
         let reading = stored
             .and_then(|stored| stored.reading.clone())
             .filter(|_| self.has_protocol(ProtocolVersion::FOURTH));
-        let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.place)));
-        let note = NoteBackup::of(due, outcome.map_err(|error| error.to_string()));
-        self.note(Command::NoteBackup(NoteBackup {
+        let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
+        let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));
+        self.note(Command::RecordBackup(RecordBackup {
             restored_size,
             reading,
-            ..note
+            ..command
         }))
         .await;
         if has_failed {
@@ -214,17 +214,21 @@ impl BackupKeeper {
     }
 
     /// Tries an order once, and returns what was stored.
-    async fn carry_out(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
-        let (order, Turns { backups, restores }) = (&attempt.0.order, &*self.turns);
+    async fn execute(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
+        let (order, BackupPermits { backups, restores }) = (&attempt.0.order, &*self.permits);
         self.ready(attempt.0).await?;
         if let Some(moves) = order.moves {
-            in_turn(restores, self.move_files(attempt, moves)).await
+            with_permit(restores, self.move_files(attempt, moves)).await
         } else if let Some(object) = &order.adopts {
-            in_turn(restores, self.adopt(&object.place)).await.map(Some)
+            with_permit(restores, self.adopt(&object.place))
+                .await
+                .map(Some)
         } else if order.restore.is_some() || order.import.is_some() {
-            in_turn(restores, self.restore(attempt)).await
+            with_permit(restores, self.restore(attempt)).await
         } else {
-            in_turn(backups, self.make(attempt)).await.map(Some)
+            with_permit(backups, self.create_backup(attempt))
+                .await
+                .map(Some)
         }
     }
 
@@ -240,29 +244,29 @@ impl BackupKeeper {
     }
 
     /// Makes a backup and stores it.
-    async fn make(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
-        let (due, began) = (attempt.0, self.context.replica.now());
-        let transfer = Transfer::of(due.application, &due.service, &self.context)?;
+    async fn create_backup(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
+        let (due, started) = (attempt.0, self.context.replica.now());
+        let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let size = transfer.size().await?;
         let mut bytes = match transfer.copies() {
-            Copies::Nothing => stream::empty().boxed(),
-            Copies::Beginning | Copies::All => packed(transfer.export(None).await?),
+            ExportedData::Nothing => stream::empty().boxed(),
+            ExportedData::Beginning | ExportedData::All => compress(transfer.export(None).await?),
         };
         let (report, mut consistency) = oneshot::channel();
         if transfer.has_client() {
             let client = self.client(attempt, &["backup"], stream::empty()).await?;
             // Only the client of a directory has a report.
-            let at_end = |line: &str| {
+            let on_end = |line: &str| {
                 report
                     .send(serde_json::from_str(line).ok())
                     .unwrap_or_default();
             };
-            bytes = bytes.chain(output(client, at_end)).boxed();
+            bytes = bytes.chain(output(client, on_end)).boxed();
         }
         let mut stored = self.store(due, bytes).await?;
         stored.restored_size = size.or(stored.restored_size);
-        stored.reading = Some(BackupReading {
-            began,
+        stored.reading = Some(BackupReadInfo {
+            began: started,
             consistency: consistency.try_recv().unwrap_or_default(),
         });
         Ok(stored)

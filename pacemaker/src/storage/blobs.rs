@@ -81,16 +81,16 @@ impl Blobs {
         proposer: Proposer,
         shutdown: CancellationToken,
     ) {
-        let keeping = async {
+        let upkeep = async {
             tokio::join!(
                 self.packages.fetches.run(&replica),
                 self.packages.store.scrub(),
-                self.job_logs.tell_ends(&replica),
+                self.job_logs.notify_ended(&replica),
                 self.sweep_packages(&replica, &proposer),
                 self.collect(&replica, &proposer),
             )
         };
-        shutdown.run_until_cancelled(keeping).await;
+        shutdown.run_until_cancelled(upkeep).await;
     }
 
     async fn sweep_packages(&self, replica: &Arc<Replica>, proposer: &Proposer) {
@@ -105,7 +105,7 @@ impl Blobs {
     }
 
     async fn collect(&self, replica: &Arc<Replica>, proposer: &Proposer) {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut interval = tokio::time::interval(COLLECT_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -116,10 +116,10 @@ impl Blobs {
                 continue;
             }
             // If the pacemaker was started with the wrong backup, there is as much time to notice.
-            let is_settled = begun.elapsed() >= GRACE;
+            let is_settled = started.elapsed() >= GRACE;
             let (blobs, replica) = (self.clone(), Arc::clone(replica));
             let collecting = move || -> io::Result<()> {
-                blobs.remove_unnamed(&replica, is_settled);
+                blobs.remove_unreferenced(&replica, is_settled);
                 Ok(())
             };
             if let Err(error) = blocking(collecting).await {
@@ -129,7 +129,7 @@ impl Blobs {
     }
 
     /// Deletes files that the state does not name, and the oldest if there are too many. Blocks.
-    fn remove_unnamed(&self, replica: &Replica, is_settled: bool) {
+    fn remove_unreferenced(&self, replica: &Replica, is_settled: bool) {
         let collected = [
             self.packages
                 .store

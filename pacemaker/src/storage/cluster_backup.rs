@@ -26,7 +26,7 @@ pub use self::read::{BackupError, ClusterBackup};
 pub(crate) use self::schedule::ScheduledBackups;
 pub(crate) use self::write::BackupWriter;
 use crate::auth::authority::Authority;
-use crate::auth::passwords::same_everywhere;
+use crate::auth::passwords::normalize;
 use crate::auth::random::random_key;
 use crate::auth::sealing::Sealer;
 
@@ -72,11 +72,7 @@ fn sealer_of(passphrase: &Secret, salt: &str) -> io::Result<Sealer> {
     let mut key = [0; 32];
     let costs = argon2::Params::new(64 * 1024, 3, 1, Some(key.len())).map_err(failed)?;
     Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, costs)
-        .hash_password_into(
-            same_everywhere(passphrase).as_bytes(),
-            salt.as_bytes(),
-            &mut key,
-        )
+        .hash_password_into(normalize(passphrase).as_bytes(), salt.as_bytes(), &mut key)
         .map_err(failed)?;
     Ok(Sealer::new(Digest::of(&key).as_str()))
 }

@@ -26,7 +26,7 @@ use crate::nodes::requests::NodeRequests;
 #[derive(Clone, Debug)]
 pub(crate) struct InstanceLogs {
     /// The directory of this pacemaker's copies.
-    copies: PathBuf,
+    copies_dir: PathBuf,
     replica: Arc<Replica>,
     nodes: NodeRequests,
     pacemakers: Pacemakers,
@@ -40,7 +40,7 @@ impl InstanceLogs {
         pacemakers: &Pacemakers,
     ) -> Self {
         Self {
-            copies: data_dir.join("log-copies"),
+            copies_dir: data_dir.join("log-copies"),
             replica: Arc::clone(replica),
             nodes: nodes.clone(),
             pacemakers: pacemakers.clone(),
@@ -50,17 +50,17 @@ impl InstanceLogs {
     /// Searches this pacemaker's copies, and returns JSON lines.
     pub(crate) fn search_copies(
         &self,
-        asked: NodeLogSearch,
+        request: NodeLogSearch,
     ) -> impl Stream<Item = io::Result<Bytes>> + use<> {
-        let root = self.copies.clone();
+        let root = self.copies_dir.clone();
         logs::json_lines(move || {
-            let mut copies = StoredLog::of_application(&root, asked.application)?;
-            copies.retain(|copy| {
+            let mut copies_dir = StoredLog::for_application(&root, request.application)?;
+            copies_dir.retain(|copy| {
                 copy.owner
                     .node
-                    .is_none_or(|node| !asked.except.contains(&node))
+                    .is_none_or(|node| !request.except.contains(&node))
             });
-            logs::search(copies, &asked.search)
+            logs::search(copies_dir, &request.search)
         })
     }
 

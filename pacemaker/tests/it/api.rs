@@ -289,12 +289,12 @@ async fn workspace_is_made_once_per_key_and_once_per_stub() {
     let client = pacemaker.administrator();
     let body = serde_json::from_value(json!({"name": "Test", "stub": "test"})).unwrap();
 
-    let made = client.create_workspace(&body, "one").await.unwrap();
+    let created = client.create_workspace(&body, "one").await.unwrap();
     let again = client.create_workspace(&body, "one").await.unwrap();
     let other = serde_json::from_value(json!({"name": "Another", "stub": "test"})).unwrap();
     let refused = client.create_workspace(&other, "two").await.unwrap_err();
 
-    assert_eq!(made, again);
+    assert_eq!(created, again);
     assert_eq!(refused.problem().unwrap().code, "workspace_exists");
     let stubs: Vec<String> = client
         .workspaces()

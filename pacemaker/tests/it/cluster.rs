@@ -12,7 +12,7 @@ use crate::harness::{NODE, eventually};
 
 #[tokio::test]
 async fn any_pacemaker_takes_writes_and_all_have_them() {
-    let group = Group::of(3).await;
+    let group = Group::with_voters(3).await;
 
     for (member, pacemaker) in &group.running {
         let stub = format!("by-{member}");
@@ -39,7 +39,7 @@ async fn any_pacemaker_takes_writes_and_all_have_them() {
 
 #[tokio::test]
 async fn writes_go_on_when_the_leader_dies_and_it_catches_up_when_it_returns() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let client = group.client();
     client
         .create_workspace(&workspace("before"), "before")
@@ -66,7 +66,7 @@ async fn writes_go_on_when_the_leader_dies_and_it_catches_up_when_it_returns() {
 
 #[tokio::test]
 async fn a_leader_that_hears_no_majority_acknowledges_no_report() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
     let node = Client::new(&[group.running[&leader].url.clone()], NODE).unwrap();
     let sequence = AtomicU64::new(0);
@@ -100,7 +100,7 @@ async fn a_leader_that_hears_no_majority_acknowledges_no_report() {
 
 #[tokio::test]
 async fn member_whose_log_is_damaged_does_not_vote_and_the_others_go_on() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
     let damaged = *group
         .running

@@ -22,7 +22,7 @@ use pacemaker_client::Client;
 use tempfile::TempDir;
 
 use crate::crons::receiver::Receiver;
-use crate::deploy::{finished, upload};
+use crate::deploy::{upload, wait_for_job};
 use crate::harness::{NODE, Pacemaker, config, eventually};
 use crate::node::FakeNode;
 
@@ -55,7 +55,7 @@ impl World {
         // The state dates what is deployed by the time of the log, which is not scaled.
         let start = Timestamp(real_now().0 + DEPLOYED_WITHIN);
         let world = Self::with_clock(WallClock::scaled(start, RATE), quantity, crons).await;
-        world.wall_is_past(start).await;
+        world.wait_until(start).await;
         world
     }
 
@@ -104,7 +104,7 @@ impl World {
     }
 
     /// Waits until its clock has passed `time`.
-    pub(crate) async fn wall_is_past(&self, time: Timestamp) {
+    pub(crate) async fn wait_until(&self, time: Timestamp) {
         eventually("time has passed", async || {
             (self.wall.now() > time).then_some(())
         })
@@ -112,7 +112,7 @@ impl World {
     }
 
     /// The newest run of a cron in a state.
-    pub(crate) async fn run_in(&self, cron: &str, state: CronRunState) -> CronRunView {
+    pub(crate) async fn wait_for_run(&self, cron: &str, state: CronRunState) -> CronRunView {
         eventually(&format!("{cron} is {state:?}"), async || {
             let runs = self.runs(cron).await;
             runs.into_iter().find(|run| run.state == state)
@@ -148,7 +148,7 @@ pub(crate) async fn deploy(client: &Client, manifest: &str) -> ApplicationId {
     };
     let key = Digest::of(manifest.as_bytes()).to_string();
     let started = client.deploy(&request, &key).await.unwrap();
-    let job = finished(client, started.job).await;
+    let job = wait_for_job(client, started.job).await;
     assert_eq!(job.state, JobState::Succeeded, "{job:?}");
     started.application
 }

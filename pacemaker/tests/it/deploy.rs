@@ -1,11 +1,11 @@
 //! Deployments through the API, with a node that obeys.
 
 use common::api::applications::ROLLBACK;
-use common::api::certificates::{AuthorityRequest, NewAuthority, OF_ROUTERS, SET_AUTHORITY};
+use common::api::certificates::{AuthorityRequest, FOR_ROUTERS, NewAuthority, SET_AUTHORITY};
 use common::api::routes::TABLE;
 use common::api::settings::{CHANGE, ChangeSettings, SettingChange};
 use common::api::why::EXPLAIN;
-use common::api::{DeployRequest, WatchQuery, WhyQuery};
+use common::api::{DeployRequest, ReasonQuery, WatchQuery};
 use common::assignment::{Assignment, PackageReference};
 use common::digest::Digest;
 use common::id::{Generation, WorkspaceStub};
@@ -59,12 +59,12 @@ async fn deployment_runs_to_its_end_and_is_routed() {
             .values()
             .any(|route| route.backends.len() == 2)
     );
-    let query = WhyQuery {
+    let query = ReasonQuery {
         application: Some(view.id),
-        ..WhyQuery::default()
+        ..ReasonQuery::default()
     };
-    let why = client.get(&EXPLAIN, (), &query).await.unwrap();
-    assert!(!why.summary.is_empty());
+    let reason = client.get(&EXPLAIN, (), &query).await.unwrap();
+    assert!(!reason.summary.is_empty());
 }
 
 #[tokio::test]
@@ -87,20 +87,20 @@ async fn secrets_are_for_nodes_and_not_for_administrators() {
     deploy(&client, b"first").await;
     let node = client.nodes().await.unwrap()[0].id;
 
-    let [for_node, for_people] = [pacemaker.node(), client.clone()];
+    let [for_node, for_users] = [pacemaker.node(), client.clone()];
     let for_node = for_node.watch_assignment(node, Generation(0)).await;
-    let for_people = for_people.watch_assignment(node, Generation(0)).await;
+    let for_users = for_users.watch_assignment(node, Generation(0)).await;
 
     let key = |assignment: &Assignment| assignment.instances[0].env["API_KEY"].clone();
     assert_eq!(key(&for_node.unwrap().unwrap()), "open sesame");
-    assert_eq!(key(&for_people.unwrap().unwrap()), MASK);
+    assert_eq!(key(&for_users.unwrap().unwrap()), MASK);
     let authority = AuthorityRequest {
         authority: Some(NewAuthority::Cluster {}),
     };
     let set = client.change(&SET_AUTHORITY, (), &authority, None);
     set.await.unwrap();
     let query = WatchQuery::after(Generation(0));
-    let certificates = client.watch(&OF_ROUTERS, (), query).await.unwrap();
+    let certificates = client.watch(&FOR_ROUTERS, (), query).await.unwrap();
     assert_eq!(certificates.unwrap().tickets.reveal(), MASK);
 }
 
@@ -119,8 +119,8 @@ async fn second_version_takes_over_and_rollback_goes_back() {
         .change(&ROLLBACK, first.application, &(), Some("key-1"))
         .await
         .unwrap();
-    let back = finished(&client, started.job).await;
-    assert_eq!(back.state, JobState::Succeeded, "{back:?}");
+    let rollback = wait_for_job(&client, started.job).await;
+    assert_eq!(rollback.state, JobState::Succeeded, "{rollback:?}");
     assert_eq!(current(&client, &first).await, Some(1));
 }
 
@@ -130,14 +130,14 @@ async fn deployment_goes_on_after_the_pacemaker_crashed() {
     let client = pacemaker.administrator();
     let node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
     drop(node);
-    let started = begin(&client, b"first").await;
+    let started = start_deploy(&client, b"first").await;
     pacemaker.crash();
 
     let pacemaker = Pacemaker::start(directory.path()).await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
 
-    let job = finished(&client, started).await;
+    let job = wait_for_job(&client, started).await;
     assert_eq!(job.state, JobState::Succeeded, "{job:?}");
 }
 
@@ -215,7 +215,10 @@ async fn same_key_deploys_once() {
     if let Ok(other) = other {
         assert_ne!(once.job, other.job);
     }
-    assert_eq!(finished(&client, once.job).await.state, JobState::Succeeded);
+    assert_eq!(
+        wait_for_job(&client, once.job).await.state,
+        JobState::Succeeded
+    );
 }
 
 pub(crate) async fn upload(client: &Client, content: &[u8]) -> Digest {
@@ -232,7 +235,7 @@ pub(crate) async fn upload(client: &Client, content: &[u8]) -> Digest {
     package.digest
 }
 
-pub(crate) async fn begin(client: &Client, content: &[u8]) -> common::id::JobId {
+pub(crate) async fn start_deploy(client: &Client, content: &[u8]) -> common::id::JobId {
     let request = DeployRequest {
         workspace: WorkspaceStub::parse("default").unwrap(),
         manifest: MANIFEST.to_owned(),
@@ -250,12 +253,12 @@ pub(crate) async fn begin(client: &Client, content: &[u8]) -> common::id::JobId 
 }
 
 async fn deploy(client: &Client, content: &[u8]) -> Job {
-    let job = begin(client, content).await;
-    finished(client, job).await
+    let job = start_deploy(client, content).await;
+    wait_for_job(client, job).await
 }
 
 /// Follows the job by its generations to its end.
-pub(crate) async fn finished(client: &Client, job: common::id::JobId) -> Job {
+pub(crate) async fn wait_for_job(client: &Client, job: common::id::JobId) -> Job {
     let mut after = Generation(0);
     let follow = async {
         loop {
@@ -268,8 +271,8 @@ pub(crate) async fn finished(client: &Client, job: common::id::JobId) -> Job {
             }
         }
     };
-    let patience = std::time::Duration::from_secs(30);
-    match tokio::time::timeout(patience, follow).await {
+    let timeout = std::time::Duration::from_secs(30);
+    match tokio::time::timeout(timeout, follow).await {
         Ok(job) => job,
         Err(_) => panic!("not finished: {:?}", client.job(job).await),
     }

@@ -20,10 +20,10 @@ const SMALL_DISK_BYTES: usize = 96 * 1024 * 1024;
 async fn everything_acknowledged_to_many_writers_survives_a_crash() {
     let (directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
-    let (told, mut acknowledged) = tokio::sync::mpsc::unbounded_channel();
+    let (sender, mut acknowledged) = tokio::sync::mpsc::unbounded_channel();
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        let (client, told) = (client.clone(), told.clone());
+        let (client, sender) = (client.clone(), sender.clone());
         writers.spawn(async move {
             for round in 0..5 {
                 let stub = format!("w{writer}-{round}");
@@ -32,22 +32,22 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
                     .await
                     .is_ok()
                 {
-                    told.send(stub).unwrap();
+                    sender.send(stub).unwrap();
                 }
             }
         });
     }
 
     // In the middle of it: about half of the thousand has been acknowledged.
-    let mut kept = Vec::new();
-    while kept.len() < WRITERS * 5 / 2 {
-        kept.push(acknowledged.recv().await.unwrap());
+    let mut confirmed = Vec::new();
+    while confirmed.len() < WRITERS * 5 / 2 {
+        confirmed.push(acknowledged.recv().await.unwrap());
     }
     pacemaker.crash();
     writers.shutdown().await;
-    drop(told);
+    drop(sender);
     while let Some(stub) = acknowledged.recv().await {
-        kept.push(stub);
+        confirmed.push(stub);
     }
 
     let pacemaker = Pacemaker::start(directory.path()).await;
@@ -59,7 +59,7 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
         .iter()
         .map(|workspace| workspace.stub.to_string())
         .collect();
-    for stub in kept {
+    for stub in confirmed {
         assert!(stubs.contains(&stub), "{stub} was acknowledged and is lost");
     }
 }
@@ -67,7 +67,7 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
 #[tokio::test]
 async fn key_that_was_used_before_a_crash_still_has_one_effect() {
     let (directory, pacemaker) = fresh().await;
-    let made = pacemaker
+    let created = pacemaker
         .administrator()
         .create_workspace(&workspace("once"), "key")
         .await
@@ -82,7 +82,7 @@ async fn key_that_was_used_before_a_crash_still_has_one_effect() {
         .await
         .unwrap();
 
-    assert_eq!(made, again);
+    assert_eq!(created, again);
     let after = pacemaker.administrator().cluster().await.unwrap();
     assert_eq!(after.id, cluster.id);
     assert!(after.term >= cluster.term && after.applied >= cluster.applied);

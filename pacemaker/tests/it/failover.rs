@@ -11,19 +11,19 @@ use crate::harness::eventually;
 
 /// Far below the shortest timeout of an election by silence, and far above what one by a closed
 /// connection takes.
-const BY_NOTICE: Duration = Duration::from_millis(400);
+const FAST_FAILOVER: Duration = Duration::from_millis(400);
 /// Attempts to see two elections that were too quick for a timeout. A busy machine stalls in many of them.
 const ROUNDS_MAX: usize = 40;
 /// Commands at once, so that a log becomes long in a short time.
-const AT_ONCE: usize = 200;
+const CONCURRENCY: usize = 200;
 /// More than openraft sends as entries to a follower that was away.
 const LONG_LOG: usize = 11_000;
 
 #[tokio::test]
 async fn leader_whose_process_ends_is_succeeded_at_once() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let mut times = Vec::new();
-    while times.iter().filter(|time| **time < BY_NOTICE).count() < 2 {
+    while times.iter().filter(|time| **time < FAST_FAILOVER).count() < 2 {
         let round = times.len();
         assert!(round < ROUNDS_MAX, "{times:?}");
         let leader = group.leader().await;
@@ -44,15 +44,15 @@ async fn leader_whose_process_ends_is_succeeded_at_once() {
 
 #[tokio::test]
 async fn leader_that_stops_in_order_costs_no_write() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
     let writer = group.running.iter().find(|(member, _)| **member != leader);
     let client = writer.unwrap().1.administrator();
-    let is_over = Arc::new(AtomicBool::new(false));
-    let over = Arc::clone(&is_over);
+    let is_done = Arc::new(AtomicBool::new(false));
+    let done_flag = Arc::clone(&is_done);
     let writing = tokio::spawn(async move {
         let mut count = 0;
-        while !over.load(Ordering::Relaxed) || count == 0 {
+        while !done_flag.load(Ordering::Relaxed) || count == 0 {
             let stub = format!("write-{count}");
             client
                 .create_workspace(&workspace(&stub), &stub)
@@ -66,7 +66,7 @@ async fn leader_that_stops_in_order_costs_no_write() {
     let stopped = group.running.remove(&leader).unwrap();
     stopped.stop().await.unwrap();
     group.leader().await;
-    is_over.store(true, Ordering::Relaxed);
+    is_done.store(true, Ordering::Relaxed);
 
     let count = writing.await.unwrap();
     let (survivor, _) = group.running.iter().next().unwrap();
@@ -81,20 +81,20 @@ async fn leader_that_stops_in_order_costs_no_write() {
 
 #[tokio::test]
 async fn member_that_was_away_for_long_is_brought_up_by_a_snapshot() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
-    let away = *group
+    let offline = *group
         .running
         .keys()
         .find(|member| **member != leader)
         .unwrap();
     group.write("taken").await;
-    group.crash(away);
+    group.crash(offline);
 
     let client = group.running[&leader].administrator();
-    for round in 0..LONG_LOG / AT_ONCE {
+    for round in 0..LONG_LOG / CONCURRENCY {
         // Refused, but in the log nevertheless.
-        let refused = (0..AT_ONCE).map(|number| {
+        let refused = (0..CONCURRENCY).map(|number| {
             let client = client.clone();
             async move {
                 let key = format!("{round} {number}");
@@ -107,10 +107,10 @@ async fn member_that_was_away_for_long_is_brought_up_by_a_snapshot() {
         join_all(refused).await;
     }
     group.write("last").await;
-    group.start(away).await;
-    group.running[&away].ready().await;
+    group.start(offline).await;
+    group.running[&offline].ready().await;
 
-    group.reaches(away, "last").await;
-    let snapshots = group.data(away).join("snapshots");
+    group.reaches(offline, "last").await;
+    let snapshots = group.data(offline).join("snapshots");
     assert!(std::fs::read_dir(snapshots).unwrap().count() > 0);
 }

@@ -22,7 +22,7 @@ pub(crate) struct Group {
 
 impl Group {
     /// A cluster of one, whose pacemaker has registered as node 1.
-    pub(crate) async fn found() -> Self {
+    pub(crate) async fn bootstrap() -> Self {
         let mut group = Self {
             directory: tempfile::tempdir().unwrap(),
             addresses: BTreeMap::new(),
@@ -34,8 +34,8 @@ impl Group {
     }
 
     /// A cluster of `size` voters.
-    pub(crate) async fn of(size: u64) -> Self {
-        let mut group = Self::found().await;
+    pub(crate) async fn with_voters(size: u64) -> Self {
+        let mut group = Self::bootstrap().await;
         for member in 2..=size {
             group.join(member).await;
         }

@@ -17,9 +17,9 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const ADMINISTRATOR: &str = "administrator-token-0123456789abcdef";
 pub(crate) const NODE: &str = "node-token-0123456789abcdef01234567890";
 /// How long a test waits for a level.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two looks at a level.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A pacemaker in a runtime of its own, so that it can be dropped as a crash would.
 pub(crate) struct Pacemaker {
@@ -166,15 +166,15 @@ pub(crate) async fn problem(answer: reqwest::Response) -> (u16, String) {
     (status, problem["code"].as_str().unwrap().to_owned())
 }
 
-/// Waits until `look` sees the level.
+/// Waits until `poll` sees the level.
 pub(crate) async fn eventually<T, Looking: Future<Output = Option<T>>>(
     level: &str,
-    mut look: impl FnMut() -> Looking,
+    mut poll: impl FnMut() -> Looking,
 ) -> T {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
     loop {
-        if let Some(seen) = look().await {
+        if let Some(seen) = poll().await {
             return seen;
         }
         assert!(

@@ -8,7 +8,7 @@ use common::id::JobId;
 use pacemaker_client::LogPosition;
 use reqwest::Method;
 
-use crate::deploy::begin;
+use crate::deploy::start_deploy;
 use crate::harness::{fresh, problem};
 use crate::node::FakeNode;
 
@@ -19,7 +19,7 @@ async fn builder_appends_and_a_reader_follows_to_the_end() {
     let builder = pacemaker.node();
     let node = FakeNode::start(&builder, &pacemaker.url).await;
     drop(node);
-    let job = begin(&client, b"source").await;
+    let job = start_deploy(&client, b"source").await;
 
     let follower = tokio::spawn({
         let client = client.clone();
@@ -89,7 +89,7 @@ async fn log_of_an_instance_comes_from_its_node() {
     let api = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, heart).into_future());
     let _node = FakeNode::start(&pacemaker.node(), &api).await;
-    let job = begin(&client, b"source").await;
+    let job = start_deploy(&client, b"source").await;
     let instance = crate::harness::eventually("there is an instance", async || {
         let application = client.job(job).await.ok()?.job.application;
         let view = client.application(application).await.ok()?;

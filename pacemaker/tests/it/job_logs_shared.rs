@@ -9,14 +9,14 @@ use common::id::JobId;
 use common::node::{NodeDescription, Role};
 use pacemaker_client::Client;
 
-use crate::deploy::begin;
+use crate::deploy::start_deploy;
 use crate::group::Group;
 use crate::harness::{NODE, eventually};
 use crate::node::description;
 
 #[tokio::test]
 async fn piece_that_any_pacemaker_takes_is_shown_by_all() {
-    let group = Group::of(3).await;
+    let group = Group::with_voters(3).await;
     let job = job(&group).await;
     let mut followers = Vec::new();
     for pacemaker in group.running.values() {
@@ -46,7 +46,7 @@ async fn piece_that_any_pacemaker_takes_is_shown_by_all() {
 
 #[tokio::test]
 async fn builder_goes_on_after_the_leader_died_and_nothing_is_lost() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let job = job(&group).await;
     let mut expected = String::new();
 
@@ -77,20 +77,20 @@ async fn builder_goes_on_after_the_leader_died_and_nothing_is_lost() {
 
 #[tokio::test]
 async fn log_that_only_the_majority_has_outlives_its_leader() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let job = job(&group).await;
     let leader = group.leader().await;
-    let (late, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    group.crash(late);
+    let (lagging, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    group.crash(lagging);
     append(&builder(&group), job, "", "acknowledged\n").await;
 
     // One of the two that have it is gone, and either of those that are left may lead.
-    group.start(late).await;
-    group.running[&late].ready().await;
+    group.start(lagging).await;
+    group.running[&lagging].ready().await;
     group.crash(leader);
     append(&builder(&group), job, "acknowledged\n", "and more\n").await;
 
-    for member in [late, other] {
+    for member in [lagging, other] {
         let client = group.running[&member].administrator();
         assert_eq!(text(&client, job).await, "acknowledged\nand more\n");
     }
@@ -98,7 +98,7 @@ async fn log_that_only_the_majority_has_outlives_its_leader() {
 
 #[tokio::test]
 async fn log_of_a_job_that_has_ended_is_closed_and_ends_everywhere() {
-    let group = Group::of(3).await;
+    let group = Group::with_voters(3).await;
     let job = job(&group).await;
     append(&builder(&group), job, "", "last words\n").await;
     let client = group.client();
@@ -128,7 +128,7 @@ async fn job(group: &Group) -> JobId {
         ..description("http://127.0.0.1:1")
     };
     builder(group).register_node(&heart).await.unwrap();
-    begin(&group.client(), b"source").await
+    start_deploy(&group.client(), b"source").await
 }
 
 fn builder(group: &Group) -> Client {
@@ -142,12 +142,12 @@ fn builder(group: &Group) -> Client {
 
 /// As a builder does: again and again, at the offset that it is told.
 async fn append(builder: &Client, job: JobId, before: &str, line: &str) {
-    let begin = before.len() as u64;
-    let end = begin + line.len() as u64;
+    let offset = before.len() as u64;
+    let end = offset + line.len() as u64;
     eventually("the piece is acknowledged", async || {
         let bytes = Bytes::from(line.to_owned());
-        let length = builder.append_job_log(job, begin, bytes).await.ok()?;
-        assert!(length >= begin, "{length}: something acknowledged is lost");
+        let length = builder.append_job_log(job, offset, bytes).await.ok()?;
+        assert!(length >= offset, "{length}: something acknowledged is lost");
         (length == end).then_some(())
     })
     .await;

@@ -12,7 +12,7 @@ use crate::harness::{NODE, eventually};
 
 #[tokio::test]
 async fn group_goes_from_one_to_three_to_five_and_back_while_members_die() {
-    let mut group = Group::found().await;
+    let mut group = Group::bootstrap().await;
     group.write("one").await;
     group.join(2).await;
     parts(&group, &[(1, MemberPart::Voter), (2, MemberPart::Learner)]).await;
@@ -40,8 +40,8 @@ async fn group_goes_from_one_to_three_to_five_and_back_while_members_die() {
     group.write("back-to-three").await;
 
     let removed = group.running.remove(&second).unwrap();
-    let left: Vec<u64> = group.running.keys().copied().collect();
-    for member in &left {
+    let remaining: Vec<u64> = group.running.keys().copied().collect();
+    for member in &remaining {
         group.reaches(*member, "back-to-three").await;
         for stub in [
             "one",
@@ -64,7 +64,7 @@ async fn group_goes_from_one_to_three_to_five_and_back_while_members_die() {
 
 #[tokio::test]
 async fn removed_member_that_was_away_does_not_disturb_when_it_returns() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let (removed, _) = two_followers(&group).await;
     group.crash(removed);
     remove(&group, removed).await;
@@ -86,7 +86,7 @@ async fn removed_member_that_was_away_does_not_disturb_when_it_returns() {
 
 #[tokio::test]
 async fn last_voters_are_not_removed_when_the_rest_would_have_no_majority() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let (dead, alive) = two_followers(&group).await;
     group.crash(dead);
     let client = group.client();
@@ -105,7 +105,7 @@ async fn last_voters_are_not_removed_when_the_rest_would_have_no_majority() {
 
 #[tokio::test]
 async fn member_with_a_wiped_disk_is_kept_out_until_it_joins_as_another() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     group.write("before").await;
     let (wiped, _) = two_followers(&group).await;
     group.crash(wiped);
@@ -136,51 +136,52 @@ async fn member_with_a_wiped_disk_is_kept_out_until_it_joins_as_another() {
 
 #[tokio::test]
 async fn strangers_are_refused_at_the_door() {
-    let group = Group::found().await;
+    let group = Group::bootstrap().await;
     let url = format!("{}/v1/peer", group.running[&1].url);
     let http = reqwest::Client::new();
-    let ask_with = async |release: u32, token: &str, cluster: &str, member: u64, target: u64| {
-        let answer = http
-            .get(&url)
-            .bearer_auth(token)
-            .header("connection", "upgrade")
-            .header("upgrade", "pm-peer/1")
-            .header("pm-cluster", cluster)
-            .header("pm-member", member)
-            .header("pm-target", target)
-            .header("pm-release", release)
-            .send()
-            .await
-            .unwrap();
-        let refusal = answer.headers().get("pm-refusal");
-        refusal.map(|code| code.to_str().unwrap().to_owned())
-    };
-    let ask = async |token: &str, cluster: &str, member: u64, target: u64| {
-        ask_with(ProtocolVersion::THIS.0, token, cluster, member, target).await
+    let request_with =
+        async |release: u32, token: &str, cluster: &str, member: u64, target: u64| {
+            let answer = http
+                .get(&url)
+                .bearer_auth(token)
+                .header("connection", "upgrade")
+                .header("upgrade", "pm-peer/1")
+                .header("pm-cluster", cluster)
+                .header("pm-member", member)
+                .header("pm-target", target)
+                .header("pm-release", release)
+                .send()
+                .await
+                .unwrap();
+            let refusal = answer.headers().get("pm-refusal");
+            refusal.map(|code| code.to_str().unwrap().to_owned())
+        };
+    let request = async |token: &str, cluster: &str, member: u64, target: u64| {
+        request_with(ProtocolVersion::CURRENT.0, token, cluster, member, target).await
     };
     let cluster = group.view(1).await.unwrap().id;
 
     let refused = |code: &str| Some(code.to_owned());
     assert_eq!(
-        ask("wrong", &cluster, 2, 1).await,
+        request("wrong", &cluster, 2, 1).await,
         refused("unauthenticated")
     );
     assert_eq!(
-        ask(NODE, "another", 2, 1).await,
+        request(NODE, "another", 2, 1).await,
         refused("cluster_mismatch")
     );
-    assert_eq!(ask(NODE, &cluster, 2, 3).await, refused("wrong_member"));
-    assert_eq!(ask(NODE, &cluster, 1, 1).await, refused("log_lost"));
-    assert_eq!(ask(NODE, &cluster, 2, 1).await, None, "it may be new");
+    assert_eq!(request(NODE, &cluster, 2, 3).await, refused("wrong_member"));
+    assert_eq!(request(NODE, &cluster, 1, 1).await, refused("log_lost"));
+    assert_eq!(request(NODE, &cluster, 2, 1).await, None, "it may be new");
     assert_eq!(
-        ask_with(ProtocolVersion::FIRST.0, NODE, &cluster, 2, 1).await,
+        request_with(ProtocolVersion::FIRST.0, NODE, &cluster, 2, 1).await,
         refused("release_too_old")
     );
 }
 
 #[tokio::test]
 async fn pacemaker_that_moves_is_followed() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let (moved, _) = two_followers(&group).await;
     group.crash(moved);
     group.forget_address(moved);

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 /// The first port that the node gives.
 const FIRST_PORT: u16 = 20_000;
 /// The pause before a report that was not taken is sent again.
-const RETRY_PAUSE: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Where an instance listens.
 type Ports = Arc<dyn Fn(InstanceId) -> u16 + Send + Sync>;
@@ -78,7 +78,7 @@ pub(crate) fn description(api: &str) -> NodeDescription {
 }
 
 async fn run_heart(client: Client, node: NodeId, ports: Ports) {
-    let mut held = Assignment {
+    let mut current = Assignment {
         cluster: String::new(),
         node_ttl: Span(0),
         node,
@@ -99,26 +99,26 @@ async fn run_heart(client: Client, node: NodeId, ports: Ports) {
             heart: Some(HeartReport {
                 incarnation: 1,
                 sequence,
-                assignment: held.generation,
-                instances: held
+                assignment: current.generation,
+                instances: current
                     .instances
                     .iter()
-                    .map(|instance| obeyed(instance, &ports))
+                    .map(|instance| report_for(instance, &ports))
                     .collect(),
                 ..HeartReport::default()
             }),
             router: None,
         };
-        report_until_taken(&client, &report).await;
-        let watch = client.watch_assignment(node, held.generation);
+        report_until_accepted(&client, &report).await;
+        let watch = client.watch_assignment(node, current.generation);
         let interval = common::assignment::REPORT_INTERVAL.duration();
         if let Ok(Ok(Some(newer))) = tokio::time::timeout(interval, watch).await {
-            held = newer;
+            current = newer;
         }
     }
 }
 
-fn obeyed(instance: &common::assignment::AssignedInstance, ports: &Ports) -> InstanceReport {
+fn report_for(instance: &common::assignment::AssignedInstance, ports: &Ports) -> InstanceReport {
     let is_running = instance.goal == InstanceGoal::Running;
     InstanceReport {
         id: instance.id,
@@ -152,7 +152,7 @@ async fn run_router(client: Client, node: NodeId) {
                 ..RouterReport::default()
             }),
         };
-        report_until_taken(&client, &report).await;
+        report_until_accepted(&client, &report).await;
         let watch = client.watch(&TABLE, (), WatchQuery::after(routes));
         let interval = common::assignment::REPORT_INTERVAL.duration();
         if let Ok(Ok(Some(newer))) = tokio::time::timeout(interval, watch).await {
@@ -161,8 +161,8 @@ async fn run_router(client: Client, node: NodeId) {
     }
 }
 
-async fn report_until_taken(client: &Client, report: &Report) {
-    let mut interval = tokio::time::interval(RETRY_PAUSE);
+async fn report_until_accepted(client: &Client, report: &Report) {
+    let mut interval = tokio::time::interval(RETRY_DELAY);
     while client.report(report).await.is_err() {
         interval.tick().await;
     }

@@ -230,7 +230,7 @@ async fn full_disk_refuses_a_package_whole_and_clearly() {
 }
 
 /// A client whose token is for one workspace only.
-async fn limited(pacemaker: &Pacemaker, name: &str) -> Client {
+async fn scoped_client(pacemaker: &Pacemaker, name: &str) -> Client {
     let request = CreateToken {
         name: name.to_owned(),
         hash: Digest::of(name.as_bytes()),
@@ -240,8 +240,8 @@ async fn limited(pacemaker: &Pacemaker, name: &str) -> Client {
         ttl: None,
     };
     let administrator = pacemaker.administrator();
-    let made = administrator.change(&tokens::CREATE, (), &request, None);
-    made.await.unwrap();
+    let created = administrator.change(&tokens::CREATE, (), &request, None);
+    created.await.unwrap();
     Client::new(std::slice::from_ref(&pacemaker.url), name).unwrap()
 }
 
@@ -255,8 +255,8 @@ async fn who_may_not_read_a_package_has_to_send_all_of_it() {
     uploaded.await.unwrap();
     let [ci, other] = ["a token of the one", "a token of the other"];
     let [ci, other] = [
-        limited(&pacemaker, ci).await,
-        limited(&pacemaker, other).await,
+        scoped_client(&pacemaker, ci).await,
+        scoped_client(&pacemaker, other).await,
     ];
     let stored = async |client: &Client| client.stored_package(&package.digest).await.unwrap();
     eventually("the newest rules count", async || {
@@ -275,16 +275,16 @@ async fn who_may_not_read_a_package_has_to_send_all_of_it() {
     };
     let end = part("a token of the one", 299_990, 300_000).await.unwrap();
     assert_eq!(problem(end).await, (409, "offset_mismatch".to_owned()));
-    let begun = part("a token of the one", 0, 100_000).await.unwrap();
-    assert_eq!(begun.status(), 202);
+    let partial = part("a token of the one", 0, 100_000).await.unwrap();
+    assert_eq!(partial.status(), 202);
     let end = part("a token of the other", 100_000, 300_000)
         .await
         .unwrap();
     assert_eq!(problem(end).await, (409, "offset_mismatch".to_owned()));
     assert_eq!(stored(&ci).await, Stored::Part(100_000));
-    let whole = part("a token of the one", 100_000, 300_000).await.unwrap();
+    let complete = part("a token of the one", 100_000, 300_000).await.unwrap();
 
-    assert_eq!(whole.status(), 201, "as if it had not been there");
+    assert_eq!(complete.status(), 201, "as if it had not been there");
     assert_eq!(stored(&ci).await, Stored::Whole);
     assert_eq!(stored(&other).await, Stored::Part(0));
     let request = DeployRequest {
@@ -322,14 +322,14 @@ pub(crate) async fn put(
 }
 
 pub(crate) async fn download(client: &Client, digest: &Digest, offset: u64) -> Vec<u8> {
-    let pieces: Vec<bytes::Bytes> = client
+    let chunks: Vec<bytes::Bytes> = client
         .download_package(digest, offset)
         .await
         .unwrap()
         .try_collect()
         .await
         .unwrap();
-    pieces.concat()
+    chunks.concat()
 }
 
 pub(crate) fn package(content: &[u8]) -> (tempfile::NamedTempFile, PackageReference) {

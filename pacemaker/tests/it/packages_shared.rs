@@ -20,7 +20,7 @@ const SIZE: usize = 3_000_000;
 
 #[tokio::test]
 async fn package_is_on_a_majority_when_its_upload_is_answered_and_on_all_soon() {
-    let group = Group::of(3).await;
+    let group = Group::with_voters(3).await;
     for member in 1..=3 {
         let (file, package) = package(&noise(SIZE + usize::try_from(member).unwrap()));
         let client = group.running[&member].node();
@@ -30,41 +30,41 @@ async fn package_is_on_a_majority_when_its_upload_is_answered_and_on_all_soon() 
             .await
             .unwrap();
 
-        let holders = (1..=3).filter(|holder| is_held(&group, *holder, &package.digest));
+        let holders = (1..=3).filter(|holder| has_package(&group, *holder, &package.digest));
         assert!(holders.count() >= 2, "the upload is answered");
         for holder in 1..=3 {
-            complete(&group, holder, &package.digest).await;
+            wait_stored(&group, holder, &package.digest).await;
         }
     }
 }
 
 #[tokio::test]
 async fn dead_pacemaker_delays_no_upload_and_has_it_when_it_is_back() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let dead = other_than(group.leader().await);
     group.crash(dead);
     let (file, package) = package(&noise(SIZE));
     let client = node(&group);
 
-    let begun = Instant::now();
+    let started = Instant::now();
     client
         .upload_package(&package, file.path(), &|_| ())
         .await
         .unwrap();
     assert!(
-        begun.elapsed() < Duration::from_secs(5),
+        started.elapsed() < Duration::from_secs(5),
         "{:?}",
-        begun.elapsed()
+        started.elapsed()
     );
 
     group.start(dead).await;
-    complete(&group, dead, &package.digest).await;
+    wait_stored(&group, dead, &package.digest).await;
     assert_eq!(read(&group, dead, &package).await, noise(SIZE));
 }
 
 #[tokio::test]
 async fn upload_without_a_majority_is_refused_and_nothing_is_sent_twice_later() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     group.leader().await;
     group.crash(2);
     group.crash(3);
@@ -97,13 +97,13 @@ async fn upload_without_a_majority_is_refused_and_nothing_is_sent_twice_later() 
         .unwrap();
     assert_eq!(sent_from.lock().unwrap()[0], package.size);
     for member in 1..=3 {
-        complete(&group, member, &package.digest).await;
+        wait_stored(&group, member, &package.digest).await;
     }
 }
 
 #[tokio::test]
 async fn emptied_pacemaker_streams_what_it_lacks_and_becomes_complete() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let emptied = other_than(group.leader().await);
     let mut packages = Vec::new();
     for number in 0..5 {
@@ -141,13 +141,13 @@ async fn emptied_pacemaker_streams_what_it_lacks_and_becomes_complete() {
         assert_eq!(stored, Stored::Whole);
     }
     for (package, _) in &packages {
-        complete(&group, emptied, &package.digest).await;
+        wait_stored(&group, emptied, &package.digest).await;
     }
 }
 
 #[tokio::test]
 async fn new_pacemakers_get_every_package() {
-    let mut group = Group::found().await;
+    let mut group = Group::bootstrap().await;
     let mut digests = Vec::new();
     for number in 0..20 {
         let (file, package) = package(&noise(100_000 + number));
@@ -164,7 +164,7 @@ async fn new_pacemakers_get_every_package() {
 
     for member in [2, 3] {
         for digest in &digests {
-            complete(&group, member, digest).await;
+            wait_stored(&group, member, digest).await;
         }
     }
 }
@@ -172,7 +172,7 @@ async fn new_pacemakers_get_every_package() {
 #[tokio::test]
 async fn learner_that_lacks_packages_has_no_vote() {
     require(&[need::ROOT]);
-    let mut group = Group::found().await;
+    let mut group = Group::bootstrap().await;
     let (file, package) = package(&noise(SIZE));
     node(&group)
         .upload_package(&package, file.path(), &|_| ())
@@ -183,7 +183,7 @@ async fn learner_that_lacks_packages_has_no_vote() {
 
     group.join(2).await;
     group.join(3).await;
-    complete(&group, 3, &package.digest).await;
+    wait_stored(&group, 3, &package.digest).await;
     let client = group.client();
     eventually("both have caught up with the log", async || {
         let status = client.cluster_status().await.ok()?;
@@ -201,35 +201,35 @@ async fn learner_that_lacks_packages_has_no_vote() {
 
     disk.resize(SIZE * 2);
     group.voters(3).await;
-    assert!(is_held(&group, 2, &package.digest));
+    assert!(has_package(&group, 2, &package.digest));
 }
 
 #[tokio::test]
 async fn damaged_package_is_never_sent_in_full_and_is_fetched_again() {
-    let mut group = Group::of(3).await;
+    let mut group = Group::with_voters(3).await;
     let content = noise(SIZE);
     let (file, package) = package(&content);
     node(&group)
         .upload_package(&package, file.path(), &|_| ())
         .await
         .unwrap();
-    complete(&group, 2, &package.digest).await;
-    complete(&group, 3, &package.digest).await;
+    wait_stored(&group, 2, &package.digest).await;
+    wait_stored(&group, 3, &package.digest).await;
 
     // Found when it is read.
     flip_a_bit(&path(&group, 2, &package.digest));
     let client = group.running[&2].node();
-    let pieces = client.download_package(&package.digest, 0).await.unwrap();
-    let read: Result<Vec<bytes::Bytes>, _> = pieces.try_collect().await;
+    let chunks = client.download_package(&package.digest, 0).await.unwrap();
+    let read: Result<Vec<bytes::Bytes>, _> = chunks.try_collect().await;
     assert!(read.is_err(), "the damage is in the last piece");
-    assert_eq!(read_well(&client, &package.digest).await, content);
-    sound(&group, 2, &package.digest).await;
+    assert_eq!(download_ok(&client, &package.digest).await, content);
+    wait_intact(&group, 2, &package.digest).await;
 
     // Found by the scrub, though nobody reads it.
     group.crash(3);
     flip_a_bit(&path(&group, 3, &package.digest));
     group.start(3).await;
-    sound(&group, 3, &package.digest).await;
+    wait_intact(&group, 3, &package.digest).await;
 }
 
 fn node(group: &Group) -> Client {
@@ -250,18 +250,18 @@ fn path(group: &Group, member: u64, digest: &Digest) -> PathBuf {
     store(group, member).join(shard).join(digest.as_str())
 }
 
-fn is_held(group: &Group, member: u64, digest: &Digest) -> bool {
+fn has_package(group: &Group, member: u64, digest: &Digest) -> bool {
     path(group, member, digest).exists()
 }
 
-async fn complete(group: &Group, member: u64, digest: &Digest) {
+async fn wait_stored(group: &Group, member: u64, digest: &Digest) {
     eventually("the pacemaker has the package", async || {
-        is_held(group, member, digest).then_some(())
+        has_package(group, member, digest).then_some(())
     })
     .await;
 }
 
-async fn sound(group: &Group, member: u64, digest: &Digest) {
+async fn wait_intact(group: &Group, member: u64, digest: &Digest) {
     let path = path(group, member, digest);
     eventually("the package on the disk is sound", async || {
         let bytes = std::fs::read(&path).ok()?;
@@ -272,14 +272,14 @@ async fn sound(group: &Group, member: u64, digest: &Digest) {
 
 async fn read(group: &Group, member: u64, package: &PackageReference) -> Vec<u8> {
     group.running[&member].ready().await;
-    read_well(&group.running[&member].node(), &package.digest).await
+    download_ok(&group.running[&member].node(), &package.digest).await
 }
 
-async fn read_well(client: &Client, digest: &Digest) -> Vec<u8> {
+async fn download_ok(client: &Client, digest: &Digest) -> Vec<u8> {
     eventually("the package can be read", async || {
-        let pieces = client.download_package(digest, 0).await.ok()?;
-        let pieces: Vec<bytes::Bytes> = pieces.try_collect().await.ok()?;
-        Some(pieces.concat())
+        let chunks = client.download_package(digest, 0).await.ok()?;
+        let chunks: Vec<bytes::Bytes> = chunks.try_collect().await.ok()?;
+        Some(chunks.concat())
     })
     .await
 }

@@ -21,14 +21,14 @@ pub(crate) const CLUSTER: &str = "c1";
 pub(crate) const TTL: Span = Span::seconds(24 * 3600);
 
 /// One pacemaker, node 1, that shows its certificate.
-pub(crate) struct Secure {
+pub(crate) struct SecureCluster {
     _directory: TempDir,
     pub(crate) authority: Arc<Authority>,
     _pacemaker: Pacemaker,
     pub(crate) url: String,
 }
 
-impl Secure {
+impl SecureCluster {
     pub(crate) async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let authority = Arc::new(Authority::create(CLUSTER, wall_clock()).unwrap());

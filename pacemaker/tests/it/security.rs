@@ -17,7 +17,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 
 use crate::harness::eventually;
-use crate::secure::{Secure, TTL, description, join, subject};
+use crate::secure::{SecureCluster, TTL, description, join, subject};
 
 const MINUTE: Span = Span::seconds(60);
 
@@ -36,7 +36,7 @@ fn code(refused: Result<impl Sized, Error>) -> String {
 
 #[tokio::test]
 async fn s1_a_machine_joins_with_one_command() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let token = cluster.token(&[Role::Heart, Role::Router], MINUTE).await;
 
     let (identity, answer) = join(&token, "machine-2", Role::Heart).await.unwrap();
@@ -63,7 +63,7 @@ async fn s1_a_machine_joins_with_one_command() {
 
 #[tokio::test]
 async fn s1_tokens_are_known_unused_of_the_role_and_end() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let used = cluster.token(&[Role::Heart], MINUTE).await;
     join(&used, "machine-2", Role::Heart).await.unwrap();
 
@@ -81,9 +81,9 @@ async fn s1_tokens_are_known_unused_of_the_role_and_end() {
     let greedy = join(&for_hearts, "machine-3", Role::Pacemaker).await;
     assert_eq!(code_of(greedy), "token_refused");
     let short = cluster.token(&[Role::Heart], Span(50)).await;
-    let made = wall_clock();
+    let created_at = wall_clock();
     eventually("the token has expired", async || {
-        (wall_clock() > made.after(Span(100))).then_some(())
+        (wall_clock() > created_at.after(Span(100))).then_some(())
     })
     .await;
     assert_eq!(
@@ -97,7 +97,7 @@ async fn s1_tokens_are_known_unused_of_the_role_and_end() {
 
 #[tokio::test]
 async fn s1_who_cannot_show_the_authority_never_hears_the_secret() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let token = cluster.token(&[Role::Heart], MINUTE).await;
     // Another cluster of the same name, which would answer anything.
     let other = Authority::create("c1", wall_clock()).unwrap();
@@ -106,12 +106,12 @@ async fn s1_who_cannot_show_the_authority_never_hears_the_secret() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut listener = TlsListener::new(listener, &tls);
     let address = listener.local_addr().unwrap().to_string();
-    let heard = tokio::spawn(async move {
-        let mut heard = Vec::new();
+    let received = tokio::spawn(async move {
+        let mut received = Vec::new();
         // Only a handshake that went well would come this far.
         let (mut stream, _) = listener.accept().await;
-        stream.read_to_end(&mut heard).await.ok();
-        heard
+        stream.read_to_end(&mut received).await.ok();
+        received
     });
 
     let impostor = JoinToken {
@@ -121,8 +121,11 @@ async fn s1_who_cannot_show_the_authority_never_hears_the_secret() {
     let refused = join(&impostor, "machine-2", Role::Heart).await.unwrap_err();
 
     assert!(matches!(refused, JoinError::Authority(_)), "{refused:?}");
-    assert!(!heard.is_finished(), "the impostor came past the handshake");
-    heard.abort();
+    assert!(
+        !received.is_finished(),
+        "the impostor came past the handshake"
+    );
+    received.abort();
     // Beside one that is the right one it does no harm.
     let both = JoinToken {
         endpoints: vec![address, token.endpoints[0].clone()],
@@ -133,7 +136,7 @@ async fn s1_who_cannot_show_the_authority_never_hears_the_secret() {
 
 #[tokio::test]
 async fn s1_the_same_idempotency_key_gives_the_same_token() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let administrator = cluster.administrator();
 
     let first = administrator
@@ -155,7 +158,7 @@ async fn s1_the_same_idempotency_key_gives_the_same_token() {
 
 #[tokio::test]
 async fn s2_a_node_speaks_for_itself_only() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let heart = cluster.join("machine-2", Role::Heart).await;
     let router = cluster.join("machine-3", Role::Router).await;
     let (heart, router) = (cluster.client(&heart), cluster.client(&router));
@@ -170,8 +173,8 @@ async fn s2_a_node_speaks_for_itself_only() {
     })
     .await;
     assert_eq!(code(router.report(&report(2)).await), "not_this_node");
-    let own = heart.watch_assignment(NodeId(2), Generation(0)).await;
-    assert!(own.unwrap().is_some());
+    let own_watch = heart.watch_assignment(NodeId(2), Generation(0)).await;
+    assert!(own_watch.unwrap().is_some());
     let others = heart.watch_assignment(NodeId(3), Generation(0)).await;
     assert_eq!(code(others), "not_this_node");
     // Its key is another's: it stays who its certificate says.
@@ -192,7 +195,7 @@ fn empty_report() -> Report {
 
 #[tokio::test]
 async fn s3_a_removed_node_is_refused_at_once_with_what_it_waits_for() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let tls = cluster.join("machine-2", Role::Heart).await;
     let client = cluster.client(&tls);
     let first = client.watch_assignment(NodeId(2), Generation(0)).await;
@@ -226,7 +229,7 @@ async fn s3_a_removed_node_is_refused_at_once_with_what_it_waits_for() {
 
 #[tokio::test]
 async fn s7_an_expired_certificate_is_good_for_its_renewal_only() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let present = cluster.join("machine-2", Role::Heart).await;
     let expired = cluster.expired(NodeId(2), Role::Heart);
     let client = cluster.client(&expired);
@@ -254,8 +257,11 @@ async fn s7_an_expired_certificate_is_good_for_its_renewal_only() {
 
     // The same client, from its next request on.
     assert!(client.pacemakers().await.is_ok());
-    let left = expired.expires().since(wall_clock());
-    assert!(left > Span(TTL.0 - MINUTE.0) && left <= TTL, "{left}");
+    let remaining = expired.expires().since(wall_clock());
+    assert!(
+        remaining > Span(TTL.0 - MINUTE.0) && remaining <= TTL,
+        "{remaining}"
+    );
     assert!(client.renew_certificate("no request").await.is_err());
 }
 

@@ -18,7 +18,7 @@ pub(crate) const BODY_LIMIT_SECONDS: u32 = 60;
 const FLUSH_LIMIT_SECONDS: u32 = 600;
 
 /// How long a client that has sent nothing yet may take for its first request once its worker drains.
-const LAST_CALL_SECONDS: u32 = 1;
+const DRAIN_GRACE_SECONDS: u32 = 1;
 
 /// A client that has been idle for this long is unlikely to send its next request soon.
 const REST_SECONDS: u32 = 2;
@@ -52,7 +52,7 @@ impl Clock {
 
 /// The configured timeouts, in seconds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SilenceLimits {
+pub(crate) struct ClientTimeouts {
     /// From the first byte of a request to the end of its head.
     pub(crate) head: u32,
     /// Between requests.
@@ -63,7 +63,7 @@ pub(crate) struct SilenceLimits {
 
 /// What a connection was doing when it timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Silence {
+pub(crate) enum TimeoutKind {
     /// Nothing: it was between requests.
     Idle,
     /// It was in the middle of a request or response.
@@ -74,7 +74,7 @@ pub(crate) enum Silence {
 #[derive(Debug)]
 pub(crate) struct Activity {
     clock: Arc<Clock>,
-    limits: SilenceLimits,
+    limits: ClientTimeouts,
     read_deadline: AtomicU32,
     write_deadline: AtomicU32,
     /// Requests in progress; more than one only with HTTP/2.
@@ -89,12 +89,12 @@ pub(crate) struct Activity {
     last_bytes: AtomicU32,
     written: AtomicU64,
     /// The response was cut off, so closing the connection must not look like its end.
-    is_cut_off: AtomicBool,
+    is_aborted: AtomicBool,
     pub(crate) bypass: Bypass,
 }
 
 impl Activity {
-    pub(crate) fn new(clock: Arc<Clock>, limits: SilenceLimits) -> Self {
+    pub(crate) fn new(clock: Arc<Clock>, limits: ClientTimeouts) -> Self {
         let now = clock.now();
         Self {
             read_deadline: AtomicU32::new(now.wrapping_add(limits.head)),
@@ -106,7 +106,7 @@ impl Activity {
             is_multiplexed: AtomicBool::new(false),
             last_bytes: AtomicU32::new(now),
             written: AtomicU64::new(0),
-            is_cut_off: AtomicBool::new(false),
+            is_aborted: AtomicBool::new(false),
             bypass: Bypass::default(),
             clock,
             limits,
@@ -114,7 +114,7 @@ impl Activity {
     }
 
     /// Called when a complete request head has been read.
-    pub(crate) fn request_begins(&self, is_multiplexed: bool) {
+    pub(crate) fn on_request(&self, is_multiplexed: bool) {
         if is_multiplexed {
             self.is_multiplexed.store(true, Ordering::Relaxed);
         }
@@ -131,31 +131,31 @@ impl Activity {
         self.requests.store(requests, Ordering::Relaxed);
         if requests == 0 {
             self.read_deadline
-                .store(self.in_seconds(self.limits.idle), Ordering::Relaxed);
+                .store(self.deadline_in(self.limits.idle), Ordering::Relaxed);
         }
     }
 
     /// Called when a backend waits for more of a request's body.
-    pub(crate) fn body_is_awaited(&self) {
+    pub(crate) fn on_body_pending(&self) {
         if self.read_deadline.load(Ordering::Relaxed) == NEVER {
             self.read_deadline
-                .store(self.in_seconds(BODY_LIMIT_SECONDS), Ordering::Relaxed);
+                .store(self.deadline_in(BODY_LIMIT_SECONDS), Ordering::Relaxed);
         }
     }
 
     /// Called when more of a request's body has arrived.
-    pub(crate) fn body_has_come(&self) {
+    pub(crate) fn on_body_received(&self) {
         self.read_deadline.store(NEVER, Ordering::Relaxed);
     }
 
     /// The timeout that has expired at `now`, if any.
-    pub(crate) fn silence(&self, now: u32) -> Option<Silence> {
+    pub(crate) fn expired(&self, now: u32) -> Option<TimeoutKind> {
         let is_past = |deadline: &AtomicU32| {
             let deadline = deadline.load(Ordering::Relaxed);
             deadline != NEVER && deadline < now
         };
         if is_past(&self.write_deadline) {
-            return Some(Silence::Stalled);
+            return Some(TimeoutKind::Stalled);
         }
         if !is_past(&self.read_deadline) {
             return None;
@@ -163,16 +163,16 @@ impl Activity {
         let is_idle =
             self.requests.load(Ordering::Relaxed) == 0 && !self.is_in_head.load(Ordering::Relaxed);
         Some(if is_idle {
-            Silence::Idle
+            TimeoutKind::Idle
         } else {
-            Silence::Stalled
+            TimeoutKind::Stalled
         })
     }
 
     /// True when the connection has been idle for too long, but its remaining output cannot be flushed.
     pub(crate) fn is_stuck(&self, now: u32) -> bool {
         let idle_until = self.read_deadline.load(Ordering::Relaxed);
-        self.silence(now) == Some(Silence::Idle)
+        self.expired(now) == Some(TimeoutKind::Idle)
             && (self.seconds_since_bytes() > self.limits.write
                 || now.saturating_sub(idle_until) > FLUSH_LIMIT_SECONDS)
     }
@@ -188,12 +188,12 @@ impl Activity {
     }
 
     /// Makes the connection end with a reset, because the response has no other way to show that it was cut off.
-    pub(crate) fn cut_off(&self) {
-        self.is_cut_off.store(true, Ordering::Relaxed);
+    pub(crate) fn abort(&self) {
+        self.is_aborted.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.is_cut_off.load(Ordering::Relaxed)
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.is_aborted.load(Ordering::Relaxed)
     }
 
     /// True when part of a request's head has been read.
@@ -208,16 +208,16 @@ impl Activity {
     }
 
     /// Shortens the deadline of a client that has not sent anything yet.
-    pub(crate) fn call_last(&self) {
+    pub(crate) fn start_drain(&self) {
         if self.awaits_head() && !self.has_sent.load(Ordering::Relaxed) {
             self.read_deadline
-                .store(self.in_seconds(LAST_CALL_SECONDS), Ordering::Relaxed);
+                .store(self.deadline_in(DRAIN_GRACE_SECONDS), Ordering::Relaxed);
         }
     }
 
     /// Called when there is nothing to read. If `is_between_requests`, no part of the next request has been read
     /// either.
-    pub(crate) fn hears_nothing(&self, is_between_requests: bool) {
+    pub(crate) fn on_read_pending(&self, is_between_requests: bool) {
         self.is_between_requests
             .store(is_between_requests, Ordering::Relaxed);
     }
@@ -252,17 +252,17 @@ impl Activity {
         }
     }
 
-    fn in_seconds(&self, seconds: u32) -> u32 {
+    fn deadline_in(&self, seconds: u32) -> u32 {
         self.clock.now().wrapping_add(seconds).max(1)
     }
 
     /// Called when bytes of a body have arrived, perhaps after its response.
-    pub(crate) fn body_bytes_came(&self) {
+    pub(crate) fn on_body_read(&self) {
         self.last_bytes.store(self.clock.now(), Ordering::Relaxed);
     }
 
     /// Called when bytes have arrived that may start a head.
-    pub(crate) fn bytes_came(&self) {
+    pub(crate) fn on_read(&self) {
         self.last_bytes.store(self.clock.now(), Ordering::Relaxed);
         self.has_sent.store(true, Ordering::Relaxed);
         self.is_between_requests.store(false, Ordering::Relaxed);
@@ -272,11 +272,11 @@ impl Activity {
         {
             self.is_in_head.store(true, Ordering::Relaxed);
             self.read_deadline
-                .store(self.in_seconds(self.limits.head), Ordering::Relaxed);
+                .store(self.deadline_in(self.limits.head), Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn bytes_went(&self, length: usize) {
+    pub(crate) fn on_write(&self, length: usize) {
         let length = u64::try_from(length).unwrap_or(0);
         let written = self.written.load(Ordering::Relaxed);
         self.written
@@ -287,10 +287,10 @@ impl Activity {
         }
     }
 
-    pub(crate) fn write_is_blocked(&self) {
+    pub(crate) fn on_write_blocked(&self) {
         if self.write_deadline.load(Ordering::Relaxed) == NEVER {
             self.write_deadline
-                .store(self.in_seconds(self.limits.write), Ordering::Relaxed);
+                .store(self.deadline_in(self.limits.write), Ordering::Relaxed);
         }
     }
 }
@@ -299,7 +299,7 @@ impl Activity {
 mod tests {
     use super::*;
 
-    const LIMITS: SilenceLimits = SilenceLimits {
+    const LIMITS: ClientTimeouts = ClientTimeouts {
         head: 15,
         idle: 75,
         write: 60,
@@ -310,112 +310,124 @@ mod tests {
         (Arc::clone(&clock), Activity::new(clock, LIMITS))
     }
 
-    fn silence_after(clock: &Clock, activity: &Activity, seconds: u32) -> Option<Silence> {
+    fn expired_after(clock: &Clock, activity: &Activity, seconds: u32) -> Option<TimeoutKind> {
         (0..seconds)
             .map(|_| clock.tick())
             .last()
-            .and_then(|now| activity.silence(now))
+            .and_then(|now| activity.expired(now))
     }
 
     #[test]
     fn a_head_that_does_not_end_is_a_stall() {
         let (clock, activity) = activity();
-        assert_eq!(silence_after(&clock, &activity, LIMITS.head), None);
-        assert_eq!(silence_after(&clock, &activity, 1), Some(Silence::Stalled));
+        assert_eq!(expired_after(&clock, &activity, LIMITS.head), None);
+        assert_eq!(
+            expired_after(&clock, &activity, 1),
+            Some(TimeoutKind::Stalled)
+        );
     }
 
     #[test]
     fn a_connection_between_requests_may_idle_longer() {
         let (clock, activity) = activity();
-        activity.request_begins(false);
+        activity.on_request(false);
         assert_eq!(
-            silence_after(&clock, &activity, 10_000),
+            expired_after(&clock, &activity, 10_000),
             None,
             "a backend may think"
         );
 
         activity.request_ends();
-        assert_eq!(silence_after(&clock, &activity, LIMITS.idle), None);
-        assert_eq!(silence_after(&clock, &activity, 1), Some(Silence::Idle));
+        assert_eq!(expired_after(&clock, &activity, LIMITS.idle), None);
+        assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Idle));
 
-        activity.bytes_came();
-        assert_eq!(silence_after(&clock, &activity, LIMITS.head), None);
-        assert_eq!(silence_after(&clock, &activity, 1), Some(Silence::Stalled));
+        activity.on_read();
+        assert_eq!(expired_after(&clock, &activity, LIMITS.head), None);
+        assert_eq!(
+            expired_after(&clock, &activity, 1),
+            Some(TimeoutKind::Stalled)
+        );
     }
 
     #[test]
     fn a_head_has_begun_from_its_first_byte_on() {
         let (_clock, activity) = activity();
         assert!(!activity.is_in_head(), "nothing was sent");
-        activity.bytes_came();
+        activity.on_read();
         assert!(activity.is_in_head());
-        activity.request_begins(false);
+        activity.on_request(false);
         assert!(!activity.is_in_head());
         activity.request_ends();
         assert!(!activity.is_in_head());
-        activity.bytes_came();
+        activity.on_read();
         assert!(activity.is_in_head());
     }
 
     #[test]
     fn the_last_call_is_for_who_has_sent_nothing() {
         let (clock, activity) = activity();
-        activity.call_last();
-        assert_eq!(silence_after(&clock, &activity, LAST_CALL_SECONDS), None);
-        assert_eq!(silence_after(&clock, &activity, 1), Some(Silence::Stalled));
+        activity.start_drain();
+        assert_eq!(expired_after(&clock, &activity, DRAIN_GRACE_SECONDS), None);
+        assert_eq!(
+            expired_after(&clock, &activity, 1),
+            Some(TimeoutKind::Stalled)
+        );
 
         let (clock, activity) = self::activity();
-        activity.bytes_came();
-        activity.call_last();
-        assert_eq!(silence_after(&clock, &activity, LIMITS.head), None);
+        activity.on_read();
+        activity.start_drain();
+        assert_eq!(expired_after(&clock, &activity, LIMITS.head), None);
     }
 
     #[test]
     fn a_body_that_stops_is_a_stall() {
         let (clock, activity) = activity();
-        activity.request_begins(false);
-        activity.body_is_awaited();
-        assert_eq!(silence_after(&clock, &activity, BODY_LIMIT_SECONDS), None);
-        activity.body_has_come();
-        assert_eq!(silence_after(&clock, &activity, 1), None);
-        activity.body_is_awaited();
+        activity.on_request(false);
+        activity.on_body_pending();
+        assert_eq!(expired_after(&clock, &activity, BODY_LIMIT_SECONDS), None);
+        activity.on_body_received();
+        assert_eq!(expired_after(&clock, &activity, 1), None);
+        activity.on_body_pending();
         assert_eq!(
-            silence_after(&clock, &activity, BODY_LIMIT_SECONDS + 1),
-            Some(Silence::Stalled)
+            expired_after(&clock, &activity, BODY_LIMIT_SECONDS + 1),
+            Some(TimeoutKind::Stalled)
         );
     }
 
     #[test]
     fn a_reader_that_stops_is_a_stall() {
         let (clock, activity) = activity();
-        activity.request_begins(false);
-        activity.write_is_blocked();
-        assert_eq!(silence_after(&clock, &activity, LIMITS.write), None);
-        assert_eq!(silence_after(&clock, &activity, 1), Some(Silence::Stalled));
-        activity.bytes_went(1);
-        assert_eq!(silence_after(&clock, &activity, 1), None);
+        activity.on_request(false);
+        activity.on_write_blocked();
+        assert_eq!(expired_after(&clock, &activity, LIMITS.write), None);
+        assert_eq!(
+            expired_after(&clock, &activity, 1),
+            Some(TimeoutKind::Stalled)
+        );
+        activity.on_write(1);
+        assert_eq!(expired_after(&clock, &activity, 1), None);
     }
 
     #[test]
     fn what_is_left_to_send_keeps_an_idle_connection_while_it_moves() {
         let (clock, activity) = activity();
-        activity.request_begins(true);
+        activity.on_request(true);
         activity.request_ends();
         let mut now = clock.now();
-        let begun = now;
+        let started = now;
         while !activity.is_stuck(now) {
-            activity.bytes_went(1);
+            activity.on_write(1);
             now = clock.tick();
         }
-        assert_eq!(now - begun, LIMITS.idle + FLUSH_LIMIT_SECONDS + 1);
+        assert_eq!(now - started, LIMITS.idle + FLUSH_LIMIT_SECONDS + 1);
 
         let (clock, activity) = self::activity();
-        activity.request_begins(true);
+        activity.on_request(true);
         activity.request_ends();
         while !activity.is_stuck(clock.now()) {
             clock.tick();
         }
-        assert_eq!(silence_after(&clock, &activity, 1), Some(Silence::Idle));
+        assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Idle));
         assert_eq!(clock.now(), LIMITS.idle + 3);
     }
 }

@@ -21,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::connections::activity::Activity;
 use crate::connections::client::{Client, QUEUED_MAX_BYTES, Scheme};
 use crate::connections::client_socket::ClientSocket;
-use crate::connections::proxy_protocol::{HEADER_MAX_BYTES, ParseOutcome, look};
+use crate::connections::proxy_protocol::{HEADER_MAX_BYTES, ParseOutcome, parse};
 use crate::connections::tracked_socket::TrackedSocket;
 use crate::worker::Worker;
 
@@ -71,7 +71,7 @@ impl Handshake {
                 Vec::new(),
             ));
         }
-        Self::Waits(Box::pin(arrive(Rc::clone(worker), activity, accepted)))
+        Self::Waits(Box::pin(establish(Rc::clone(worker), activity, accepted)))
     }
 }
 
@@ -96,8 +96,8 @@ impl ReadyClient {
             address: HeaderValue::try_from(address.to_string())
                 .expect("an address in text form is allowed in a header"),
             is_trusted: worker.is_trusted(address),
-            queue_room: Semaphore::new(QUEUED_MAX_BYTES as usize),
-            activity: Arc::clone(&socket.noting().activity),
+            queue_space: Semaphore::new(QUEUED_MAX_BYTES as usize),
+            activity: Arc::clone(&socket.tracked().activity),
         };
         Box::new(Self {
             client: Rc::new(client),
@@ -107,13 +107,13 @@ impl ReadyClient {
     }
 }
 
-async fn arrive(
+async fn establish(
     worker: Rc<Worker>,
     activity: Arc<Activity>,
     accepted: AcceptedConnection,
 ) -> Option<Box<ReadyClient>> {
     let peer = accepted.remote;
-    match try_to_arrive(&worker, activity, accepted).await {
+    match try_establish(&worker, activity, accepted).await {
         Ok(arrived) => Some(arrived),
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
             tracing::warn!(%peer, "closed a connection: a trusted client sent a malformed PROXY header");
@@ -126,7 +126,7 @@ async fn arrive(
     }
 }
 
-async fn try_to_arrive(
+async fn try_establish(
     worker: &Worker,
     activity: Arc<Activity>,
     accepted: AcceptedConnection,
@@ -138,20 +138,20 @@ async fn try_to_arrive(
     } = accepted;
     let mut read = Vec::new();
     if worker.is_trusted(remote.ip()) {
-        let introduction = hear_introduction(&mut stream).await?;
-        remote = introduction.client.unwrap_or(remote);
-        read = introduction.read;
+        let header = read_proxy_header(&mut stream).await?;
+        remote = header.client.unwrap_or(remote);
+        read = header.read;
     }
     if scheme == Scheme::Https && !begins_with_tls(&stream, &read).await? {
         scheme = Scheme::Astray;
     }
-    let noting = TrackedSocket { stream, activity };
+    let tracked = TrackedSocket { stream, activity };
     let socket = match scheme {
-        Scheme::Http | Scheme::Astray => ClientSocket::Plain(noting),
-        Scheme::Https => shake_hands(worker, noting).await?,
+        Scheme::Http | Scheme::Astray => ClientSocket::Plain(tracked),
+        Scheme::Https => tls_handshake(worker, tracked).await?,
     };
     if !read.is_empty() {
-        socket.noting().activity.bytes_came();
+        socket.tracked().activity.on_read();
     }
     Ok(ReadyClient::new(
         worker,
@@ -162,7 +162,7 @@ async fn try_to_arrive(
 }
 
 /// The first bytes of a trusted client.
-struct Introduction {
+struct ProxyHeader {
     /// The client that the load balancer forwards; `None` if it speaks for itself.
     client: Option<SocketAddr>,
     /// Bytes that were read but are not part of a PROXY header.
@@ -170,25 +170,25 @@ struct Introduction {
 }
 
 /// Reads a PROXY header and not a byte more; bytes that look like its start may turn out to be something else.
-async fn hear_introduction(stream: &mut TcpStream) -> io::Result<Introduction> {
-    let mut room = vec![0; HEADER_MAX_BYTES];
+async fn read_proxy_header(stream: &mut TcpStream) -> io::Result<ProxyHeader> {
+    let mut buffer = vec![0; HEADER_MAX_BYTES];
     let mut read = Vec::new();
     loop {
         let before = read.len();
-        let seen = stream.peek(&mut room).await?;
-        read.extend_from_slice(&room[..seen]);
-        match look(&read) {
+        let seen = stream.peek(&mut buffer).await?;
+        read.extend_from_slice(&buffer[..seen]);
+        match parse(&read) {
             ParseOutcome::Partial if seen > 0 => {
-                stream.read_exact(&mut room[..seen]).await?;
+                stream.read_exact(&mut buffer[..seen]).await?;
             }
             ParseOutcome::Partial | ParseOutcome::Absent => {
                 read.truncate(before);
-                return Ok(Introduction { client: None, read });
+                return Ok(ProxyHeader { client: None, read });
             }
             ParseOutcome::Whole { length, client } => {
-                stream.read_exact(&mut room[..length - before]).await?;
+                stream.read_exact(&mut buffer[..length - before]).await?;
                 let read = Vec::new();
-                return Ok(Introduction { client, read });
+                return Ok(ProxyHeader { client, read });
             }
             ParseOutcome::Malformed => return Err(io::ErrorKind::InvalidInput.into()),
         }
@@ -208,18 +208,18 @@ async fn begins_with_tls(stream: &TcpStream, read: &[u8]) -> io::Result<bool> {
     Ok(first == [HANDSHAKE])
 }
 
-async fn shake_hands(worker: &Worker, stream: TrackedSocket) -> io::Result<ClientSocket> {
+async fn tls_handshake(worker: &Worker, stream: TrackedSocket) -> io::Result<ClientSocket> {
     // The TLS handshake is treated as the start of the first request, so a draining worker still answers it.
-    stream.activity.bytes_came();
+    stream.activity.on_read();
     let https = worker.shared.https.as_ref();
     let config = &https
         .expect("only a listener of https gives such connections")
         .config;
-    let shaken = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
+    let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
     let statistics = worker.statistics();
-    match &shaken {
+    match &accepted {
         Ok(_) => statistics.handshakes.add(1),
         Err(_) => statistics.handshakes_failed.add(1),
     }
-    Ok(ClientSocket::Tls(Box::new(shaken?)))
+    Ok(ClientSocket::Tls(Box::new(accepted?)))
 }

@@ -40,22 +40,22 @@ impl CertificateFile {
 
     /// Loads the certificates of `cluster` (empty: any); `None` if there are none or they are unreadable.
     pub(crate) fn load(&self, cluster: &str) -> Option<Certificates> {
-        let kept = match self.read() {
-            Ok(kept) => kept?,
+        let stored = match self.read() {
+            Ok(stored) => stored?,
             Err(error) => {
                 tracing::warn!(path = %self.path.display(), %error, "could not read the saved certificates: starting without them");
                 return None;
             }
         };
-        if is_other_cluster(cluster, &kept.cluster) {
+        if is_other_cluster(cluster, &stored.cluster) {
             tracing::warn!(
                 own = cluster,
-                found = kept.cluster,
+                found = stored.cluster,
                 "the saved certificates belong to another cluster: starting without them"
             );
             return None;
         }
-        Some(kept.certificates)
+        Some(stored.certificates)
     }
 
     fn read(&self) -> io::Result<Option<StoredCertificates<Certificates>>> {
@@ -65,13 +65,13 @@ impl CertificateFile {
         };
         let bytes = DiskKey::load(&self.key)?.open(sealed)?;
         // serde's error may quote the text, which contains keys.
-        let kept: StoredCertificates<Certificates> = serde_json::from_slice(&bytes)
+        let stored: StoredCertificates<Certificates> = serde_json::from_slice(&bytes)
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the file is damaged"))?;
-        if kept.format != FORMAT {
-            let words = format!("the file has format {}", kept.format);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, words));
+        if stored.format != FORMAT {
+            let message = format!("the file has format {}", stored.format);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
-        Ok(Some(kept))
+        Ok(Some(stored))
     }
 
     /// Replaces the certificates, and returns when they are synced to disk.
@@ -134,13 +134,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = CertificateFile::in_directory(directory.path());
         file.save(&certificates(), String::new()).unwrap();
-        let whole = fs::read(&file.path).unwrap();
+        let intact = fs::read(&file.path).unwrap();
 
-        for damaged in [&whole[..whole.len() / 2], b"", b"{}"] {
+        for damaged in [&intact[..intact.len() / 2], b"", b"{}"] {
             fs::write(&file.path, damaged).unwrap();
             assert_eq!(file.load(""), None);
         }
-        fs::write(&file.path, &whole).unwrap();
+        fs::write(&file.path, &intact).unwrap();
         fs::remove_file(&file.key).unwrap();
         assert_eq!(file.load(""), None, "sealed with another key");
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::api::WatchQuery;
-use common::api::certificates::OF_ROUTERS;
+use common::api::certificates::FOR_ROUTERS;
 use common::certificate::Certificates;
 use pacemaker_client::{Client, Error};
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ use crate::table::{Tables, WATCH_BACKOFF, wait_with_jitter};
 
 /// The wait before the next request to a cluster that has no certificates yet, because it runs an older release, or
 /// that has removed this node.
-const STRANGE_WAIT: Duration = Duration::from_secs(60);
+const REFUSED_DELAY: Duration = Duration::from_secs(60);
 /// If a watch returns nothing sooner than this, the pacemaker did not hold it open.
 const WATCH_MIN: Duration = Duration::from_secs(3);
 
@@ -33,9 +33,9 @@ pub(crate) struct CertificateWatcher {
 
 /// What to do after a request.
 enum NextStep {
-    AskOn,
-    Pause,
-    PauseLong,
+    Continue,
+    Delay,
+    DelayLong,
 }
 
 impl CertificateWatcher {
@@ -44,48 +44,48 @@ impl CertificateWatcher {
         let mut backoff = WATCH_BACKOFF;
         let mut was_refused = false;
         loop {
-            let held = self.tls.current().generation;
-            let begun = Instant::now();
+            let current = self.tls.current().generation;
+            let started = Instant::now();
             let answer = tokio::select! {
-                answer = client.watch(&OF_ROUTERS, (), WatchQuery::after(held)) => answer,
+                answer = client.watch(&FOR_ROUTERS, (), WatchQuery::after(current)) => answer,
                 () = shutdown.cancelled() => return,
             };
             let next = match answer {
-                Ok(Some(newer)) if newer.generation > held => {
-                    self.take(newer).await;
-                    NextStep::AskOn
+                Ok(Some(newer)) if newer.generation > current => {
+                    self.install(newer).await;
+                    NextStep::Continue
                 }
-                Ok(_) if begun.elapsed() > WATCH_MIN => NextStep::AskOn,
-                Ok(_) => NextStep::Pause,
+                Ok(_) if started.elapsed() > WATCH_MIN => NextStep::Continue,
+                Ok(_) => NextStep::Delay,
                 Err(error) => {
                     let next = self.failed(&error, was_refused);
                     was_refused = !error.is_unreachable();
                     next
                 }
             };
-            let is_over = match next {
-                NextStep::AskOn => {
+            let should_stop = match next {
+                NextStep::Continue => {
                     was_refused = false;
                     backoff.reset();
                     false
                 }
-                NextStep::Pause => wait_with_jitter(&mut backoff, &shutdown).await.is_break(),
-                NextStep::PauseLong => timeout(STRANGE_WAIT, shutdown.cancelled()).await.is_ok(),
+                NextStep::Delay => wait_with_jitter(&mut backoff, &shutdown).await.is_break(),
+                NextStep::DelayLong => timeout(REFUSED_DELAY, shutdown.cancelled()).await.is_ok(),
             };
-            if is_over {
+            if should_stop {
                 return;
             }
         }
     }
 
     /// Runs on a blocking thread, because parsing many keys takes long, and the disk may be slow.
-    async fn take(&self, newer: Certificates) {
+    async fn install(&self, newer: Certificates) {
         let (tls, file, cluster) = (
             Arc::clone(&self.tls),
             self.file.clone(),
             self.tables.cluster(),
         );
-        let taking = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(move || {
             if let Err(error) = file.save(&newer, cluster) {
                 tracing::error!(%error, "could not save the certificates: a restart would use older ones");
             }
@@ -96,7 +96,7 @@ impl CertificateWatcher {
                 "installed new certificates"
             );
         });
-        if let Err(error) = taking.await {
+        if let Err(error) = task.await {
             tracing::error!(%error, "installing new certificates panicked");
         }
     }
@@ -104,12 +104,12 @@ impl CertificateWatcher {
     fn failed(&self, error: &Error, was_refused: bool) -> NextStep {
         if self.tables.is_removed() {
             self.file.discard();
-            self.tls.withdraw();
-            return NextStep::PauseLong;
+            self.tls.clear();
+            return NextStep::DelayLong;
         }
         if error.status() == Some(404) {
             tracing::debug!("the pacemakers run a release without certificates");
-            return NextStep::PauseLong;
+            return NextStep::DelayLong;
         }
         // If no pacemaker responds, the watch of the routes reports it.
         if !was_refused && !error.is_unreachable() && !error.is_removal() {
@@ -118,6 +118,6 @@ impl CertificateWatcher {
                 "could not watch the certificates: using the last ones"
             );
         }
-        NextStep::Pause
+        NextStep::Delay
     }
 }

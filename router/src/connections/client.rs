@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use http::HeaderValue;
 use tokio::sync::Semaphore;
 
-use crate::connections::activity::{Activity, Silence};
+use crate::connections::activity::{Activity, TimeoutKind};
 
 /// The HTTP/2 flow control windows of a client, per request and per connection.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
@@ -48,13 +48,13 @@ pub(crate) struct Client {
     /// The router trusts the client's forwarding headers.
     pub(crate) is_trusted: bool,
     /// The bytes that its requests may leave unread while they are queued.
-    pub(crate) queue_room: Semaphore,
+    pub(crate) queue_space: Semaphore,
     pub(crate) activity: Arc<Activity>,
 }
 
 /// What the worker tells a connection to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ConnectionOrder {
+pub(crate) enum ConnectionSignal {
     GoOn,
     /// Finish the requests in progress, including a started head and the first request, but accept no others.
     Finish,
@@ -65,7 +65,7 @@ pub(crate) enum ConnectionOrder {
 /// The worker's side of one open connection.
 pub(crate) struct WatchedConnection {
     activity: Arc<Activity>,
-    order: Cell<ConnectionOrder>,
+    signal: Cell<ConnectionSignal>,
     waker: RefCell<Option<Waker>>,
     /// Its last response was sent, and only the client is still sending.
     is_lingering: Cell<bool>,
@@ -74,7 +74,7 @@ pub(crate) struct WatchedConnection {
 impl fmt::Debug for WatchedConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WatchedConnection")
-            .field("order", &self.order)
+            .field("order", &self.signal)
             .finish_non_exhaustive()
     }
 }
@@ -83,19 +83,19 @@ impl WatchedConnection {
     pub(crate) fn new(activity: Arc<Activity>) -> Self {
         Self {
             activity,
-            order: Cell::new(ConnectionOrder::GoOn),
+            signal: Cell::new(ConnectionSignal::GoOn),
             waker: RefCell::new(None),
             is_lingering: Cell::new(false),
         }
     }
 
-    /// The worker's current order; the task registered with [`wake`](Self::wake) is woken when it changes.
-    pub(crate) fn order(&self) -> ConnectionOrder {
-        self.order.get()
+    /// The worker's current order; the task registered with [`register_waker`](Self::register_waker) is woken when it changes.
+    pub(crate) fn signal(&self) -> ConnectionSignal {
+        self.signal.get()
     }
 
     /// Registers the task to wake when the order changes.
-    pub(crate) fn wake(&self, ctx: &Context<'_>) {
+    pub(crate) fn register_waker(&self, ctx: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
         if !waker
             .as_ref()
@@ -108,16 +108,16 @@ impl WatchedConnection {
     /// Closes the connection after the requests in progress. A client that has just connected does not know that, so
     /// it may still send its first request.
     pub(crate) fn finish(&self) {
-        if self.order.get() == ConnectionOrder::GoOn {
-            self.activity.call_last();
-            self.give(ConnectionOrder::Finish);
+        if self.signal.get() == ConnectionSignal::GoOn {
+            self.activity.start_drain();
+            self.send_signal(ConnectionSignal::Finish);
         }
     }
 
     /// Closes the connection to make room: like [`finish`](Self::finish), but without waiting for the end of a head.
     pub(crate) fn evict(&self) {
         if self.awaits_head() || self.is_lingering.get() {
-            self.give(ConnectionOrder::End);
+            self.send_signal(ConnectionSignal::End);
         } else {
             self.finish();
         }
@@ -134,30 +134,30 @@ impl WatchedConnection {
     }
 
     /// True when the connection is idle enough to drop its HTTP server and keep only the socket.
-    pub(crate) fn may_rest(&self) -> bool {
-        self.order.get() == ConnectionOrder::GoOn && self.activity.rests()
+    pub(crate) fn can_park(&self) -> bool {
+        self.signal.get() == ConnectionSignal::GoOn && self.activity.rests()
     }
 
     /// Closes the connection if it has timed out; true if it did.
     pub(crate) fn check(&self, now: u32) -> bool {
-        if self.may_rest() {
-            self.rouse();
+        if self.can_park() {
+            self.wake_task();
         }
-        match self.activity.silence(now) {
+        match self.activity.expired(now) {
             None => false,
-            Some(Silence::Idle) => match self.order.get() {
-                ConnectionOrder::GoOn => {
+            Some(TimeoutKind::Idle) => match self.signal.get() {
+                ConnectionSignal::GoOn => {
                     self.finish();
                     true
                 }
-                ConnectionOrder::Finish if self.activity.is_stuck(now) => {
-                    self.give(ConnectionOrder::End);
+                ConnectionSignal::Finish if self.activity.is_stuck(now) => {
+                    self.send_signal(ConnectionSignal::End);
                     true
                 }
-                ConnectionOrder::Finish | ConnectionOrder::End => false,
+                ConnectionSignal::Finish | ConnectionSignal::End => false,
             },
-            Some(Silence::Stalled) => {
-                self.give(ConnectionOrder::End);
+            Some(TimeoutKind::Stalled) => {
+                self.send_signal(ConnectionSignal::End);
                 true
             }
         }
@@ -165,57 +165,57 @@ impl WatchedConnection {
 
     /// Since when the connection could be closed without harm; `None` while a request is in progress.
     pub(crate) fn idle_since(&self) -> Option<u32> {
-        match self.order.get() {
-            ConnectionOrder::GoOn => self.activity.idle_since(),
-            ConnectionOrder::Finish | ConnectionOrder::End => None,
+        match self.signal.get() {
+            ConnectionSignal::GoOn => self.activity.idle_since(),
+            ConnectionSignal::Finish | ConnectionSignal::End => None,
         }
     }
 
     /// Waits for `rest`, unless the connection must close immediately.
     pub(crate) async fn linger(&self, rest: impl Future<Output = ()>) {
         self.is_lingering.set(true);
-        self.until_end(rest).await;
+        self.until_closed(rest).await;
     }
 
     /// Waits for `work`; `None` once the connection must close. Data that has already arrived takes precedence.
-    pub(crate) async fn until_end<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        self.unless(|| self.order.get() == ConnectionOrder::End, work)
+    pub(crate) async fn until_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.run_until(|| self.signal.get() == ConnectionSignal::End, work)
             .await
     }
 
     /// Waits for the client's next data; `None` once it would not be answered.
-    pub(crate) async fn hear<T>(&self, words: impl Future<Output = T>) -> Option<T> {
-        let is_over = || match self.order.get() {
-            ConnectionOrder::GoOn => false,
-            ConnectionOrder::Finish => !self.awaits_head(),
-            ConnectionOrder::End => true,
+    pub(crate) async fn receive<T>(&self, read: impl Future<Output = T>) -> Option<T> {
+        let should_stop = || match self.signal.get() {
+            ConnectionSignal::GoOn => false,
+            ConnectionSignal::Finish => !self.awaits_head(),
+            ConnectionSignal::End => true,
         };
-        self.unless(is_over, words).await
+        self.run_until(should_stop, read).await
     }
 
-    async fn unless<T>(
+    async fn run_until<T>(
         &self,
-        is_over: impl Fn() -> bool,
+        should_stop: impl Fn() -> bool,
         work: impl Future<Output = T>,
     ) -> Option<T> {
         let mut work = pin!(work);
         std::future::poll_fn(|ctx| {
-            self.wake(ctx);
+            self.register_waker(ctx);
             match work.as_mut().poll(ctx) {
                 Poll::Ready(value) => Poll::Ready(Some(value)),
-                Poll::Pending if is_over() => Poll::Ready(None),
+                Poll::Pending if should_stop() => Poll::Ready(None),
                 Poll::Pending => Poll::Pending,
             }
         })
         .await
     }
 
-    fn give(&self, order: ConnectionOrder) {
-        self.order.set(order);
-        self.rouse();
+    fn send_signal(&self, signal: ConnectionSignal) {
+        self.signal.set(signal);
+        self.wake_task();
     }
 
-    fn rouse(&self) {
+    fn wake_task(&self) {
         if let Some(waker) = self.waker.borrow().as_ref() {
             waker.wake_by_ref();
         }

@@ -19,7 +19,7 @@ pub(crate) enum ClientSocket {
 
 impl ClientSocket {
     /// The TCP socket, with the state of its client.
-    pub(crate) fn noting(&self) -> &TrackedSocket {
+    pub(crate) fn tracked(&self) -> &TrackedSocket {
         match self {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,
@@ -60,11 +60,11 @@ impl AsyncWrite for ClientSocket {
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
-        pieces: &[io::IoSlice<'_>],
+        slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(ctx, pieces),
-            Self::Tls(stream) => Pin::new(stream).poll_write_vectored(ctx, pieces),
+            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(ctx, slices),
+            Self::Tls(stream) => Pin::new(stream).poll_write_vectored(ctx, slices),
         }
     }
 

@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::connections::activity::Activity;
 use crate::connections::client_socket::ClientSocket;
 use crate::connections::coalescing::CoalescingSocket;
-use crate::http::intake::{Intake, ROOM_BYTES};
+use crate::http::intake::{BUFFER_BYTES, Intake};
 
 /// A client's socket.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(crate) struct ClientStream {
 impl ClientStream {
     pub(crate) fn new(socket: ClientSocket, intake: Intake) -> Self {
         Self {
-            activity: Arc::clone(&socket.noting().activity),
+            activity: Arc::clone(&socket.tracked().activity),
             stream: Some(CoalescingSocket(socket)),
             intake,
         }
@@ -55,8 +55,8 @@ impl ClientStream {
         let before = buffer.filled().len();
         let polled = self.stream().poll_read(ctx, buffer);
         if polled.is_pending() {
-            let is_between = self.intake.is_between_requests(&self.activity.bypass);
-            self.activity.hears_nothing(is_between);
+            let is_idle = self.intake.is_between_requests(&self.activity.bypass);
+            self.activity.on_read_pending(is_idle);
         }
         ready!(polled)?;
         let length = buffer.filled().len() - before;
@@ -64,18 +64,18 @@ impl ClientStream {
             return Poll::Ready(Ok(0));
         }
         match self.intake.is_in_body(&self.activity.bypass) {
-            true => self.activity.body_bytes_came(),
-            false => self.activity.bytes_came(),
+            true => self.activity.on_body_read(),
+            false => self.activity.on_read(),
         }
         Poll::Ready(Ok(length))
     }
 
     /// Reads bytes that hyper gets later; false at the end of the stream.
-    fn poll_hold(&mut self, ctx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        let mut room = [const { MaybeUninit::uninit() }; ROOM_BYTES];
-        let mut buffer = ReadBuf::uninit(&mut room);
+    fn poll_buffer(&mut self, ctx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        let mut scratch = [const { MaybeUninit::uninit() }; BUFFER_BYTES];
+        let mut buffer = ReadBuf::uninit(&mut scratch);
         let length = ready!(self.poll_socket(ctx, &mut buffer))?;
-        self.intake.hold(buffer.filled());
+        self.intake.buffer(buffer.filled());
         Poll::Ready(Ok(length > 0))
     }
 
@@ -88,7 +88,7 @@ impl ClientStream {
                 other => other,
             }
         }))?;
-        activity.bypass.flushed();
+        activity.bypass.mark_flushed();
         Poll::Ready(Ok(()))
     }
 }
@@ -98,14 +98,14 @@ impl Drop for ClientStream {
         let Some(stream) = &self.stream else {
             return;
         };
-        let socket = SockRef::from(&stream.0.noting().stream);
-        if self.activity.is_cut_off() {
+        let socket = SockRef::from(&stream.0.tracked().stream);
+        if self.activity.is_aborted() {
             if let Err(error) = socket.set_linger(Some(Duration::ZERO)) {
                 tracing::debug!(%error, "could not reset a connection: its client may take a cut-off response for a complete one");
             }
-        } else if self.intake.is_owed_more(&self.activity.bypass) {
+        } else if self.intake.has_unread_input(&self.activity.bypass) {
             match socket.try_clone() {
-                Ok(socket) => self.activity.bypass.leave(socket),
+                Ok(socket) => self.activity.bypass.set_lingering(socket),
                 Err(error) => {
                     tracing::debug!(%error, "could not keep a client's socket open: the client may lose its last response");
                 }
@@ -122,14 +122,14 @@ impl AsyncRead for ClientStream {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
-            if this.intake.give(buffer, &this.activity.bypass)? {
+            if this.intake.drain_into(buffer, &this.activity.bypass)? {
                 return Poll::Ready(Ok(()));
             }
-            if this.intake.is_over() {
+            if this.intake.is_finished() {
                 return Poll::Pending;
             }
-            if this.intake.gathers() {
-                if !ready!(this.poll_hold(ctx))? {
+            if this.intake.is_buffering() {
+                if !ready!(this.poll_buffer(ctx))? {
                     return Poll::Ready(Ok(()));
                 }
                 continue;
@@ -175,7 +175,7 @@ impl AsyncWrite for ClientStream {
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         ready!(this.stream().poll_flush(ctx))?;
-        match this.activity.bypass.has_outward() {
+        match this.activity.bypass.has_output() {
             true => this.poll_interim(ctx),
             false => Poll::Ready(Ok(())),
         }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Pieces are joined up to this total length; above it, the copy costs more than it saves.
-const TOGETHER_MAX_BYTES: usize = 2_048;
+const COALESCE_MAX_BYTES: usize = 2_048;
 
 /// A socket that joins short pieces before sending them.
 #[derive(Debug)]
@@ -38,23 +38,23 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingSocket<T> {
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
-        pieces: &[io::IoSlice<'_>],
+        chunks: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let socket = Pin::new(&mut self.0);
-        if let [piece] = pieces {
-            return socket.poll_write(ctx, piece);
+        if let [chunk] = chunks {
+            return socket.poll_write(ctx, chunk);
         }
-        let length: usize = pieces.iter().map(|piece| piece.len()).sum();
-        if length > TOGETHER_MAX_BYTES {
-            return socket.poll_write_vectored(ctx, pieces);
+        let length: usize = chunks.iter().map(|chunk| chunk.len()).sum();
+        if length > COALESCE_MAX_BYTES {
+            return socket.poll_write_vectored(ctx, chunks);
         }
-        let mut together = [0; TOGETHER_MAX_BYTES];
+        let mut combined = [0; COALESCE_MAX_BYTES];
         let mut end = 0;
-        for piece in pieces {
-            together[end..end + piece.len()].copy_from_slice(piece);
-            end += piece.len();
+        for chunk in chunks {
+            combined[end..end + chunk.len()].copy_from_slice(chunk);
+            end += chunk.len();
         }
-        socket.poll_write(ctx, &together[..end])
+        socket.poll_write(ctx, &combined[..end])
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -87,16 +87,16 @@ mod tests {
             .unwrap();
         let (mut peer, _) = listener.accept().await.unwrap();
         let mut socket = CoalescingSocket(stream);
-        let long = vec![b'x'; TOGETHER_MAX_BYTES];
+        let long = vec![b'x'; COALESCE_MAX_BYTES];
 
-        for pieces in [
+        for chunks in [
             &[&b"one"[..]][..],
             &[b"head", b"body"],
             &[b"", b"a", b"", b"b"],
             &[b"head", &long],
         ] {
-            let expected = pieces.concat();
-            let slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
+            let expected = chunks.concat();
+            let slices: Vec<IoSlice<'_>> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
             let sent = socket.write_vectored(&slices).await.unwrap();
             assert_eq!(sent, expected.len());
             let mut received = vec![0; sent];

@@ -22,68 +22,70 @@ use crate::connections::client::WatchedConnection;
 use crate::connections::client_socket::ClientSocket;
 use crate::connections::client_stream::ClientStream;
 use crate::connections::linger;
-use crate::http::borrowed::Bodies;
-use crate::http::intake::{Intake, ROOM_BYTES, begins_http_2};
+use crate::http::borrowed::BodyRegistry;
+use crate::http::intake::{BUFFER_BYTES, Intake, is_http2_preface};
 use crate::http::protocol::Requests;
 use crate::worker::Worker;
 
 /// Serves one connection until it ends. The connection is registered as open as soon as this is called.
 pub(crate) fn serve(
     worker: Rc<Worker>,
-    bodies: Rc<Bodies>,
+    bodies: Rc<BodyRegistry>,
     accepted: AcceptedConnection,
 ) -> impl Future<Output = ()> {
     let activity = Arc::new(Activity::new(
         Arc::clone(&worker.clock),
-        worker.shared.limits.silence,
+        worker.shared.limits.timeouts,
     ));
     let watched = Rc::new(WatchedConnection::new(Arc::clone(&activity)));
     let registration = worker.connections.register(&worker, Rc::clone(&watched));
-    let arriving = Handshake::begin(&worker, activity, accepted);
+    let handshake = Handshake::begin(&worker, activity, accepted);
     async move {
-        let arrived = match arriving {
-            Handshake::Done(arrived) => Some(arrived),
-            Handshake::Waits(arrival) => watched.until_end(arrival).await.flatten(),
+        let established = match handshake {
+            Handshake::Done(established) => Some(established),
+            Handshake::Waits(arrival) => watched.until_closed(arrival).await.flatten(),
         };
-        let Some(arrived) = arrived else {
+        let Some(established) = established else {
             return;
         };
-        let client = Rc::clone(&arrived.client);
-        if let Err(error) = converse(worker, bodies, &watched, *arrived).await {
+        let client = Rc::clone(&established.client);
+        if let Err(error) = serve_requests(worker, bodies, &watched, *established).await {
             tracing::debug!(remote = %client.remote, %error, "a client connection failed");
         }
-        if let Some(socket) = client.activity.bypass.take_rest() {
+        if let Some(socket) = client.activity.bypass.take_lingering() {
             // Boxed, like every rare wait, because each connection reserves room for this future.
-            Box::pin(watched.linger(linger::until_read(socket))).await;
+            Box::pin(watched.linger(linger::drain(socket))).await;
         }
         drop(registration);
     }
 }
 
 /// Serves requests until the connection accepts no more.
-async fn converse(
+async fn serve_requests(
     worker: Rc<Worker>,
-    bodies: Rc<Bodies>,
+    bodies: Rc<BodyRegistry>,
     watched: &WatchedConnection,
-    arrived: ReadyClient,
+    established: ReadyClient,
 ) -> io::Result<()> {
     let ReadyClient {
         client,
         mut socket,
         mut read,
-    } = arrived;
+    } = established;
     let mut is_first = true;
     loop {
-        let heard = watched.hear(listen(&mut socket, &mut read, is_first)).await;
+        let received = watched
+            .receive(await_request(&mut socket, &mut read, is_first))
+            .await;
         if !is_first {
-            worker.statistics().connections_roused.add(1);
+            worker.statistics().connections_resumed.add(1);
         }
-        let Some(is_http_2) = heard.transpose()?.flatten() else {
-            watched.until_end(socket.shutdown()).await.transpose()?;
+        let Some(is_http_2) = received.transpose()?.flatten() else {
+            watched.until_closed(socket.shutdown()).await.transpose()?;
             return Ok(());
         };
         is_first = false;
-        let held = std::mem::take(&mut read);
+        let buffered = std::mem::take(&mut read);
         let requests = Requests {
             worker: Rc::clone(&worker),
             client: Rc::clone(&client),
@@ -91,29 +93,29 @@ async fn converse(
         };
         // Boxed, so that an idle connection does not reserve room for them.
         if is_http_2 {
-            let stream = ClientStream::new(socket, Intake::http_2(held));
+            let stream = ClientStream::new(socket, Intake::http_2(buffered));
             Box::pin(requests.serve_http_2(stream, watched)).await;
             return Ok(());
         }
-        let stream = ClientStream::new(socket, Intake::http_1(held));
+        let stream = ClientStream::new(socket, Intake::http_1(buffered));
         let Some(rests) = Box::pin(requests.serve_http_1(stream, watched)).await else {
             return Ok(());
         };
-        worker.statistics().connections_rested.add(1);
+        worker.statistics().connections_parked.add(1);
         socket = rests;
     }
 }
 
 /// Waits for the next request. True if it uses HTTP/2, as its first bytes show; `None` if the client has closed the
 /// connection.
-async fn listen(
+async fn await_request(
     socket: &mut ClientSocket,
     read: &mut Vec<u8>,
     is_first: bool,
 ) -> io::Result<Option<bool>> {
     loop {
         let is_http_2 = match is_first {
-            true => begins_http_2(read),
+            true => is_http2_preface(read),
             false => (!read.is_empty()).then_some(false),
         };
         if is_http_2.is_some() {
@@ -131,13 +133,13 @@ fn poll_more(
     read: &mut Vec<u8>,
     ctx: &mut Context<'_>,
 ) -> Poll<io::Result<usize>> {
-    let mut room = [const { MaybeUninit::uninit() }; ROOM_BYTES];
-    let mut buffer = ReadBuf::uninit(&mut room);
+    let mut scratch = [const { MaybeUninit::uninit() }; BUFFER_BYTES];
+    let mut buffer = ReadBuf::uninit(&mut scratch);
     ready!(Pin::new(&mut *socket).poll_read(ctx, &mut buffer))?;
-    let came = buffer.filled();
-    if !came.is_empty() {
-        socket.noting().activity.bytes_came();
-        read.extend_from_slice(came);
+    let received = buffer.filled();
+    if !received.is_empty() {
+        socket.tracked().activity.on_read();
+        read.extend_from_slice(received);
     }
-    Poll::Ready(Ok(came.len()))
+    Poll::Ready(Ok(received.len()))
 }

@@ -13,22 +13,22 @@ use rustix::process::{Resource, getrlimit};
 const RESERVED: u64 = 512;
 
 /// Returns how many of the `wanted` client connections the process has descriptors for.
-pub(crate) fn affordable(wanted: usize) -> usize {
+pub(crate) fn max_connections(wanted: usize) -> usize {
     let soft = getrlimit(Resource::Nofile).current;
-    let affordable = affordable_within(wanted, soft);
-    if affordable < wanted {
+    let allowed = cap_to_limit(wanted, soft);
+    if allowed < wanted {
         tracing::warn!(
             wanted,
-            connections_max = affordable,
+            connections_max = allowed,
             open_files_limit = soft,
             "lowered the limit on connections: the process may not open enough files"
         );
     }
-    affordable
+    allowed
 }
 
 /// `None` means no limit. The result is at least 1.
-fn affordable_within(wanted: usize, soft: Option<u64>) -> usize {
+fn cap_to_limit(wanted: usize, soft: Option<u64>) -> usize {
     let Some(soft) = soft else {
         return wanted;
     };
@@ -39,7 +39,7 @@ fn affordable_within(wanted: usize, soft: Option<u64>) -> usize {
 }
 
 /// True if the process or the whole system has run out of descriptors.
-pub(crate) fn ran_out(error: &io::Error) -> bool {
+pub(crate) fn is_exhausted(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),
         Some(Errno::MFILE | Errno::NFILE)
@@ -52,11 +52,11 @@ mod tests {
 
     #[test]
     fn a_connection_and_its_request_have_a_descriptor_each() {
-        assert_eq!(affordable_within(9_000, None), 9_000);
-        assert_eq!(affordable_within(9_000, Some(20_000)), 9_000);
-        assert_eq!(affordable_within(9_000, Some(1_024)), 256);
-        assert_eq!(affordable_within(9_000, Some(100)), 1);
-        assert_eq!(affordable_within(2, Some(1_024)), 2);
+        assert_eq!(cap_to_limit(9_000, None), 9_000);
+        assert_eq!(cap_to_limit(9_000, Some(20_000)), 9_000);
+        assert_eq!(cap_to_limit(9_000, Some(1_024)), 256);
+        assert_eq!(cap_to_limit(9_000, Some(100)), 1);
+        assert_eq!(cap_to_limit(2, Some(1_024)), 2);
     }
 
     #[test]
@@ -66,7 +66,7 @@ mod tests {
             (Errno::NFILE, true),
             (Errno::CONNABORTED, false),
         ] {
-            assert_eq!(ran_out(&io::Error::from(errno)), expected, "{errno}");
+            assert_eq!(is_exhausted(&io::Error::from(errno)), expected, "{errno}");
         }
     }
 }

@@ -68,7 +68,7 @@ impl Keyring {
         };
         for certificate in &source.certificates {
             match read(certificate, provider) {
-                Ok(held) => keyring.add(certificate, &Arc::new(held)),
+                Ok(entry) => keyring.add(certificate, &Arc::new(entry)),
                 Err(error) => tracing::error!(
                     names = ?certificate.names,
                     %error,
@@ -80,14 +80,14 @@ impl Keyring {
     }
 
     /// If two certificates cover the same name, the one that is valid longer wins.
-    fn add(&mut self, certificate: &Certificate, held: &Arc<CertificateWithKey>) {
+    fn add(&mut self, certificate: &Certificate, entry: &Arc<CertificateWithKey>) {
         for name in &certificate.names {
             let (names, name) = match name.strip_prefix("*.") {
                 Some(parent) => (&mut self.wildcards, parent),
                 None => (&mut self.exact, name.as_str()),
             };
-            if names.get(name).is_none_or(|known| known.ends < held.ends) {
-                names.insert(name.into(), Arc::clone(held));
+            if names.get(name).is_none_or(|known| known.ends < entry.ends) {
+                names.insert(name.into(), Arc::clone(entry));
             }
         }
     }
@@ -98,7 +98,7 @@ impl Keyring {
         self.exact
             .get(name)
             .or_else(|| self.wildcards.get(parent()?))
-            .map(|held| &held.certified)
+            .map(|entry| &entry.certified)
     }
 
     /// The number of hostnames and wildcards with a certificate.
@@ -109,7 +109,7 @@ impl Keyring {
     /// When the first of these certificates expires, in seconds since 1970.
     pub(crate) fn first_end(&self) -> Option<i64> {
         let all = self.exact.values().chain(self.wildcards.values());
-        all.map(|held| held.ends).min()
+        all.map(|entry| entry.ends).min()
     }
 }
 

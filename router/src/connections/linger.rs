@@ -14,29 +14,32 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// A client that has sent nothing for this long has read the response.
-const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Many clients read only after they have sent everything. This is long enough for 100 MB at 30 Mbit/s.
 const LIMIT: Duration = Duration::from_secs(30);
 /// The most that is read within that time from a client on a fast network.
 const BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The size of the read buffer.
-const ROOM_BYTES: usize = 32 * 1024;
+const BUFFER_BYTES: usize = 32 * 1024;
 
 /// Closes the sending direction of `socket`, and returns when the client has read everything or the time is up.
-pub(crate) async fn until_read(socket: Socket) {
-    if let Err(error) = timeout(LIMIT, read_on(socket)).await.unwrap_or(Ok(())) {
+pub(crate) async fn drain(socket: Socket) {
+    if let Err(error) = timeout(LIMIT, discard_input(socket))
+        .await
+        .unwrap_or(Ok(()))
+    {
         tracing::debug!(%error, "a client disconnected while it was still sending");
     }
 }
 
-async fn read_on(socket: Socket) -> io::Result<()> {
+async fn discard_input(socket: Socket) -> io::Result<()> {
     socket.shutdown(Shutdown::Write)?;
     let mut stream = TcpStream::from_std(socket.into())?;
-    let mut room = vec![0; ROOM_BYTES];
-    let mut taken = 0;
-    while taken < BYTES_MAX {
-        match timeout(SILENCE_LIMIT, stream.read(&mut room)).await {
-            Ok(Ok(length @ 1..)) => taken += length,
+    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut discarded = 0;
+    while discarded < BYTES_MAX {
+        match timeout(IDLE_TIMEOUT, stream.read(&mut buffer)).await {
+            Ok(Ok(length @ 1..)) => discarded += length,
             Ok(Ok(_)) | Err(_) => break,
             Ok(Err(error)) => return Err(error),
         }

@@ -28,7 +28,7 @@ pub(crate) struct Listeners<L> {
 
 impl<L> Listeners<L> {
     /// Gives each worker one listener of each kind; `https` is empty if HTTPS is not served.
-    pub(crate) fn of_workers(http: Vec<L>, https: Vec<L>) -> Vec<Self> {
+    pub(crate) fn per_worker(http: Vec<L>, https: Vec<L>) -> Vec<Self> {
         let https = https
             .into_iter()
             .map(Some)

@@ -34,12 +34,12 @@ pub(crate) enum ParseOutcome {
 }
 
 /// Parses the first bytes of a connection.
-pub(crate) fn look(bytes: &[u8]) -> ParseOutcome {
+pub(crate) fn parse(bytes: &[u8]) -> ParseOutcome {
     if let Some(line) = bytes.strip_prefix(TEXT) {
-        return look_at_text(line);
+        return parse_text(line);
     }
     if bytes.starts_with(BINARY) {
-        return look_at_binary(bytes).unwrap_or(ParseOutcome::Malformed);
+        return parse_binary(bytes).unwrap_or(ParseOutcome::Malformed);
     }
     match TEXT.starts_with(bytes) || BINARY.starts_with(bytes) {
         true => ParseOutcome::Partial,
@@ -47,7 +47,7 @@ pub(crate) fn look(bytes: &[u8]) -> ParseOutcome {
     }
 }
 
-fn look_at_text(rest: &[u8]) -> ParseOutcome {
+fn parse_text(rest: &[u8]) -> ParseOutcome {
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
         return match rest.len() + TEXT.len() < LINE_MAX_BYTES {
             true => ParseOutcome::Partial,
@@ -68,32 +68,32 @@ fn look_at_text(rest: &[u8]) -> ParseOutcome {
 
 /// Parses `TCP4 192.0.2.7 192.0.2.1 51234 443`, or `UNKNOWN` with any text after it; `None` if it is neither.
 fn client_in_text(line: &str) -> Option<Option<SocketAddr>> {
-    let mut words = line.split(' ');
-    let is_v4 = match words.next()? {
+    let mut fields = line.split(' ');
+    let is_v4 = match fields.next()? {
         "UNKNOWN" => return Some(None),
         "TCP4" => true,
         "TCP6" => false,
         _ => return None,
     };
     let mut address = || {
-        let address = words.next()?.parse::<IpAddr>().ok()?;
+        let address = fields.next()?.parse::<IpAddr>().ok()?;
         (address.is_ipv4() == is_v4).then_some(address)
     };
     let (client, _server) = (address()?, address()?);
     let mut port = || {
-        let digits = words.next()?;
+        let digits = fields.next()?;
         let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
         digits.parse::<u16>().ok().filter(|_| is_number)
     };
     let (port, _server) = (port()?, port()?);
-    match words.next() {
+    match fields.next() {
         Some(_) => None,
         None => Some(Some(SocketAddr::new(client, port))),
     }
 }
 
 /// `None` if it is malformed.
-fn look_at_binary(bytes: &[u8]) -> Option<ParseOutcome> {
+fn parse_binary(bytes: &[u8]) -> Option<ParseOutcome> {
     let Some((fixed, rest)) = bytes.split_first_chunk::<FIXED_BYTES>() else {
         return Some(ParseOutcome::Partial);
     };
@@ -102,7 +102,7 @@ fn look_at_binary(bytes: &[u8]) -> Option<ParseOutcome> {
     if FIXED_BYTES + length > HEADER_MAX_BYTES {
         return None;
     }
-    let speaks_for_itself = match command {
+    let is_local = match command {
         0x20 => true,
         0x21 => false,
         _ => return None,
@@ -111,7 +111,7 @@ fn look_at_binary(bytes: &[u8]) -> Option<ParseOutcome> {
         return Some(ParseOutcome::Partial);
     };
     let client = match family {
-        _ if speaks_for_itself => None,
+        _ if is_local => None,
         // Not an IP network, or unspecified.
         0x00 | 0x31 | 0x32 => None,
         0x11 | 0x12 => Some(client_in_binary::<4>(rest)?),

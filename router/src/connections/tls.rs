@@ -22,7 +22,7 @@ use rustls::sign::CertifiedKey;
 use crate::connections::keyring::Keyring;
 
 /// The subject of that certificate, which browsers display.
-const NOBODY: &str = "No certificate for this hostname";
+const FALLBACK_NAME: &str = "No certificate for this hostname";
 /// In the router's order of preference.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
@@ -30,7 +30,7 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub(crate) struct Tls {
     provider: Arc<CryptoProvider>,
     current: ArcSwap<Keyring>,
-    nobody: Arc<CertifiedKey>,
+    fallback: Arc<CertifiedKey>,
 }
 
 /// Omits the keys.
@@ -48,7 +48,7 @@ impl Tls {
         let provider = Arc::new(aws_lc_rs::default_provider());
         Self {
             current: ArcSwap::from_pointee(Keyring::default()),
-            nobody: Arc::new(certificate_of_nobody(&provider)),
+            fallback: Arc::new(fallback_certificate(&provider)),
             provider,
         }
     }
@@ -65,7 +65,7 @@ impl Tls {
     }
 
     /// Drops all certificates.
-    pub(crate) fn withdraw(&self) {
+    pub(crate) fn clear(&self) {
         self.install(&Certificates::default());
     }
 
@@ -94,14 +94,16 @@ impl ResolvesServerCert for Tls {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let keyring = self.current();
         let certified = hello.server_name().and_then(|name| keyring.find(name));
-        Some(Arc::clone(certified.unwrap_or(&self.nobody)))
+        Some(Arc::clone(certified.unwrap_or(&self.fallback)))
     }
 }
 
-fn certificate_of_nobody(provider: &CryptoProvider) -> CertifiedKey {
+fn fallback_certificate(provider: &CryptoProvider) -> CertifiedKey {
     let key = KeyPair::generate().expect("a key needs nothing but random numbers");
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, NOBODY);
+    params
+        .distinguished_name
+        .push(DnType::CommonName, FALLBACK_NAME);
     let certificate = params
         .self_signed(&key)
         .expect("a key can sign its own certificate");

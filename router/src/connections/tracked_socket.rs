@@ -20,13 +20,13 @@ pub(crate) struct TrackedSocket {
 }
 
 impl TrackedSocket {
-    fn note(&self, result: &Poll<io::Result<usize>>) {
+    fn record_write(&self, result: &Poll<io::Result<usize>>) {
         match result {
             Poll::Ready(result) => {
                 let length = result.as_ref().map_or(0, |length| *length);
-                self.activity.bytes_went(length);
+                self.activity.on_write(length);
             }
-            Poll::Pending => self.activity.write_is_blocked(),
+            Poll::Pending => self.activity.on_write_blocked(),
         }
     }
 }
@@ -48,17 +48,17 @@ impl AsyncWrite for TrackedSocket {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write(ctx, bytes);
-        self.note(&result);
+        self.record_write(&result);
         result
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
-        pieces: &[io::IoSlice<'_>],
+        slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let result = Pin::new(&mut self.stream).poll_write_vectored(ctx, pieces);
-        self.note(&result);
+        let result = Pin::new(&mut self.stream).poll_write_vectored(ctx, slices);
+        self.record_write(&result);
         result
     }
 

@@ -21,13 +21,13 @@ pub(crate) const ROUTER_ERROR: HeaderName = HeaderName::from_static("x-pm-router
 pub(crate) const HEALTH_PATH: &str = "/healthz";
 
 /// True for a health check, provided that no application has the hostname.
-pub(crate) fn is_health_question(method: &Method, uri: &Uri) -> bool {
+pub(crate) fn is_health_check(method: &Method, uri: &Uri) -> bool {
     uri.path() == HEALTH_PATH && (method == Method::GET || method == Method::HEAD)
 }
 
 /// The response to a health check: 503 tells the load balancer to send no requests here, for now or any longer.
-pub(crate) fn health(is_inviting: bool) -> Response<ResponseBody> {
-    let (status, sentence) = if is_inviting {
+pub(crate) fn health(is_ready: bool) -> Response<ResponseBody> {
+    let (status, message) = if is_ready {
         (StatusCode::OK, "ok\n")
     } else {
         (
@@ -35,7 +35,7 @@ pub(crate) fn health(is_inviting: bool) -> Response<ResponseBody> {
             "This router has no routing table yet, is being drained, is stopping, or was removed from its cluster.",
         )
     };
-    let mut response = Response::new(ResponseBody::text(sentence));
+    let mut response = Response::new(ResponseBody::text(message));
     *response.status_mut() = status;
     response.headers_mut().insert(
         CONTENT_TYPE,
@@ -51,17 +51,17 @@ pub(crate) fn refuse(
     answer_limit: Option<Duration>,
     request_id: Option<&HeaderValue>,
 ) -> Response<ResponseBody> {
-    let sentence = match (refusal, answer_limit) {
+    let message = match (refusal, answer_limit) {
         (Refusal::BackendTimeout, Some(limit)) => Cow::Owned(format!(
             "The application did not start to respond within {} seconds. To change this limit, set \
              `timeouts: {{answer: …}}` for this instance type in manifest.yml.",
             limit.as_secs_f64()
         )),
-        _ => Cow::Borrowed(refusal.sentence()),
+        _ => Cow::Borrowed(refusal.message()),
     };
     let body = match request_id.and_then(|id| id.to_str().ok()) {
-        Some(id) => format!("{}\n\nRequest ID: {id}\n", sentence.trim_end()),
-        None => sentence.into_owned(),
+        Some(id) => format!("{}\n\nRequest ID: {id}\n", message.trim_end()),
+        None => message.into_owned(),
     };
     let mut response = Response::new(ResponseBody::text(body));
     *response.status_mut() = refusal.status();
@@ -74,7 +74,7 @@ pub(crate) fn refuse(
     if let Some(id) = request_id {
         headers.insert(REQUEST_ID, id.clone());
     }
-    if refusal.closes() {
+    if refusal.should_close() {
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response

@@ -53,7 +53,7 @@ enum Content {
         incoming: Incoming,
         connection: Option<BackendConnection>,
         has_ended: bool,
-        patience: Option<BodyTimeout>,
+        timeout: Option<BodyTimeout>,
     },
 }
 
@@ -76,10 +76,14 @@ impl BodyTimeout {
     }
 
     /// Returns `polled`, or an error once nothing has arrived for too long.
-    fn judge<T>(&mut self, polled: Poll<T>, ctx: &mut Context<'_>) -> Poll<Result<T, BodyError>> {
-        if let Poll::Ready(something) = polled {
+    fn check_timeout<T>(
+        &mut self,
+        polled: Poll<T>,
+        ctx: &mut Context<'_>,
+    ) -> Poll<Result<T, BodyError>> {
+        if let Poll::Ready(value) = polled {
             self.is_waiting = false;
-            return Poll::Ready(Ok(something));
+            return Poll::Ready(Ok(value));
         }
         if !std::mem::replace(&mut self.is_waiting, true) {
             self.timer.as_mut().reset(Instant::now() + self.limit);
@@ -114,7 +118,7 @@ impl ResponseBody {
                 incoming,
                 connection: Some(connection),
                 has_ended: false,
-                patience: idle_limit.map(BodyTimeout::new),
+                timeout: idle_limit.map(BodyTimeout::new),
             },
             record: None,
             failure: None,
@@ -186,7 +190,7 @@ impl Body for ResponseBody {
                 incoming,
                 connection,
                 has_ended,
-                patience,
+                timeout,
             } => {
                 let polled = match connection {
                     Some(connection) => connection.poll_body(incoming, ctx),
@@ -202,10 +206,10 @@ impl Body for ResponseBody {
                     polled => polled.map_err(BodyError::Backend),
                 };
                 *has_ended |= matches!(polled, Poll::Ready(None));
-                match patience {
+                match timeout {
                     None => polled,
-                    Some(patience) => patience
-                        .judge(polled, ctx)
+                    Some(timeout) => timeout
+                        .check_timeout(polled, ctx)
                         .map(|judged| judged.unwrap_or_else(|silent| Some(Err(silent)))),
                 }
             }
@@ -216,12 +220,12 @@ impl Body for ResponseBody {
         if let (Poll::Ready(Some(Err(failure))), Some(record)) = (&polled, &mut this.record) {
             match failure {
                 BodyError::Silent => record.stopped(),
-                BodyError::Backend(_) | BodyError::Reset => record.broke_off(),
+                BodyError::Backend(_) | BodyError::Reset => record.mark_aborted(),
                 BodyError::TakenBack | BodyError::Compression(_) => {}
             }
         }
         if let (Poll::Ready(Some(Ok(frame))), Some(record)) = (&polled, &mut this.record) {
-            record.bytes_went(frame.data_ref().map_or(0, Bytes::len));
+            record.add_bytes_out(frame.data_ref().map_or(0, Bytes::len));
         }
         polled
     }
@@ -252,17 +256,17 @@ impl Drop for ResponseBody {
         };
         match &mut self.content {
             // hyper has the text as soon as it asks for it; for HEAD, it never asks.
-            Content::Text(_) => record.is_whole(),
+            Content::Text(_) => record.mark_complete(),
             Content::Backend {
                 incoming,
                 connection,
                 has_ended,
-                patience: _,
+                timeout: _,
             } => {
                 if *has_ended || incoming.is_end_stream() {
-                    record.is_whole();
+                    record.mark_complete();
                     if let Some(connection) = connection.take() {
-                        record.give_back(connection);
+                        record.return_to_pool(connection);
                     }
                 }
             }

@@ -39,17 +39,17 @@ pub(crate) enum ClientBody {
     Borrowed(BorrowedBody),
 }
 
-/// A reference to a body in [`Bodies`], which removes it when hyper drops the reference.
+/// A reference to a body in [`BodyRegistry`], which removes it when hyper drops the reference.
 #[derive(Debug)]
 pub(crate) struct BorrowedBody {
-    bodies: Rc<Bodies>,
+    bodies: Rc<BodyRegistry>,
     number: u64,
-    borrowing: Rc<BorrowState>,
+    state: Rc<BorrowState>,
 }
 
 /// The bodies that one worker has lent to hyper.
 #[derive(Debug, Default)]
-pub(crate) struct Bodies {
+pub(crate) struct BodyRegistry {
     borrowed: RefCell<HashMap<u64, Rc<BorrowState>>>,
     next: Cell<u64>,
 }
@@ -74,9 +74,13 @@ struct Wait {
 
 impl ClientBody {
     /// Lends `body` to a client that may have several requests on its connection.
-    pub(crate) fn lend(bodies: Rc<Bodies>, activity: Arc<Activity>, body: ResponseBody) -> Self {
+    pub(crate) fn new(
+        bodies: Rc<BodyRegistry>,
+        activity: Arc<Activity>,
+        body: ResponseBody,
+    ) -> Self {
         let wait = Cell::new(Some(Wait::begin(&activity)));
-        let borrowing = Rc::new(BorrowState {
+        let state = Rc::new(BorrowState {
             body: RefCell::new(Some(body)),
             activity,
             wait,
@@ -86,27 +90,27 @@ impl ClientBody {
         bodies
             .borrowed
             .borrow_mut()
-            .insert(number, Rc::clone(&borrowing));
+            .insert(number, Rc::clone(&state));
         Self::Borrowed(BorrowedBody {
             bodies,
             number,
-            borrowing,
+            state,
         })
     }
 }
 
-impl Bodies {
+impl BodyRegistry {
     /// Reclaims the bodies that clients have not read from for `limit` seconds; returns their number.
-    pub(crate) fn take_back(&self, now: u32, limit: u32) -> u64 {
+    pub(crate) fn reclaim(&self, now: u32, limit: u32) -> u64 {
         let stalled: Vec<Rc<BorrowState>> = self
             .borrowed
             .borrow()
             .values()
-            .filter(|borrowing| borrowing.is_stalled(now, limit))
+            .filter(|state| state.is_stalled(now, limit))
             .map(Rc::clone)
             .collect();
-        for borrowing in &stalled {
-            drop(borrowing.body.borrow_mut().take());
+        for state in &stalled {
+            drop(state.body.borrow_mut().take());
         }
         u64::try_from(stalled.len()).unwrap_or(0)
     }
@@ -126,8 +130,8 @@ impl Wait {
         if now.saturating_sub(self.since) <= limit.saturating_mul(self.limits) {
             return Some(self);
         }
-        let is_moving = written.saturating_sub(self.written) >= PROGRESS_MIN_BYTES;
-        (is_moving && self.limits < LIMITS_MAX).then_some(Self {
+        let has_progress = written.saturating_sub(self.written) >= PROGRESS_MIN_BYTES;
+        (has_progress && self.limits < LIMITS_MAX).then_some(Self {
             since: self.since,
             limits: self.limits + 1,
             written,
@@ -155,16 +159,16 @@ impl Body for ClientBody {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match self.get_mut() {
             Self::Given(body) => body.poll_frame_then_fail(ctx),
-            Self::Borrowed(BorrowedBody { borrowing, .. }) => {
-                let mut body = borrowing.body.borrow_mut();
+            Self::Borrowed(BorrowedBody { state, .. }) => {
+                let mut body = state.body.borrow_mut();
                 let Some(body) = body.as_mut() else {
                     return Poll::Ready(Some(Err(BodyError::TakenBack)));
                 };
                 let polled = Pin::new(body).poll_frame(ctx);
-                let is_with_client = polled.is_ready();
-                borrowing
+                let awaits_client = polled.is_ready();
+                state
                     .wait
-                    .set(is_with_client.then(|| Wait::begin(&borrowing.activity)));
+                    .set(awaits_client.then(|| Wait::begin(&state.activity)));
                 polled
             }
         }
@@ -173,8 +177,8 @@ impl Body for ClientBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Given(body) => body.is_end_stream(),
-            Self::Borrowed(BorrowedBody { borrowing, .. }) => {
-                let body = borrowing.body.borrow();
+            Self::Borrowed(BorrowedBody { state, .. }) => {
+                let body = state.body.borrow();
                 body.as_ref().is_some_and(ResponseBody::is_end_stream)
             }
         }
@@ -183,8 +187,8 @@ impl Body for ClientBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Given(body) => body.size_hint(),
-            Self::Borrowed(BorrowedBody { borrowing, .. }) => {
-                let body = borrowing.body.borrow();
+            Self::Borrowed(BorrowedBody { state, .. }) => {
+                let body = state.body.borrow();
                 body.as_ref()
                     .map_or_else(SizeHint::default, Body::size_hint)
             }
@@ -194,9 +198,9 @@ impl Body for ClientBody {
 
 impl Drop for BorrowedBody {
     fn drop(&mut self) {
-        let forgotten = self.bodies.borrowed.borrow_mut().remove(&self.number);
+        let removed = self.bodies.borrowed.borrow_mut().remove(&self.number);
         // Dropped after the map is released, because the end of a body has many effects.
-        drop(forgotten);
+        drop(removed);
     }
 }
 
@@ -208,19 +212,21 @@ mod tests {
 
     #[test]
     fn a_stream_of_a_slow_connection_waits_longer_but_not_for_ever() {
-        let begun = Wait {
+        let started = Wait {
             since: 1,
             limits: 1,
             written: 0,
         };
-        assert!(begun.at(1 + LIMIT, LIMIT, 0).is_some());
-        assert!(begun.at(2 + LIMIT, LIMIT, 0).is_none());
+        assert!(started.at(1 + LIMIT, LIMIT, 0).is_some());
+        assert!(started.at(2 + LIMIT, LIMIT, 0).is_none());
         assert!(
-            begun.at(2 + LIMIT, LIMIT, PROGRESS_MIN_BYTES - 1).is_none(),
+            started
+                .at(2 + LIMIT, LIMIT, PROGRESS_MIN_BYTES - 1)
+                .is_none(),
             "answers to pings are no progress"
         );
 
-        let (mut wait, mut written, mut now) = (Some(begun), 0, 1);
+        let (mut wait, mut written, mut now) = (Some(started), 0, 1);
         while let Some(waiting) = wait {
             now += 1;
             written += PROGRESS_MIN_BYTES;

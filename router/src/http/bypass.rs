@@ -37,23 +37,23 @@ pub(crate) enum OriginalHead {
 }
 
 /// The handler has reported nothing since the last read.
-const UNSAID: u64 = u64::MAX;
+const UNSET: u64 = u64::MAX;
 const CHUNKS: u64 = u64::MAX - 1;
 
 /// State that bypasses hyper.
 #[derive(Debug)]
 pub(crate) struct Bypass {
-    follows: AtomicU64,
+    framing: AtomicU64,
     /// The client has requested a protocol upgrade that was not declined.
     may_be_tunnel: AtomicBool,
     /// `meaning` is set.
-    has_meaning: AtomicBool,
-    meaning: Mutex<Option<OriginalHead>>,
+    has_original: AtomicBool,
+    original: Mutex<Option<OriginalHead>>,
     /// `outward` has something to do.
-    has_outward: AtomicBool,
-    outward: Mutex<PendingOutput>,
+    has_output: AtomicBool,
+    output: Mutex<PendingOutput>,
     /// The socket, if its client is still sending after the last response.
-    rest: Mutex<Option<Socket>>,
+    lingering: Mutex<Option<Socket>>,
 }
 
 /// Output that waits for the client's stream.
@@ -69,7 +69,7 @@ struct PendingOutput {
 enum Waiter {
     #[default]
     Nobody,
-    Waits(Waker),
+    Waiting(Waker),
     /// It has.
     Done,
 }
@@ -77,41 +77,41 @@ enum Waiter {
 impl Default for Bypass {
     fn default() -> Self {
         Self {
-            follows: AtomicU64::new(UNSAID),
+            framing: AtomicU64::new(UNSET),
             may_be_tunnel: AtomicBool::new(false),
-            has_meaning: AtomicBool::new(false),
-            meaning: Mutex::default(),
-            has_outward: AtomicBool::new(false),
-            outward: Mutex::default(),
-            rest: Mutex::default(),
+            has_original: AtomicBool::new(false),
+            original: Mutex::default(),
+            has_output: AtomicBool::new(false),
+            output: Mutex::default(),
+            lingering: Mutex::default(),
         }
     }
 }
 
 impl Bypass {
     /// Records what follows the head that the handler was called with.
-    pub(crate) fn set_follows(&self, follows: BodyFraming) {
-        let number = match follows {
+    pub(crate) fn set_framing(&self, framing: BodyFraming) {
+        let number = match framing {
             BodyFraming::Length(length) => length.min(CHUNKS - 1),
             BodyFraming::Chunks => CHUNKS,
         };
-        self.follows.store(number, Ordering::Relaxed);
+        self.framing.store(number, Ordering::Relaxed);
     }
 
     /// `None` if the handler was not called since the last read.
-    pub(crate) fn take_follows(&self) -> Option<BodyFraming> {
-        let number = self.follows.load(Ordering::Relaxed);
-        self.follows.store(UNSAID, Ordering::Relaxed);
+    pub(crate) fn take_framing(&self) -> Option<BodyFraming> {
+        let number = self.framing.load(Ordering::Relaxed);
+        self.framing.store(UNSET, Ordering::Relaxed);
         match number {
-            UNSAID => None,
+            UNSET => None,
             CHUNKS => Some(BodyFraming::Chunks),
             length => Some(BodyFraming::Length(length)),
         }
     }
 
     /// Records whether the next bytes may not be HTTP.
-    pub(crate) fn set_may_be_tunnel(&self, may_be: bool) {
-        self.may_be_tunnel.store(may_be, Ordering::Relaxed);
+    pub(crate) fn set_may_be_tunnel(&self, value: bool) {
+        self.may_be_tunnel.store(value, Ordering::Relaxed);
     }
 
     pub(crate) fn may_be_tunnel(&self) -> bool {
@@ -119,19 +119,19 @@ impl Bypass {
     }
 
     /// Sets the original of the head that hyper reads next.
-    pub(crate) fn set_meaning(&self, meaning: Option<OriginalHead>) {
-        if meaning.is_some() {
-            *lock(&self.meaning) = meaning;
-            self.has_meaning.store(true, Ordering::Relaxed);
+    pub(crate) fn set_original(&self, original: Option<OriginalHead>) {
+        if original.is_some() {
+            *lock(&self.original) = original;
+            self.has_original.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn take_meaning(&self) -> Option<OriginalHead> {
-        if !self.has_meaning.load(Ordering::Relaxed) {
+    pub(crate) fn take_original(&self) -> Option<OriginalHead> {
+        if !self.has_original.load(Ordering::Relaxed) {
             return None;
         }
-        self.has_meaning.store(false, Ordering::Relaxed);
-        lock(&self.meaning).take()
+        self.has_original.store(false, Ordering::Relaxed);
+        lock(&self.original).take()
     }
 
     /// Queues an interim response (1xx) for the client's stream.
@@ -144,16 +144,16 @@ impl Bypass {
             head.extend_from_slice(b"\r\n");
         }
         head.extend_from_slice(b"\r\n");
-        let interim = &mut lock(&self.outward).interim;
+        let interim = &mut lock(&self.output).interim;
         if interim.len() + head.len() <= INTERIM_MAX_BYTES {
             interim.extend_from_slice(&head);
-            self.has_outward.store(true, Ordering::Relaxed);
+            self.has_output.store(true, Ordering::Relaxed);
         }
     }
 
     /// True when hyper's next flush must handle interim responses or a waiting task.
-    pub(crate) fn has_outward(&self) -> bool {
-        self.has_outward.load(Ordering::Relaxed)
+    pub(crate) fn has_output(&self) -> bool {
+        self.has_output.load(Ordering::Relaxed)
     }
 
     /// Runs `write` on the rest of the interim responses; it returns the number of bytes written.
@@ -161,7 +161,7 @@ impl Bypass {
         &self,
         mut write: impl FnMut(&[u8]) -> Poll<Result<usize, E>>,
     ) -> Poll<Result<(), E>> {
-        let interim = &mut lock(&self.outward).interim;
+        let interim = &mut lock(&self.output).interim;
         while !interim.is_empty() {
             match write(interim) {
                 Poll::Ready(Ok(written)) => drop(interim.drain(..written)),
@@ -173,34 +173,34 @@ impl Bypass {
     }
 
     /// Called when all output for the client has reached the kernel.
-    pub(crate) fn flushed(&self) {
-        self.has_outward.store(false, Ordering::Relaxed);
-        let waiter = &mut lock(&self.outward).waiter;
-        if let Waiter::Waits(waker) = waiter {
+    pub(crate) fn mark_flushed(&self) {
+        self.has_output.store(false, Ordering::Relaxed);
+        let waiter = &mut lock(&self.output).waiter;
+        if let Waiter::Waiting(waker) = waiter {
             waker.wake_by_ref();
             *waiter = Waiter::Done;
         }
     }
 
-    /// Waits for the next [`flushed`](Self::flushed).
+    /// Waits for the next [`mark_flushed`](Self::mark_flushed).
     pub(crate) fn poll_flushed(&self, ctx: &mut Context<'_>) -> Poll<()> {
-        let waiter = &mut lock(&self.outward).waiter;
+        let waiter = &mut lock(&self.output).waiter;
         if let Waiter::Done = waiter {
             *waiter = Waiter::Nobody;
             return Poll::Ready(());
         }
-        *waiter = Waiter::Waits(ctx.waker().clone());
-        self.has_outward.store(true, Ordering::Relaxed);
+        *waiter = Waiter::Waiting(ctx.waker().clone());
+        self.has_output.store(true, Ordering::Relaxed);
         Poll::Pending
     }
 
     /// Stores the socket of a client that is still sending.
-    pub(crate) fn leave(&self, socket: Socket) {
-        *lock(&self.rest) = Some(socket);
+    pub(crate) fn set_lingering(&self, socket: Socket) {
+        *lock(&self.lingering) = Some(socket);
     }
 
-    pub(crate) fn take_rest(&self) -> Option<Socket> {
-        lock(&self.rest).take()
+    pub(crate) fn take_lingering(&self) -> Option<Socket> {
+        lock(&self.lingering).take()
     }
 }
 

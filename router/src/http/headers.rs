@@ -119,7 +119,7 @@ pub(crate) fn name_visitor(
 /// Names the authenticated user. A trusted proxy may have passed on the same header from its client.
 pub(crate) fn name_user(headers: &mut HeaderMap, user: &str) {
     remove_all(headers, |name| {
-        is_spelled(Some(name.as_ref()), FORWARDED_USER.as_ref())
+        name_matches(Some(name.as_ref()), FORWARDED_USER.as_ref())
     });
     headers.extend(HeaderValue::try_from(user).map(|user| (FORWARDED_USER, user)));
 }
@@ -129,14 +129,14 @@ fn public_port(headers: &HeaderMap) -> HeaderValue {
     let host = headers.get(&FORWARDED_HOST).or_else(|| headers.get(HOST));
     let named = host.and_then(|host| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok());
     named
-        .unwrap_or_else(|| if says_https(headers) { 443 } else { 80 })
+        .unwrap_or_else(|| if is_forwarded_https(headers) { 443 } else { 80 })
         .into()
 }
 
 /// True if a trusted client says that the original request used HTTPS.
-pub(crate) fn says_https(headers: &HeaderMap) -> bool {
-    let said = headers.get(&FORWARDED_PROTO).map(HeaderValue::as_bytes);
-    let first = said.and_then(|said| said.split(|byte| *byte == b',').next());
+pub(crate) fn is_forwarded_https(headers: &HeaderMap) -> bool {
+    let proto = headers.get(&FORWARDED_PROTO).map(HeaderValue::as_bytes);
+    let first = proto.and_then(|proto| proto.split(|byte| *byte == b',').next());
     first.is_some_and(|scheme| scheme.trim_ascii().eq_ignore_ascii_case(b"https"))
 }
 
@@ -154,7 +154,7 @@ pub(crate) fn forward_response(headers: &mut HeaderMap) {
 }
 
 /// Asks the backend to switch to this protocol.
-pub(crate) fn ask_for_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
+pub(crate) fn request_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, protocol);
 }
@@ -169,8 +169,8 @@ pub(crate) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     }
     let is_http = |protocol: &&[u8]| {
         [&b"h2"[..], b"h3", b"http", b"tls"].iter().any(|http| {
-            let beginning = protocol.get(..http.len());
-            beginning.is_some_and(|beginning| beginning.eq_ignore_ascii_case(http))
+            let prefix = protocol.get(..http.len());
+            prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case(http))
         })
     };
     let protocols: Vec<&[u8]> = headers
@@ -184,7 +184,7 @@ pub(crate) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// True if `Connection` contains `close`.
-pub(crate) fn closes(headers: &HeaderMap) -> bool {
+pub(crate) fn wants_close(headers: &HeaderMap) -> bool {
     names(headers, b"close")
 }
 
@@ -263,16 +263,16 @@ fn is_forwarding(name: &HeaderName) -> bool {
     let name = name.as_str().as_bytes();
     match name.first() {
         Some(b'x') => {
-            is_spelled(name.get(.."x-forwarded".len()), b"x-forwarded")
-                || is_spelled(Some(name), b"x-real-ip")
-                || is_spelled(Some(name), b"x-request-id")
+            name_matches(name.get(.."x-forwarded".len()), b"x-forwarded")
+                || name_matches(Some(name), b"x-real-ip")
+                || name_matches(Some(name), b"x-request-id")
         }
         Some(b'f') => name == b"forwarded",
         Some(_) | None => false,
     }
 }
 
-fn is_spelled(name: Option<&[u8]>, expected: &[u8]) -> bool {
+fn name_matches(name: Option<&[u8]>, expected: &[u8]) -> bool {
     name.is_some_and(|name| {
         name.len() == expected.len()
             && name

@@ -19,17 +19,17 @@ use tokio::io::ReadBuf;
 
 use crate::http::bypass::{BodyFraming, Bypass, OriginalHead};
 use chunks::Chunks;
-use head::{ParseOutcome, StandIn};
+use head::{ParseOutcome, SubstituteHead};
 
 pub(crate) use head::{HEAD_MAX_BYTES, LINES_MAX, may_have_ended};
 
 /// The first bytes of every HTTP/2 client.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes read at a time, where hyper does not set the size.
-pub(crate) const ROOM_BYTES: usize = 4 * 1024;
+pub(crate) const BUFFER_BYTES: usize = 4 * 1024;
 
 /// True if a client whose first bytes are these speaks HTTP/2; `None` if more are needed.
-pub(crate) fn begins_http_2(bytes: &[u8]) -> Option<bool> {
+pub(crate) fn is_http2_preface(bytes: &[u8]) -> Option<bool> {
     match bytes.starts_with(PREFACE) {
         false if PREFACE.starts_with(bytes) => None,
         is_begun => Some(is_begun),
@@ -56,8 +56,8 @@ enum StreamPosition {
 /// The bytes of one client that have not been passed to hyper yet.
 #[derive(Debug)]
 pub(crate) struct Intake {
-    place: StreamPosition,
-    held: Vec<u8>,
+    position: StreamPosition,
+    buffered: Vec<u8>,
     /// How many bytes of `held` may go to hyper.
     released: usize,
     /// How many bytes of `held` have been searched for the end of the head.
@@ -65,42 +65,44 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    /// Starts with `held`, bytes of the first head that have already been read.
-    pub(crate) fn http_1(held: Vec<u8>) -> Self {
+    /// Starts with `buffered`, bytes of the first head that have already been read.
+    pub(crate) fn http_1(buffered: Vec<u8>) -> Self {
         Self {
-            place: StreamPosition::Head,
-            held,
+            position: StreamPosition::Head,
+            buffered,
             released: 0,
             seen: 0,
         }
     }
 
-    /// Starts with `held`, bytes that have already been read.
-    pub(crate) fn http_2(held: Vec<u8>) -> Self {
+    /// Starts with `buffered`, bytes that have already been read.
+    pub(crate) fn http_2(buffered: Vec<u8>) -> Self {
         Self {
-            place: StreamPosition::Anywhere,
-            ..Self::http_1(held)
+            position: StreamPosition::Anywhere,
+            ..Self::http_1(buffered)
         }
     }
 
     /// True if the next bytes must be [held](Self::hold) instead of going straight to hyper.
-    pub(crate) fn gathers(&self) -> bool {
-        !self.held.is_empty()
+    pub(crate) fn is_buffering(&self) -> bool {
+        !self.buffered.is_empty()
     }
 
     /// True if hyper has received all bytes so far, and a head comes next.
     pub(crate) fn is_between_requests(&mut self, bypass: &Bypass) -> bool {
-        self.held.is_empty() && self.settle(bypass).is_ok() && self.place == StreamPosition::Head
+        self.buffered.is_empty()
+            && self.resolve_framing(bypass).is_ok()
+            && self.position == StreamPosition::Head
     }
 
     /// True if nothing more should be read.
-    pub(crate) fn is_over(&self) -> bool {
-        self.place == StreamPosition::Over
+    pub(crate) fn is_finished(&self) -> bool {
+        self.position == StreamPosition::Over
     }
 
     /// Stores bytes that were read.
-    pub(crate) fn hold(&mut self, read: &[u8]) {
-        self.held.extend_from_slice(read);
+    pub(crate) fn buffer(&mut self, read: &[u8]) {
+        self.buffered.extend_from_slice(read);
     }
 
     /// Copies those held bytes into hyper's buffer that it may have; false if there are none.
@@ -108,24 +110,28 @@ impl Intake {
     /// # Errors
     /// If hyper asks for more after a complete head: it parsed the head differently,
     /// and the connection must end.
-    pub(crate) fn give(&mut self, buffer: &mut ReadBuf<'_>, bypass: &Bypass) -> io::Result<bool> {
-        if self.released == 0 && self.held.len() > self.seen {
-            let held = std::mem::take(&mut self.held);
-            let admitted = self.admit(&held, bypass);
-            self.held = held;
+    pub(crate) fn drain_into(
+        &mut self,
+        buffer: &mut ReadBuf<'_>,
+        bypass: &Bypass,
+    ) -> io::Result<bool> {
+        if self.released == 0 && self.buffered.len() > self.seen {
+            let buffered = std::mem::take(&mut self.buffered);
+            let admitted = self.admit(&buffered, bypass);
+            self.buffered = buffered;
             match admitted? {
-                AdmittedBytes::First(0) => self.seen = self.held.len(),
+                AdmittedBytes::First(0) => self.seen = self.buffered.len(),
                 AdmittedBytes::First(length) => self.release(length),
-                AdmittedBytes::Instead(stand_in) => self.replace(stand_in),
+                AdmittedBytes::Instead(substitute) => self.replace(substitute),
             }
         }
         let length = self.released.min(buffer.remaining());
-        buffer.put_slice(&self.held[..length]);
+        buffer.put_slice(&self.buffered[..length]);
         self.released -= length;
-        self.held.drain(..length);
-        if self.held.is_empty() {
+        self.buffered.drain(..length);
+        if self.buffered.is_empty() {
             // Most connections are idle most of the time, and should not use memory then.
-            self.held = Vec::new();
+            self.buffered = Vec::new();
         }
         Ok(length > 0)
     }
@@ -133,17 +139,17 @@ impl Intake {
     /// Returns how many bytes of `read` hyper may have immediately; the rest is held. Only valid if nothing is held.
     ///
     /// # Errors
-    /// Like [`give`](Self::give).
+    /// Like [`drain_into`](Self::drain_into).
     pub(crate) fn pass(&mut self, read: &[u8], bypass: &Bypass) -> io::Result<usize> {
         match self.admit(read, bypass)? {
             AdmittedBytes::First(length) => {
-                self.held.extend_from_slice(&read[length..]);
-                self.seen = if length == 0 { self.held.len() } else { 0 };
+                self.buffered.extend_from_slice(&read[length..]);
+                self.seen = if length == 0 { self.buffered.len() } else { 0 };
                 Ok(length)
             }
-            AdmittedBytes::Instead(stand_in) => {
-                self.held.extend_from_slice(read);
-                self.replace(stand_in);
+            AdmittedBytes::Instead(substitute) => {
+                self.buffered.extend_from_slice(read);
+                self.replace(substitute);
                 Ok(0)
             }
         }
@@ -151,16 +157,16 @@ impl Intake {
 
     /// True until a request's body has arrived completely.
     pub(crate) fn is_in_body(&mut self, bypass: &Bypass) -> bool {
-        self.settle(bypass).is_ok()
+        self.resolve_framing(bypass).is_ok()
             && matches!(
-                self.place,
+                self.position,
                 StreamPosition::Length(_) | StreamPosition::Chunked(_)
             )
     }
 
     /// True if the client may still be sending data that will not be used.
-    pub(crate) fn is_owed_more(&mut self, bypass: &Bypass) -> bool {
-        self.is_over() || self.is_in_body(bypass)
+    pub(crate) fn has_unread_input(&mut self, bypass: &Bypass) -> bool {
+        self.is_finished() || self.is_in_body(bypass)
     }
 
     fn release(&mut self, length: usize) {
@@ -168,29 +174,29 @@ impl Intake {
         self.seen = 0;
     }
 
-    fn replace(&mut self, stand_in: StandIn) {
-        self.release(stand_in.head.len());
-        self.held.splice(..stand_in.length, stand_in.head);
+    fn replace(&mut self, substitute: SubstituteHead) {
+        self.release(substitute.head.len());
+        self.buffered.splice(..substitute.length, substitute.head);
     }
 
     /// Decides which of the next bytes go to hyper.
     fn admit(&mut self, bytes: &[u8], bypass: &Bypass) -> io::Result<AdmittedBytes> {
-        self.settle(bypass)?;
-        let length = match &mut self.place {
+        self.resolve_framing(bypass)?;
+        let length = match &mut self.position {
             StreamPosition::Head => return Ok(self.admit_head(bytes, bypass)),
             StreamPosition::Length(left) => {
                 let length =
                     usize::try_from(*left).map_or(bytes.len(), |left| left.min(bytes.len()));
                 *left -= u64::try_from(length).unwrap_or(*left);
                 if *left == 0 {
-                    self.place = StreamPosition::Head;
+                    self.position = StreamPosition::Head;
                 }
                 length
             }
             StreamPosition::Chunked(chunks) => {
-                let length = chunks.pass(bytes);
+                let length = chunks.advance(bytes);
                 if *chunks == Chunks::Ended {
-                    self.place = StreamPosition::Head;
+                    self.position = StreamPosition::Head;
                 }
                 length
             }
@@ -202,7 +208,7 @@ impl Intake {
 
     fn admit_head(&mut self, bytes: &[u8], bypass: &Bypass) -> AdmittedBytes {
         if bypass.may_be_tunnel() {
-            self.place = StreamPosition::Anywhere;
+            self.position = StreamPosition::Anywhere;
             return AdmittedBytes::First(bytes.len());
         }
         let has_more = self.seen == 0
@@ -212,33 +218,33 @@ impl Intake {
         if !has_more {
             return AdmittedBytes::First(0);
         }
-        match head::look(bytes) {
+        match head::parse(bytes) {
             ParseOutcome::Partial => AdmittedBytes::First(0),
             ParseOutcome::Plain(length) => {
-                self.place = StreamPosition::Behind;
+                self.position = StreamPosition::Behind;
                 AdmittedBytes::First(length)
             }
-            ParseOutcome::Other(mut stand_in) => {
-                let meaning = stand_in.meaning.take();
-                self.place = match meaning {
+            ParseOutcome::Other(mut substitute) => {
+                let original = substitute.original.take();
+                self.position = match original {
                     Some(OriginalHead::Refused(_)) => StreamPosition::Over,
                     Some(OriginalHead::Target(_)) | None => StreamPosition::Behind,
                 };
-                bypass.set_meaning(meaning);
-                AdmittedBytes::Instead(stand_in)
+                bypass.set_original(original);
+                AdmittedBytes::Instead(substitute)
             }
         }
     }
 
     /// Finds out what follows the head that was passed to hyper.
-    fn settle(&mut self, bypass: &Bypass) -> io::Result<()> {
-        if self.place != StreamPosition::Behind {
+    fn resolve_framing(&mut self, bypass: &Bypass) -> io::Result<()> {
+        if self.position != StreamPosition::Behind {
             return Ok(());
         }
-        self.place = match bypass.take_follows() {
+        self.position = match bypass.take_framing() {
             Some(BodyFraming::Length(0)) => StreamPosition::Head,
             Some(BodyFraming::Length(length)) => StreamPosition::Length(length),
-            Some(BodyFraming::Chunks) => StreamPosition::Chunked(Chunks::BEGUN),
+            Some(BodyFraming::Chunks) => StreamPosition::Chunked(Chunks::START),
             None => return Err(io::Error::from(io::ErrorKind::InvalidData)),
         };
         Ok(())
@@ -251,7 +257,7 @@ enum AdmittedBytes {
     /// This many bytes from the start; 0 if more must arrive first.
     First(usize),
     /// A replacement for them.
-    Instead(StandIn),
+    Instead(SubstituteHead),
 }
 
 #[cfg(test)]

@@ -14,11 +14,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 
 use crate::connections::client::{
-    CONNECTION_WINDOW_BYTES, Client, ConnectionOrder, STREAM_WINDOW_BYTES, WatchedConnection,
+    CONNECTION_WINDOW_BYTES, Client, ConnectionSignal, STREAM_WINDOW_BYTES, WatchedConnection,
 };
 use crate::connections::client_socket::ClientSocket;
 use crate::connections::client_stream::ClientStream;
-use crate::http::borrowed::{Bodies, ClientBody};
+use crate::http::borrowed::{BodyRegistry, ClientBody};
 use crate::http::intake::{HEAD_MAX_BYTES, LINES_MAX};
 use crate::http::proxy;
 use crate::worker::Worker;
@@ -44,7 +44,7 @@ impl<F: Future<Output: 'static> + 'static> hyper::rt::Executor<F> for LocalExecu
 pub(crate) struct Requests {
     pub(crate) worker: Rc<Worker>,
     pub(crate) client: Rc<Client>,
-    pub(crate) bodies: Rc<Bodies>,
+    pub(crate) bodies: Rc<BodyRegistry>,
 }
 
 /// How serving a connection ended.
@@ -56,7 +56,7 @@ enum Outcome {
 }
 
 impl Requests {
-    fn answer(
+    fn handle(
         &self,
         request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response<ClientBody>, Infallible>> + use<> {
@@ -71,14 +71,14 @@ impl Requests {
         watched: &WatchedConnection,
     ) -> Option<ClientSocket> {
         let remote = self.client.remote;
-        let service = service_fn(move |request| self.answer(request));
+        let service = service_fn(move |request| self.handle(request));
         let mut builder = http1::Builder::new();
         // This also limits how much is buffered for a slow client.
         builder.max_buf_size(HEAD_MAX_BYTES).max_headers(LINES_MAX);
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         let mut connection = connection.with_upgrades();
         let finish = http1::UpgradeableConnection::graceful_shutdown;
-        match attend(Pin::new(&mut connection), finish, watched, remote).await {
+        match drive(Pin::new(&mut connection), finish, watched, remote).await {
             Outcome::Over => None,
             Outcome::Rests => connection.into_parts()?.io.into_inner().into_socket(),
         }
@@ -87,7 +87,7 @@ impl Requests {
     /// Serves HTTP/2 until the connection ends.
     pub(crate) async fn serve_http_2(self, stream: ClientStream, watched: &WatchedConnection) {
         let remote = self.client.remote;
-        let service = service_fn(move |request| self.answer(request));
+        let service = service_fn(move |request| self.handle(request));
         let mut builder = http2::Builder::new(LocalExecutor);
         builder
             .timer(TokioTimer::new())
@@ -100,12 +100,12 @@ impl Requests {
             .max_header_list_size(u32::try_from(HEAD_MAX_BYTES).unwrap_or(u32::MAX));
         let connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         let finish = http2::Connection::graceful_shutdown;
-        attend(connection, finish, watched, remote).await;
+        drive(connection, finish, watched, remote).await;
     }
 }
 
 /// Drives a connection, and follows its worker's orders.
-async fn attend<C: Future<Output = hyper::Result<()>>>(
+async fn drive<C: Future<Output = hyper::Result<()>>>(
     mut connection: Pin<&mut C>,
     finish: impl Fn(Pin<&mut C>),
     watched: &WatchedConnection,
@@ -113,16 +113,16 @@ async fn attend<C: Future<Output = hyper::Result<()>>>(
 ) -> Outcome {
     let mut is_finishing = false;
     std::future::poll_fn(|ctx| {
-        watched.wake(ctx);
+        watched.register_waker(ctx);
         loop {
-            match watched.order() {
+            match watched.signal() {
                 // hyper would discard a partially read head.
-                ConnectionOrder::Finish if !is_finishing && !watched.awaits_head() => {
+                ConnectionSignal::Finish if !is_finishing && !watched.awaits_head() => {
                     is_finishing = true;
                     finish(connection.as_mut());
                 }
-                ConnectionOrder::GoOn | ConnectionOrder::Finish => {}
-                ConnectionOrder::End => return Poll::Ready(Outcome::Over),
+                ConnectionSignal::GoOn | ConnectionSignal::Finish => {}
+                ConnectionSignal::End => return Poll::Ready(Outcome::Over),
             }
             if let Poll::Ready(result) = connection.as_mut().poll(ctx) {
                 if let Err(error) = result {
@@ -130,10 +130,10 @@ async fn attend<C: Future<Output = hyper::Result<()>>>(
                 }
                 return Poll::Ready(Outcome::Over);
             }
-            if watched.may_rest() {
+            if watched.can_park() {
                 return Poll::Ready(Outcome::Rests);
             }
-            let may_finish = watched.order() == ConnectionOrder::Finish && !watched.awaits_head();
+            let may_finish = watched.signal() == ConnectionSignal::Finish && !watched.awaits_head();
             if is_finishing || !may_finish {
                 return Poll::Pending;
             }

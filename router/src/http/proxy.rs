@@ -29,7 +29,7 @@ use hyper::body::Incoming;
 use crate::connections::client::Client;
 use crate::http::answer;
 use crate::http::body::ResponseBody;
-use crate::http::borrowed::{Bodies, ClientBody};
+use crate::http::borrowed::{BodyRegistry, ClientBody};
 use crate::http::headers;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
@@ -37,7 +37,7 @@ use crate::upstream::backend::Backend;
 use crate::upstream::exchange::{BackendConnection, SendFailure, Sent, WaitOutcome};
 use crate::worker::Worker;
 use backends::{ChosenBackend, FailedAttempts, Purpose};
-use outgoing::Outgoing;
+use outgoing::OutgoingRequest;
 use prepared::PreparedRequest;
 use tunnel::Tunnel;
 
@@ -53,43 +53,43 @@ const RETRIES_MAX: u32 = 2;
 pub(crate) fn serve(
     worker: Rc<Worker>,
     client: Rc<Client>,
-    bodies: &Rc<Bodies>,
+    bodies: &Rc<BodyRegistry>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<ClientBody>, Infallible>> + use<> {
     let http2_bodies = (request.version() == Version::HTTP_2).then(|| Rc::clone(bodies));
     let mut record = Record::begin(&worker, &client, &request);
-    let is_health_question = answer::is_health_question(request.method(), request.uri());
+    let is_health_check = answer::is_health_check(request.method(), request.uri());
     let mut prepared = PreparedRequest::new(&worker, &client, &mut record, request);
-    let mut own = match &prepared {
-        Ok(prepared) => own::answer(&worker, &client, &mut record, prepared),
+    let mut local_response = match &prepared {
+        Ok(prepared) => own::respond(&worker, &client, &mut record, prepared),
         Err(_) => None,
     };
     async move {
-        if let (None, Ok(prepared)) = (&own, &mut prepared)
+        if let (None, Ok(prepared)) = (&local_response, &mut prepared)
             && worker.with_table(|table| table.lookup_with_rules(prepared.name.as_str()).is_some())
         {
-            own = Box::pin(admission::admit(&worker, &mut record, prepared)).await;
+            local_response = Box::pin(admission::admit(&worker, &mut record, prepared)).await;
         }
-        if let Some(response) = own {
-            record.answered_itself(response.status());
+        if let Some(response) = local_response {
+            record.on_local_response(response.status());
             drop(prepared);
             stop_reading(&record).await;
             let response = response.map(|body| body.with_record(record));
-            return Ok(give(&worker, &client, http2_bodies, response));
+            return Ok(into_hyper(&worker, &client, http2_bodies, response));
         }
         let answer = match &mut prepared {
             Ok(prepared) => exchange(&worker, &mut record, prepared).await,
             Err(refusal) => Err(*refusal),
         };
         let bypass = &client.activity.bypass;
-        if bypass.has_outward() {
+        if bypass.has_output() {
             // Interim responses must be sent before the final one, which hyper writes as soon as it has it.
             std::future::poll_fn(|ctx| bypass.poll_flushed(ctx)).await;
         }
-        let settled = answer.and_then(|answer| settle(answer, &record, &mut prepared));
+        let finalized = answer.and_then(|answer| finalize(answer, &record, &mut prepared));
         let accepted = prepared.as_mut().ok();
         let visit = accepted.and_then(|prepared| prepared.visit.take());
-        let mut response = match settled {
+        let mut response = match finalized {
             Ok((response, None)) => response,
             Ok((mut response, Some(tunnel))) => {
                 if let Some(visit) = visit {
@@ -98,15 +98,15 @@ pub(crate) fn serve(
                 tunnel.spawn(worker, client, record);
                 return Ok(response.map(ClientBody::Given));
             }
-            Err(refusal) if is_health_question && refusal.is_for_nobody() => {
-                let response = answer::health(worker.is_inviting());
-                record.answered_itself(response.status());
+            Err(refusal) if is_health_check && refusal.is_unrouted() => {
+                let response = answer::health(worker.is_ready());
+                record.on_local_response(response.status());
                 response
             }
             Err(refusal) => {
                 let refusal = match refusal {
                     // Load balancers send health checks without a host, and should retry soon.
-                    Refusal::NoHost if !worker.knows_routes() => Refusal::NoTable,
+                    Refusal::NoHost if !worker.has_routes() => Refusal::NoTable,
                     refusal => refusal,
                 };
                 let limit = record.answer_limit();
@@ -120,7 +120,7 @@ pub(crate) fn serve(
             visit.finish(&record, &mut response);
         }
         let response = response.map(|body| body.with_record(record));
-        Ok(give(&worker, &client, http2_bodies, response))
+        Ok(into_hyper(&worker, &client, http2_bodies, response))
     }
 }
 
@@ -132,10 +132,10 @@ async fn stop_reading(record: &Record) {
 }
 
 /// Prepares a response for hyper; `record` ends with its body.
-fn give(
+fn into_hyper(
     worker: &Worker,
     client: &Client,
-    http2_bodies: Option<Rc<Bodies>>,
+    http2_bodies: Option<Rc<BodyRegistry>>,
     mut response: Response<ResponseBody>,
 ) -> Response<ClientBody> {
     client.activity.bypass.set_may_be_tunnel(false);
@@ -144,19 +144,19 @@ fn give(
         response.headers_mut().insert(CONNECTION, close);
     }
     response.map(|body| match http2_bodies {
-        Some(bodies) => ClientBody::lend(bodies, Arc::clone(&client.activity), body),
+        Some(bodies) => ClientBody::new(bodies, Arc::clone(&client.activity), body),
         None => ClientBody::Given(body),
     })
 }
 
 /// The response to a client, and the tunnel that follows a 101.
-type Settled = (Response<ResponseBody>, Option<Tunnel>);
+type FinalResponse = (Response<ResponseBody>, Option<Tunnel>);
 
-fn settle(
+fn finalize(
     answer: BackendResponse,
     record: &Record,
     prepared: &mut Result<PreparedRequest, Refusal>,
-) -> Result<Settled, Refusal> {
+) -> Result<FinalResponse, Refusal> {
     let prepared = match prepared {
         Ok(prepared) => prepared,
         Err(refusal) => return Err(*refusal),
@@ -257,7 +257,7 @@ async fn attempt(
     match send(worker, chosen, outgoing, &mut connection, failed).await? {
         Ok(response) => {
             backend.reach.clear();
-            record.answered(&response, at.elapsed());
+            record.on_response(&response, at.elapsed());
             Ok(BackendResponse {
                 response,
                 connection,
@@ -266,7 +266,7 @@ async fn attempt(
         Err(failure) => {
             if was_idle {
                 failed.needs_fresh = true;
-                failed.doubtful = Some(backend.number);
+                failed.suspect = Some(backend.number);
             } else {
                 failed.exclude(backend);
             }
@@ -283,21 +283,21 @@ async fn send(
         at,
         answer_limit,
     }: &ChosenBackend,
-    outgoing: &mut Outgoing,
+    outgoing: &mut OutgoingRequest,
     connection: &mut BackendConnection,
     failed: &mut FailedAttempts,
 ) -> Result<Sent, Attempt> {
     let is_replayable = outgoing.is_replayable;
-    let doubts = || {
-        let is_doubted = || backend.is_leaving() || backends::is_doubted(worker, backend);
-        is_replayable && (is_doubted() || backend.reach.begin_look())
+    let should_probe = || {
+        let is_suspect = || backend.is_draining() || backends::is_suspect(worker, backend);
+        is_replayable && (is_suspect() || backend.reach.claim_probe())
     };
     connection.set_target(outgoing.backend_target());
     let (request, upload) = (outgoing.take(), outgoing.upload.clone());
-    let mut sending = pin!(connection.send(request, *at, *answer_limit, upload, doubts));
-    let mut waited = sending.as_mut().await;
+    let mut sending = pin!(connection.send(request, *at, *answer_limit, upload, should_probe));
+    let mut result = sending.as_mut().await;
     loop {
-        waited = match waited {
+        result = match result {
             WaitOutcome::Sent(sent) => return Ok(sent),
             WaitOutcome::Over if outgoing.awaits_client() => {
                 return Err(Attempt::Final(Refusal::BadBody));
@@ -306,8 +306,8 @@ async fn send(
             // Boxed, like every rare wait, because each connection reserves room for this future.
             WaitOutcome::Doubted => tokio::select! {
                 biased;
-                waited = sending.as_mut() => waited,
-                has_vanished = Box::pin(backends::has_vanished(worker, backend)) => {
+                result = sending.as_mut() => result,
+                has_vanished = Box::pin(backends::is_unreachable(worker, backend)) => {
                     if has_vanished {
                         return Err(give_up(backend, failed));
                     }
@@ -330,7 +330,7 @@ fn give_up(backend: &Backend, failed: &mut FailedAttempts) -> Attempt {
 
 /// Decides whether a request that got no response may be sent again.
 fn decide_retry(
-    outgoing: &mut Outgoing,
+    outgoing: &mut OutgoingRequest,
     mut failure: SendFailure,
     failed: &mut FailedAttempts,
 ) -> Attempt {
@@ -348,7 +348,7 @@ fn decide_retry(
     if error.is_parse() || error.is_user() {
         return Attempt::Final(Refusal::BackendProtocol);
     }
-    if outgoing.give_back(unsent) && !was_sent_before {
+    if outgoing.restore(unsent) && !was_sent_before {
         Attempt::Retry(Refusal::BackendClosed)
     } else {
         Attempt::Final(Refusal::BackendClosed)
@@ -358,7 +358,7 @@ fn decide_retry(
 /// Turns a backend's response into the one for the client.
 fn respond(
     answer: BackendResponse,
-    outgoing: &Outgoing,
+    outgoing: &OutgoingRequest,
     idle_limit: Option<Duration>,
 ) -> Result<Response<ResponseBody>, Refusal> {
     let BackendResponse {
@@ -371,12 +371,12 @@ fn respond(
     }
     let mut is_last = false;
     if let Some(upload) = &outgoing.upload
-        && !upload.is_whole.get()
+        && !upload.is_complete.get()
     {
         // A backend that closes its connection will not read the rest of the request, and the client should know.
         is_last = upload.has_ended.get()
             || parts.version < Version::HTTP_11
-            || headers::closes(&parts.headers);
+            || headers::wants_close(&parts.headers);
         connection.detach();
     }
     headers::forward_response(&mut parts.headers);

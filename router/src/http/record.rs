@@ -37,11 +37,11 @@ pub(crate) struct Record {
     started: Instant,
     status: Option<StatusCode>,
     refusal: Option<Refusal>,
-    is_whole: bool,
+    is_complete: bool,
     /// The backend ended its response early.
-    has_broken_off: bool,
+    is_aborted: bool,
     /// It is counted in [`Worker::requests`].
-    has_place: bool,
+    has_slot: bool,
     /// The response has no length, so the client reads until the connection ends.
     ends_with_connection: bool,
     bytes_out: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Record {
     connection: Option<BackendConnection>,
     head: Option<Box<Head>>,
     /// Its turn within the application's limit on concurrent requests.
-    pub(crate) turn: Option<OwnedSemaphorePermit>,
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Parts of the request's head that only the log needs.
@@ -74,7 +74,7 @@ struct Head {
 impl Record {
     pub(crate) fn begin<B>(worker: &Rc<Worker>, client: &Rc<Client>, request: &Request<B>) -> Self {
         let is_multiplexed = request.version() == http::Version::HTTP_2;
-        client.activity.request_begins(is_multiplexed);
+        client.activity.on_request(is_multiplexed);
         let head = worker.log.is_some().then(|| {
             Box::new(Head {
                 method: request.method().clone(),
@@ -90,9 +90,9 @@ impl Record {
             started: Instant::now(),
             status: None,
             refusal: None,
-            is_whole: false,
-            has_broken_off: false,
-            has_place: false,
+            is_complete: false,
+            is_aborted: false,
+            has_slot: false,
             ends_with_connection: request.version() < http::Version::HTTP_11,
             bytes_out: 0,
             upload: None,
@@ -103,25 +103,25 @@ impl Record {
             failed: None,
             connection: None,
             head,
-            turn: None,
+            permit: None,
         }
     }
 
     /// Reserves one of the worker's places for requests until the request ends.
-    pub(crate) fn take_place(&mut self) -> Result<(), Refusal> {
-        let taken = self.worker.requests.get();
-        if taken >= self.worker.shared.limits.requests {
+    pub(crate) fn acquire_slot(&mut self) -> Result<(), Refusal> {
+        let in_use = self.worker.requests.get();
+        if in_use >= self.worker.shared.limits.requests {
             return Err(Refusal::Overloaded);
         }
-        self.worker.requests.set(taken + 1);
-        self.has_place = true;
+        self.worker.requests.set(in_use + 1);
+        self.has_slot = true;
         Ok(())
     }
 
-    fn free_place(&mut self) {
-        if std::mem::take(&mut self.has_place) {
-            let taken = self.worker.requests.get();
-            self.worker.requests.set(taken.saturating_sub(1));
+    fn release_slot(&mut self) {
+        if std::mem::take(&mut self.has_slot) {
+            let in_use = self.worker.requests.get();
+            self.worker.requests.set(in_use.saturating_sub(1));
         }
     }
 
@@ -200,7 +200,7 @@ impl Record {
     pub(crate) fn is_uploading(&self) -> bool {
         self.upload
             .as_ref()
-            .is_some_and(|upload| !upload.is_whole.get())
+            .is_some_and(|upload| !upload.is_complete.get())
     }
 
     /// Waits until all output for the client has reached the kernel.
@@ -211,16 +211,16 @@ impl Record {
     /// Called if the backend sends nothing for too long in the middle of its response.
     pub(crate) fn stopped(&mut self) {
         self.refusal = Some(Refusal::BackendTimeout);
-        self.broke_off();
+        self.mark_aborted();
     }
 
     /// Called if the backend ends its response early.
-    pub(crate) fn broke_off(&mut self) {
-        self.has_broken_off = true;
+    pub(crate) fn mark_aborted(&mut self) {
+        self.is_aborted = true;
     }
 
     /// Called when the head of the backend's response has arrived.
-    pub(crate) fn answered<B: Body>(&mut self, response: &Response<B>, upstream: Duration) {
+    pub(crate) fn on_response<B: Body>(&mut self, response: &Response<B>, upstream: Duration) {
         self.status = Some(response.status());
         self.ends_with_connection &= response.body().size_hint().exact().is_none();
         self.upstream = Some(upstream);
@@ -236,7 +236,7 @@ impl Record {
         self.status = Some(refusal.status());
         self.refusal = Some(refusal);
         self.worker.statistics().refusals.0[refusal.index()].add(1);
-        self.free_place();
+        self.release_slot();
         if let Some(in_flight) = self.in_flight.take() {
             self.statistics = Some(Arc::clone(&in_flight.route().statistics));
             self.failed = Some(Arc::clone(in_flight.backend()));
@@ -249,17 +249,17 @@ impl Record {
     }
 
     /// Called if the router itself is the right one to respond, as to a health check.
-    pub(crate) fn answered_itself(&mut self, status: StatusCode) {
+    pub(crate) fn on_local_response(&mut self, status: StatusCode) {
         self.status = Some(status);
-        self.free_place();
+        self.release_slot();
     }
 
-    pub(crate) fn bytes_went(&mut self, length: usize) {
+    pub(crate) fn add_bytes_out(&mut self, length: usize) {
         self.bytes_out += u64::try_from(length).unwrap_or(0);
     }
 
     /// Called when a tunnel has ended, with the bytes of each direction.
-    pub(crate) fn carried(&mut self, from_client: u64, from_backend: u64) {
+    pub(crate) fn on_tunnel_end(&mut self, from_client: u64, from_backend: u64) {
         let upload = Upload::default();
         upload.progress.set(Progress {
             bytes: from_client,
@@ -270,12 +270,12 @@ impl Record {
     }
 
     /// Called when the response was complete.
-    pub(crate) fn is_whole(&mut self) {
-        self.is_whole = true;
+    pub(crate) fn mark_complete(&mut self) {
+        self.is_complete = true;
     }
 
     /// Stores the connection for later requests to the same backend.
-    pub(crate) fn give_back(&mut self, connection: BackendConnection) {
+    pub(crate) fn return_to_pool(&mut self, connection: BackendConnection) {
         self.connection = Some(connection);
     }
 
@@ -285,27 +285,27 @@ impl Record {
             (None, Some(statistics)) => statistics,
             (None, None) => return,
         };
-        let counters = statistics.of_worker(self.worker.index);
+        let counters = statistics.for_worker(self.worker.index);
         counters.record(status, duration);
         counters.bytes_out.add(self.bytes_out);
         counters.bytes_in.add(bytes_in);
-        if !self.is_whole {
+        if !self.is_complete {
             counters.aborted.add(1);
         }
         let backend = match &self.in_flight {
             Some(in_flight) => Some(in_flight.backend()),
             None => self.failed.as_ref(),
         };
-        let tallies = backend.map_or(&statistics.unplaced, |backend| &backend.tallies);
+        let tallies = backend.map_or(&statistics.no_backend, |backend| &backend.tallies);
         let ended = FinishedRequest {
-            took: match status {
+            duration: match status {
                 // The life of a tunnel says nothing about speed, so only the time until the 101 is counted.
                 StatusCode::SWITCHING_PROTOCOLS => self.upstream.unwrap_or(duration),
                 _ => duration,
             },
             // Planned maintenance should not wake anyone.
             is_error: status.is_server_error() && self.refusal != Some(Refusal::Maintenance)
-                || self.has_broken_off,
+                || self.is_aborted,
             bytes_in,
             bytes_out: self.bytes_out,
         };
@@ -338,7 +338,7 @@ impl Record {
             upstream: self.upstream,
             retries: self.retries,
             refusal: self.refusal,
-            is_whole: self.is_whole,
+            is_complete: self.is_complete,
         })
     }
 }
@@ -359,7 +359,7 @@ impl Drop for Record {
         if let (Some(connection), Some(in_flight)) = (self.connection.take(), &self.in_flight) {
             self.worker.pool.put(in_flight.backend(), connection, now);
         }
-        self.free_place();
+        self.release_slot();
         let bytes_in = self
             .upload
             .as_ref()
@@ -370,8 +370,8 @@ impl Drop for Record {
         {
             log.add(&line, now);
         }
-        if !self.is_whole && self.ends_with_connection {
-            self.client.activity.cut_off();
+        if !self.is_complete && self.ends_with_connection {
+            self.client.activity.abort();
         }
         self.client.activity.request_ends();
     }

@@ -212,7 +212,7 @@ impl Refusal {
     }
 
     /// The explanation for people.
-    pub(crate) fn sentence(self) -> &'static str {
+    pub(crate) fn message(self) -> &'static str {
         match self {
             Self::BadRequest => {
                 "This is not an HTTP request. If it was TLS: the port for HTTP does not accept it."
@@ -282,7 +282,7 @@ impl Refusal {
     }
 
     /// True if the request belongs to no application, so it may be a health check of the router.
-    pub(crate) fn is_for_nobody(self) -> bool {
+    pub(crate) fn is_unrouted(self) -> bool {
         matches!(
             self,
             Self::NoHost | Self::NoTable | Self::NoRoute | Self::Removed
@@ -290,7 +290,7 @@ impl Refusal {
     }
 
     /// True if the connection must not be reused.
-    pub(crate) fn closes(self) -> bool {
+    pub(crate) fn should_close(self) -> bool {
         matches!(
             self,
             Self::BadRequest

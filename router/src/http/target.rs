@@ -13,7 +13,7 @@ use crate::http::headers;
 use crate::http::refusal::Refusal;
 
 /// Validates a request's head, converts its target to origin form, and returns its host.
-pub(crate) fn settle(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
+pub(crate) fn resolve_host(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
     if parts.method == Method::CONNECT {
         return Err(Refusal::BadMethod);
     }
@@ -21,23 +21,23 @@ pub(crate) fn settle(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
         return Err(Refusal::BadTransferCoding);
     }
     let mut hosts = parts.headers.get_all(HOST).iter();
-    let in_header = hosts.next();
+    let host_header = hosts.next();
     if hosts.next().is_some() {
         return Err(Refusal::HostMismatch);
     }
-    let host = match (parts.uri.authority(), in_header) {
+    let host = match (parts.uri.authority(), host_header) {
         (None, None) => return Err(Refusal::NoHost),
         (None, Some(host)) => host.clone(),
-        (Some(authority), in_header) => {
+        (Some(authority), host_header) => {
             // A host contains no user information (RFC 9110, section 4.2.4).
             if authority.as_str().contains('@') {
                 return Err(Refusal::BadHost);
             }
-            let agrees = in_header.is_none_or(|host| {
+            let matches = host_header.is_none_or(|host| {
                 host.as_bytes()
                     .eq_ignore_ascii_case(authority.as_str().as_bytes())
             });
-            if !agrees {
+            if !matches {
                 return Err(Refusal::HostMismatch);
             }
             HeaderValue::from_str(authority.as_str()).map_err(|_| Refusal::BadHost)?
@@ -77,13 +77,13 @@ mod tests {
             request = request.header(HOST, *host);
         }
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
-        let settled = settle(&mut parts);
-        let found = settled
+        let resolved = resolve_host(&mut parts);
+        let found = resolved
             .as_ref()
             .map(|host| (host.to_str().unwrap(), parts.uri.to_string()));
         match expected {
             Ok((host, path)) => assert_eq!(found, Ok((host, path.to_owned())), "{target}"),
-            Err(refusal) => assert_eq!(settled, Err(refusal), "{target} {hosts:?}"),
+            Err(refusal) => assert_eq!(resolved, Err(refusal), "{target} {hosts:?}"),
         }
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct Progress {
 pub(crate) struct Upload {
     pub(crate) progress: Cell<Progress>,
     /// The client has sent all of it.
-    pub(crate) is_whole: Cell<bool>,
+    pub(crate) is_complete: Cell<bool>,
     /// The body is not read any more.
     pub(crate) has_ended: Cell<bool>,
     /// The body ended early because of the client, not the backend.
@@ -109,17 +109,17 @@ impl Body for RequestBody {
         progress.is_awaited = polled.is_pending();
         match &polled {
             Poll::Pending if upload.is_for_http2.get() => {}
-            Poll::Pending => activity.body_is_awaited(),
+            Poll::Pending => activity.on_body_pending(),
             Poll::Ready(Some(Ok(frame))) => {
-                activity.body_has_come();
+                activity.on_body_received();
                 let length = frame.data_ref().map_or(0, Bytes::len);
                 progress.bytes += u64::try_from(length).unwrap_or(0);
-                upload.is_whole.set(incoming.is_end_stream());
+                upload.is_complete.set(incoming.is_end_stream());
             }
             Poll::Ready(Some(Err(_))) => upload.has_failed.set(true),
             Poll::Ready(None) => {
-                activity.body_has_come();
-                upload.is_whole.set(true);
+                activity.on_body_received();
+                upload.is_complete.set(true);
             }
         }
         upload.progress.set(progress);

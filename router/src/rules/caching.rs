@@ -5,7 +5,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue};
 
 /// The headers that CDNs and nginx prefer to `Cache-Control`.
-const FOR_PROXIES: [&str; 4] = [
+const PROXY_HEADERS: [&str; 4] = [
     "cdn-cache-control",
     "cloudflare-cdn-cache-control",
     "surrogate-control",
@@ -14,7 +14,7 @@ const FOR_PROXIES: [&str; 4] = [
 
 /// Removes what allows shared caches to store a response. Browsers keep it as before.
 pub(crate) fn make_private(response: &mut HeaderMap) {
-    for name in FOR_PROXIES {
+    for name in PROXY_HEADERS {
         response.remove(name);
     }
     let is_kept = |directive: &&str| {
@@ -27,11 +27,11 @@ pub(crate) fn make_private(response: &mut HeaderMap) {
         .get_all(CACHE_CONTROL)
         .iter()
         .filter_map(|line| line.to_str().ok());
-    let kept = lines
+    let directives = lines
         .flat_map(|line| line.split(','))
         .map(str::trim)
         .filter(is_kept);
-    let line = Vec::from_iter(std::iter::once("private").chain(kept)).join(", ");
+    let line = Vec::from_iter(std::iter::once("private").chain(directives)).join(", ");
     response.insert(
         CACHE_CONTROL,
         HeaderValue::try_from(line).expect("joining valid values gives a valid value"),

@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 
 use bytes::Bytes;
-use common::rules::compression::{LEAST_BYTES, accepts_gzip, compresses_well};
+use common::rules::compression::{MIN_BYTES, accepts_gzip, compresses_well};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{
@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 const LEVEL: Compression = Compression::new(3);
 
 /// Headers of responses that are already encoded, or that describe their exact bytes.
-const EXACT: [&str; 7] = [
+const EXACT_BODY_HEADERS: [&str; 7] = [
     "content-encoding",
     "content-range",
     "content-md5",
@@ -30,26 +30,28 @@ const EXACT: [&str; 7] = [
 ///
 /// Another site could send requests with the visitor's credentials, and guess secrets from the sizes (BREACH).
 pub(crate) fn is_wanted(request: &HeaderMap) -> bool {
-    let is_foreign = request
+    let is_cross_site = request
         .get("sec-fetch-site")
         .is_some_and(|site| site == "cross-site" || site == "same-site");
     let has_credentials = request.contains_key(COOKIE) || request.contains_key(AUTHORIZATION);
-    accepts_gzip(values(request, ACCEPT_ENCODING)) && !(is_foreign && has_credentials)
+    accepts_gzip(values(request, ACCEPT_ENCODING)) && !(is_cross_site && has_credentials)
 }
 
 /// True for a response that clients get compressed if they want that.
-pub(crate) fn suits(status: StatusCode, response: &HeaderMap) -> bool {
+pub(crate) fn should_compress(status: StatusCode, response: &HeaderMap) -> bool {
     let length = values(response, CONTENT_LENGTH).find_map(|length| length.parse::<u64>().ok());
     matches!(status.as_u16(), 200..=203 | 207 | 400..)
-        && length.is_none_or(|length| length >= LEAST_BYTES)
+        && length.is_none_or(|length| length >= MIN_BYTES)
         && values(response, CONTENT_TYPE).any(compresses_well)
-        && !EXACT.iter().any(|name| response.contains_key(*name))
-        && !mentions(response, CACHE_CONTROL, "no-transform")
+        && !EXACT_BODY_HEADERS
+            .iter()
+            .any(|name| response.contains_key(*name))
+        && !has_token(response, CACHE_CONTROL, "no-transform")
 }
 
 /// Tells caches that there are two forms of a response.
 pub(crate) fn vary(response: &mut HeaderMap) {
-    if !mentions(response, VARY, ACCEPT_ENCODING.as_str()) {
+    if !has_token(response, VARY, ACCEPT_ENCODING.as_str()) {
         response.append(VARY, ACCEPT_ENCODING.into());
     }
 }
@@ -61,8 +63,8 @@ fn values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
         .filter_map(|value| value.to_str().ok())
 }
 
-fn mentions(headers: &HeaderMap, name: HeaderName, word: &str) -> bool {
-    values(headers, name).any(|value| value.to_ascii_lowercase().contains(word))
+fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
+    values(headers, name).any(|value| value.to_ascii_lowercase().contains(token))
 }
 
 /// The compression of one response.

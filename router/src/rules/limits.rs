@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use common::rules::RequestLimits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::password::GUESSES;
+use super::password::GUESS_RATE;
 use super::rate::RateLimit;
 use crate::http::refusal::Refusal;
 
@@ -24,7 +24,7 @@ impl Limiter {
     pub(crate) fn new(limits: RequestLimits) -> Self {
         Self {
             requests: limits.rate.map(|rate| Mutex::new(RateLimit::new(rate))),
-            guesses: Mutex::new(RateLimit::new(GUESSES)),
+            guesses: Mutex::new(RateLimit::new(GUESS_RATE)),
             running: limits
                 .concurrent
                 .map(|count| Arc::new(Semaphore::new(count as usize))),
@@ -34,11 +34,11 @@ impl Limiter {
 
     /// Counts a request against the rate of its address.
     pub(crate) fn count(&self, address: IpAddr, now: Instant) -> Result<(), Refusal> {
-        let is_within = self
+        let is_allowed = self
             .requests
             .as_ref()
             .is_none_or(|rate| lock(rate).take(address, now));
-        is_within.then_some(()).ok_or(Refusal::RateLimited)
+        is_allowed.then_some(()).ok_or(Refusal::RateLimited)
     }
 
     /// The wrong passwords of each address.
@@ -58,19 +58,19 @@ impl Limiter {
     }
 
     /// Waits for a turn, first come, first served. The request counts as in progress until the permit is dropped.
-    pub(crate) async fn take_turn(
+    pub(crate) async fn acquire_slot(
         &self,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
         let Some(running) = &self.running else {
             return Ok(None);
         };
-        if let Ok(turn) = Arc::clone(running).try_acquire_owned() {
-            return Ok(Some(turn));
+        if let Ok(permit) = Arc::clone(running).try_acquire_owned() {
+            return Ok(Some(permit));
         }
         let _in_queue = self.waiting.try_acquire().map_err(|_| Refusal::QueueFull)?;
-        let turn = tokio::time::timeout(patience, Arc::clone(running).acquire_owned());
-        turn.await.map(Result::ok).map_err(|_| Refusal::QueueFull)
+        let permit = tokio::time::timeout(timeout, Arc::clone(running).acquire_owned());
+        permit.await.map(Result::ok).map_err(|_| Refusal::QueueFull)
     }
 }
 

@@ -14,7 +14,7 @@ pub(crate) const CHALLENGE: HeaderValue =
     HeaderValue::from_static("Basic realm=\"Restricted\", charset=\"UTF-8\"");
 
 /// The wrong passwords of one address. A page that was open while its password changed sends one per asset.
-pub(crate) const GUESSES: RequestRate = RequestRate {
+pub(crate) const GUESS_RATE: RequestRate = RequestRate {
     count: 60,
     per: Span::seconds(600),
 };

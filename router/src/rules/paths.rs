@@ -1,7 +1,7 @@
 //! Paths that lead to another instance type.
 
 /// True if a path has `..` in any spelling that a server might resolve, and so could leave its prefix.
-pub(crate) fn climbs(path: &str) -> bool {
+pub(crate) fn has_traversal(path: &str) -> bool {
     let path = path
         .to_ascii_lowercase()
         .replace("%2e", ".")

@@ -19,7 +19,7 @@ pub(crate) struct RateLimit {
     recent: HashMap<IpAddr, Instant>,
     older: HashMap<IpAddr, Instant>,
     /// When `recent` replaces `older`, whose entries have all expired by then.
-    turnover: Option<Instant>,
+    rotate_at: Option<Instant>,
 }
 
 impl RateLimit {
@@ -30,32 +30,32 @@ impl RateLimit {
             interval: period / rate.count.max(1),
             recent: HashMap::new(),
             older: HashMap::new(),
-            turnover: None,
+            rotate_at: None,
         }
     }
 
     /// The time until the address may send a request; zero if it may now.
     pub(crate) fn wait(&self, address: IpAddr, now: Instant) -> Duration {
-        self.after_one_more(address, now)
+        self.next_refill(address, now)
             .saturating_duration_since(now + self.period)
     }
 
     /// Counts a request; false if it is above the limit.
     pub(crate) fn take(&mut self, address: IpAddr, now: Instant) -> bool {
-        let refilled = self.after_one_more(address, now);
+        let refilled = self.next_refill(address, now);
         if refilled > now + self.period {
             return false;
         }
-        if self.recent.len() >= ADDRESSES_MAX || self.turnover.is_none_or(|at| at <= now) {
+        if self.recent.len() >= ADDRESSES_MAX || self.rotate_at.is_none_or(|at| at <= now) {
             self.older = std::mem::take(&mut self.recent);
-            self.turnover = Some(now + self.period);
+            self.rotate_at = Some(now + self.period);
         }
-        self.recent.insert(subscriber(address), refilled);
+        self.recent.insert(client_key(address), refilled);
         true
     }
 
-    fn after_one_more(&self, address: IpAddr, now: Instant) -> Instant {
-        let address = subscriber(address);
+    fn next_refill(&self, address: IpAddr, now: Instant) -> Instant {
+        let address = client_key(address);
         let known = self
             .recent
             .get(&address)
@@ -65,7 +65,7 @@ impl RateLimit {
 }
 
 /// An IPv6 client can choose any address of its /64.
-fn subscriber(address: IpAddr) -> IpAddr {
+fn client_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address @ IpAddr::V4(_) => address,
@@ -87,12 +87,12 @@ mod tests {
     fn a_subscriber_gets_one_burst_and_then_the_rate() {
         let (mut limit, start) = (RateLimit::new(TEN), Instant::now());
 
-        let passed = (0..5000).filter(|ms| {
+        let allowed = (0..5000).filter(|ms| {
             let address = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, *ms);
             limit.take(address.into(), start + Duration::from_millis((*ms).into()))
         });
 
-        assert_eq!(passed.count(), 10 + 49);
+        assert_eq!(allowed.count(), 10 + 49);
     }
 
     #[test]

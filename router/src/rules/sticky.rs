@@ -25,11 +25,11 @@ pub(crate) fn instance(cookie: &str, visitor: &Visitor) -> Option<InstanceId> {
 }
 
 /// Makes the visitor stay with the instance that has responded.
-pub(crate) fn stay_with(responded: InstanceId, cookie: &str, visitor: &mut Visitor) {
-    if instance(cookie, visitor) != Some(responded)
+pub(crate) fn pin_to(served_by: InstanceId, cookie: &str, visitor: &mut Visitor) {
+    if instance(cookie, visitor) != Some(served_by)
         && let Some(key) = &visitor.arrival.key
     {
-        let signed = key.sign(SignedFor::Instance, &responded);
+        let signed = key.sign(SignedFor::Instance, &served_by);
         visitor.set_cookie(cookie, &signed, AGE);
     }
 }

@@ -73,11 +73,11 @@ impl Visitor {
 
     /// The value of one of the router's cookies.
     pub(crate) fn cookie(&self, name: &str) -> Option<&str> {
-        let mut own = self
+        let mut matching = self
             .cookies
             .iter()
             .filter_map(|cookie| cookie.strip_prefix(self.prefix()));
-        own.find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))
+        matching.find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))
     }
 
     /// Sets one of them with the response.

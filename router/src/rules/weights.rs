@@ -13,7 +13,7 @@ const COOKIE: &str = "release";
 const AGE: Span = Span::seconds(30 * 24 * 3600);
 
 /// The visitor's number for a release. A visitor without one gets it from `random`, and keeps it in a cookie.
-pub(crate) fn draw(version: VersionNumber, visitor: &mut Visitor, random: u64) -> u64 {
+pub(crate) fn bucket(version: VersionNumber, visitor: &mut Visitor, random: u64) -> u64 {
     let prefix = format!("r{version}.");
     let known = visitor
         .cookie(COOKIE)

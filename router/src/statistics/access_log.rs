@@ -21,11 +21,11 @@ pub(crate) use self::search::search;
 
 const FILE_NAME: &str = "access.log";
 /// Batches that wait for the writer: a second at full speed, about 16 MB.
-const QUEUE_PIECES: usize = 256;
+const QUEUE_CHUNKS: usize = 256;
 /// A batch is sent when it reaches this size.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// A line is sent immediately if the previous batch is older than this.
-const PIECE_INTERVAL: Duration = Duration::from_millis(100);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The handle that workers log through.
 #[derive(Clone, Debug)]
@@ -61,7 +61,7 @@ impl AccessLog {
             source,
         };
         let file = LogFile::open(path.clone()).map_err(failed)?;
-        let (entries, queue) = sync_channel(QUEUE_PIECES);
+        let (entries, queue) = sync_channel(QUEUE_CHUNKS);
         let writer = std::thread::Builder::new()
             .name("access-log".to_owned())
             .spawn(move || write_all(file, &queue))
@@ -93,7 +93,7 @@ fn write_all(mut file: LogFile, queue: &Receiver<Entry>) {
 #[derive(Debug)]
 pub(crate) struct Lines {
     log: AccessLog,
-    gathered: RefCell<LineBuffer>,
+    buffer: RefCell<LineBuffer>,
 }
 
 #[derive(Debug)]
@@ -102,50 +102,50 @@ struct LineBuffer {
     count: u64,
     clock: line::Clock,
     /// When the last batch was sent.
-    handed_over: Option<Instant>,
+    flushed_at: Option<Instant>,
 }
 
 impl Lines {
     pub(crate) fn new(log: AccessLog) -> Self {
-        let gathered = LineBuffer {
+        let buffer = LineBuffer {
             bytes: Vec::new(),
             count: 0,
             clock: line::Clock::default(),
-            handed_over: None,
+            flushed_at: None,
         };
         Self {
             log,
-            gathered: RefCell::new(gathered),
+            buffer: RefCell::new(buffer),
         }
     }
 
     /// Adds a line; `now` decides whether the batch is due.
     pub(crate) fn add(&self, line: &Line<'_>, now: Instant) {
-        let mut gathered = self.gathered.borrow_mut();
-        let LineBuffer { bytes, clock, .. } = &mut *gathered;
+        let mut buffer = self.buffer.borrow_mut();
+        let LineBuffer { bytes, clock, .. } = &mut *buffer;
         line.write(clock, bytes);
-        gathered.count += 1;
-        let is_seldom = gathered
-            .handed_over
-            .is_none_or(|last| now.saturating_duration_since(last) >= PIECE_INTERVAL);
-        if is_seldom || gathered.bytes.len() >= PIECE_BYTES {
-            self.hand_over(&mut gathered, now);
+        buffer.count += 1;
+        let is_due = buffer
+            .flushed_at
+            .is_none_or(|last| now.saturating_duration_since(last) >= FLUSH_INTERVAL);
+        if is_due || buffer.bytes.len() >= CHUNK_BYTES {
+            self.send_chunk(&mut buffer, now);
         }
     }
 
     /// Sends the buffered lines.
     pub(crate) fn flush(&self, now: Instant) {
-        let mut gathered = self.gathered.borrow_mut();
-        if !gathered.bytes.is_empty() {
-            self.hand_over(&mut gathered, now);
+        let mut buffer = self.buffer.borrow_mut();
+        if !buffer.bytes.is_empty() {
+            self.send_chunk(&mut buffer, now);
         }
     }
 
-    fn hand_over(&self, gathered: &mut LineBuffer, now: Instant) {
-        gathered.handed_over = Some(now);
-        let room = Vec::with_capacity(gathered.bytes.len());
-        let lines = std::mem::replace(&mut gathered.bytes, room);
-        let count = std::mem::take(&mut gathered.count);
+    fn send_chunk(&self, buffer: &mut LineBuffer, now: Instant) {
+        buffer.flushed_at = Some(now);
+        let empty = Vec::with_capacity(buffer.bytes.len());
+        let lines = std::mem::replace(&mut buffer.bytes, empty);
+        let count = std::mem::take(&mut buffer.count);
         if self.log.entries.try_send(Entry::Lines(lines)).is_err() {
             self.log.dropped.fetch_add(count, Ordering::Relaxed);
         }

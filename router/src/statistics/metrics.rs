@@ -233,7 +233,7 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
     let held = shared
         .statistics
         .iter()
-        .map(|worker| worker.held.load(Ordering::Relaxed))
+        .map(|worker| worker.requests_held.load(Ordering::Relaxed))
         .sum();
     let gauges = [
         (
@@ -248,8 +248,8 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
             "connections_idle",
             "Open client connections that have been idle for some seconds",
             difference(
-                |worker| &worker.connections_rested,
-                |worker| &worker.connections_roused,
+                |worker| &worker.connections_parked,
+                |worker| &worker.connections_resumed,
             ),
         ),
         (

@@ -20,8 +20,8 @@ pub(crate) struct RetiredCounters {
 
 impl RetiredCounters {
     /// Takes over the counters of types that have just left the table.
-    pub(crate) fn take(&mut self, left: impl IntoIterator<Item = Arc<RouteStatistics>>) {
-        self.leaving.extend(left);
+    pub(crate) fn retire(&mut self, removed: impl IntoIterator<Item = Arc<RouteStatistics>>) {
+        self.leaving.extend(removed);
         for mut statistics in std::mem::take(&mut self.leaving) {
             // If this is the only reference, no worker can count here any more.
             if Arc::get_mut(&mut statistics).is_none() {
@@ -29,10 +29,10 @@ impl RetiredCounters {
                 continue;
             }
             match self.sums.entry(statistics.labels.instance_type.clone()) {
-                Entry::Vacant(place) => {
-                    place.insert(statistics);
+                Entry::Vacant(location) => {
+                    location.insert(statistics);
                 }
-                Entry::Occupied(sum) => sum.get().absorb(&statistics),
+                Entry::Occupied(sum) => sum.get().merge(&statistics),
             }
         }
     }

@@ -10,13 +10,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::id::ApplicationId;
-use common::statistics::{Amount, BUCKETS, Counters, Latency, Subject, bucket};
+use common::statistics::{BUCKETS, Counters, Latency, PeriodMetrics, Subject, bucket};
 
 /// A request that has ended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FinishedRequest {
     /// The time from its head to the end of its response, or to the response's head if a tunnel followed.
-    pub(crate) took: Duration,
+    pub(crate) duration: Duration,
     /// The application failed.
     pub(crate) is_error: bool,
     pub(crate) bytes_in: u64,
@@ -40,7 +40,7 @@ pub(crate) struct TallySender(Sender<Arc<Tally>>);
 struct Tally {
     subject: Subject,
     /// The copy is on its way to the reader.
-    is_told: AtomicBool,
+    is_queued: AtomicBool,
     errors: AtomicU64,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
@@ -73,8 +73,9 @@ impl Tallies {
         let tally = self.workers[worker].get_or_init(|| Arc::new(Tally::new(self.subject.clone())));
         tally.add(ended);
         // Sequentially consistent with `take`: either `take` reads what was just added, or the copy is sent again.
-        if !tally.is_told.load(Ordering::SeqCst) && !tally.is_told.swap(true, Ordering::SeqCst) {
-            self.reader.tell(tally);
+        if !tally.is_queued.load(Ordering::SeqCst) && !tally.is_queued.swap(true, Ordering::SeqCst)
+        {
+            self.reader.send(tally);
         }
     }
 }
@@ -86,7 +87,7 @@ impl TallySender {
         (Self(sender), read(receiver))
     }
 
-    fn tell(&self, tally: &Arc<Tally>) {
+    fn send(&self, tally: &Arc<Tally>) {
         // Requests to the API belong to no application.
         if tally.subject.application != ApplicationId(0) && self.0.send(Arc::clone(tally)).is_err()
         {
@@ -95,12 +96,12 @@ impl TallySender {
     }
 }
 
-fn read(told: Receiver<Arc<Tally>>) -> Counters {
-    Box::new(move |_, moment| {
+fn read(channel: Receiver<Arc<Tally>>) -> Counters {
+    Box::new(move |_, sample| {
         // Copies that arrive from now on are left for the next reading.
-        let tallies: Vec<_> = told.try_iter().collect();
+        let tallies: Vec<_> = channel.try_iter().collect();
         for tally in tallies {
-            moment.add(tally.subject.clone(), tally.take());
+            sample.add(tally.subject.clone(), tally.take());
         }
     })
 }
@@ -109,7 +110,7 @@ impl Tally {
     fn new(subject: Subject) -> Self {
         Self {
             subject,
-            is_told: AtomicBool::new(false),
+            is_queued: AtomicBool::new(false),
             errors: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
@@ -126,25 +127,25 @@ impl Tally {
         for (counter, amount) in counts.into_iter().filter(|(_, amount)| *amount > 0) {
             counter.fetch_add(amount, Ordering::SeqCst);
         }
-        let us = u64::try_from(ended.took.as_micros()).unwrap_or(u64::MAX);
+        let us = u64::try_from(ended.duration.as_micros()).unwrap_or(u64::MAX);
         self.durations[bucket(us)].fetch_add(1, Ordering::SeqCst);
     }
 
     /// Returns and resets the counts since the last reading.
-    fn take(&self) -> Amount {
-        self.is_told.store(false, Ordering::SeqCst);
+    fn take(&self) -> PeriodMetrics {
+        self.is_queued.store(false, Ordering::SeqCst);
         let take = |counter: &AtomicU64| counter.swap(0, Ordering::SeqCst);
         let durations = self.durations.iter();
         let durations = durations.map(|count| match count.load(Ordering::SeqCst) {
             0 => 0,
             _ => u64::from(count.swap(0, Ordering::SeqCst)),
         });
-        Amount {
+        PeriodMetrics {
             latency: Latency::new(durations.collect()),
             errors: take(&self.errors),
             bytes_in: take(&self.bytes_in),
             bytes_out: take(&self.bytes_out),
-            ..Amount::default()
+            ..PeriodMetrics::default()
         }
     }
 }
@@ -157,7 +158,7 @@ mod tests {
     use super::*;
 
     const ENDED: FinishedRequest = FinishedRequest {
-        took: Duration::from_millis(5),
+        duration: Duration::from_millis(5),
         is_error: false,
         bytes_in: 10,
         bytes_out: 100,
@@ -174,12 +175,12 @@ mod tests {
 
     #[test]
     fn each_request_is_read_once_though_its_instance_is_gone() {
-        let (told, mut counters) = TallySender::pair();
-        let tallies = Tallies::new(subject(1), 2, told.clone());
+        let (channel, mut counters) = TallySender::pair();
+        let tallies = Tallies::new(subject(1), 2, channel.clone());
         let mut read = || {
-            let mut moment = Moment::default();
-            counters(Span::seconds(1), &mut moment);
-            moment.amounts
+            let mut sample = Moment::default();
+            counters(Span::seconds(1), &mut sample);
+            sample.amounts
         };
         assert!(read().is_empty());
 
@@ -188,7 +189,7 @@ mod tests {
         let is_error = true;
         tallies.count(1, FinishedRequest { is_error, ..ENDED });
         drop(tallies);
-        Tallies::new(subject(0), 1, told).count(0, ENDED);
+        Tallies::new(subject(0), 1, channel).count(0, ENDED);
 
         let amounts = read();
         assert_eq!(amounts.len(), 1);
@@ -201,9 +202,9 @@ mod tests {
     #[test]
     fn nothing_is_lost_while_it_is_read() {
         const REQUESTS: u64 = 20_000;
-        let (told, mut counters) = TallySender::pair();
-        let tallies = Tallies::new(subject(1), 2, told);
-        let mut moment = Moment::default();
+        let (channel, mut counters) = TallySender::pair();
+        let tallies = Tallies::new(subject(1), 2, channel);
+        let mut sample = Moment::default();
 
         std::thread::scope(|scope| {
             let workers = [0, 1].map(|worker| {
@@ -214,12 +215,12 @@ mod tests {
                 .iter()
                 .all(std::thread::ScopedJoinHandle::is_finished)
             {
-                counters(Span(0), &mut moment);
+                counters(Span(0), &mut sample);
             }
         });
-        counters(Span(0), &mut moment);
+        counters(Span(0), &mut sample);
 
-        let amount = &moment.amounts[&subject(1)];
+        let amount = &sample.amounts[&subject(1)];
         assert_eq!(amount.latency.requests(), 2 * REQUESTS);
         assert_eq!(amount.bytes_out, 200 * REQUESTS);
     }

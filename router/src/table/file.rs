@@ -46,20 +46,20 @@ struct StoredTable {
 pub(crate) struct TableFile {
     path: PathBuf,
     /// Written first, and not synced.
-    early: PathBuf,
+    unsynced: PathBuf,
 }
 
 impl TableFile {
     pub(crate) fn in_directory(directory: &Path) -> Self {
         Self {
             path: directory.join("routes.json"),
-            early: directory.join("routes.new.json"),
+            unsynced: directory.join("routes.new.json"),
         }
     }
 
     /// Loads the newest table of `cluster` (empty: any); `None` if there is none or none is readable.
     pub(crate) fn load(&self, cluster: &str) -> Option<RoutingTable> {
-        let tables = [&self.path, &self.early].map(|path| load(path));
+        let tables = [&self.path, &self.unsynced].map(|path| load(path));
         tables
             .into_iter()
             .flatten()
@@ -78,12 +78,12 @@ impl TableFile {
     }
 
     /// Records that a pacemaker has responded, so that the next start knows the age of its table.
-    pub(crate) fn note_contact(&self) {
-        let noted = File::options()
+    pub(crate) fn record_contact(&self) {
+        let touched = File::options()
             .write(true)
-            .open(&self.early)
+            .open(&self.unsynced)
             .and_then(|file| file.set_modified(SystemTime::now()));
-        match noted {
+        match touched {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 tracing::debug!(%error, "could not record the contact with a pacemaker");
             }
@@ -93,17 +93,17 @@ impl TableFile {
 
     /// The time since a pacemaker responded, by the wall clock; zero if unknown.
     pub(crate) fn age(&self) -> Duration {
-        [&self.path, &self.early]
+        [&self.path, &self.unsynced]
             .into_iter()
             .filter_map(|path| std::fs::metadata(path).ok()?.modified().ok())
             .max()
-            .and_then(|noted| noted.elapsed().ok())
+            .and_then(|touched| touched.elapsed().ok())
             .unwrap_or_default()
     }
 
     /// Deletes the table, so that no later start uses it.
     pub(crate) fn discard(&self) {
-        for path in [&self.path, &self.early] {
+        for path in [&self.path, &self.unsynced] {
             match std::fs::remove_file(path) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     tracing::error!(path = %path.display(), %error, "could not delete the saved routing table: a restart would use it");
@@ -114,13 +114,13 @@ impl TableFile {
     }
 
     /// Saves the table for a restart of the router; a power cut may lose it.
-    pub(crate) fn save_early(&self, table: &RoutingTable) -> Result<(), SaveError> {
-        let beside = self.early.with_extension("json.tmp");
+    pub(crate) fn save_unsynced(&self, table: &RoutingTable) -> Result<(), SaveError> {
+        let temporary = self.unsynced.with_extension("json.tmp");
         encode(table)
-            .and_then(|bytes| std::fs::write(&beside, bytes))
-            .and_then(|()| std::fs::rename(&beside, &self.early))
+            .and_then(|bytes| std::fs::write(&temporary, bytes))
+            .and_then(|()| std::fs::rename(&temporary, &self.unsynced))
             .map_err(|source| SaveError {
-                path: self.early.clone(),
+                path: self.unsynced.clone(),
                 source,
             })
     }
@@ -199,12 +199,12 @@ mod tests {
             ..RoutingTable::default()
         };
         file.save(&table(1)).unwrap();
-        file.save_early(&table(2)).unwrap();
+        file.save_unsynced(&table(2)).unwrap();
         assert_eq!(file.load(""), Some(table(2)));
 
         file.save(&table(3)).unwrap();
         assert_eq!(file.load(""), Some(table(3)));
-        std::fs::write(&file.early, "{").unwrap();
+        std::fs::write(&file.unsynced, "{").unwrap();
         assert_eq!(file.load(""), Some(table(3)));
     }
 

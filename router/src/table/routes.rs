@@ -26,7 +26,7 @@ pub(crate) struct CompiledRoute {
     /// Requests wait if there is no backend.
     pub(crate) hold: bool,
     /// There is no backend because the application's data is missing.
-    pub(crate) lacks_data: bool,
+    pub(crate) is_data_missing: bool,
     pub(crate) timeouts: TimeoutsSpec,
     pub(crate) statistics: Arc<RouteStatistics>,
     /// Plain HTTP requests are redirected to HTTPS.
@@ -53,21 +53,21 @@ pub(crate) struct CompiledWeight {
 
 impl CompiledRoute {
     /// The route of this hostname for a visitor who has drawn this number.
-    pub(crate) fn for_draw(self: &Arc<Self>, draw: u64) -> &Arc<Self> {
+    pub(crate) fn for_bucket(self: &Arc<Self>, bucket: u64) -> &Arc<Self> {
         let weighted = self
             .weighted
             .as_ref()
-            .filter(|weighted| draw < weighted.percent);
+            .filter(|weighted| bucket < weighted.percent);
         weighted.map_or(self, |weighted| &weighted.route)
     }
 
     /// The route for a path of this hostname. `path` is only called if that matters.
     pub(crate) fn for_path<'a>(self: &Arc<Self>, path: impl Fn() -> &'a str) -> &Arc<Self> {
-        let own = self
+        let matched = self
             .paths
             .iter()
             .find(|(prefix, _)| is_below(path(), prefix));
-        own.map_or(self, |(_, route)| route)
+        matched.map_or(self, |(_, route)| route)
     }
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct CompiledTable {
     /// The API's hostname.
     pub(crate) api: Option<String>,
     /// The API's names under former hostnames of the cluster.
-    pub(crate) former_apis: Vec<String>,
+    pub(crate) previous_apis: Vec<String>,
     /// At least one route redirects to HTTPS.
     redirects: bool,
     /// At least one route has rules.

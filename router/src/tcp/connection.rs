@@ -48,21 +48,21 @@ pub(super) async fn serve(
         .map_err(refused)?;
 
     // Both sockets note what is written to them, which is all that passes.
-    let activity = Arc::new(Activity::new(Arc::clone(&worker.clock), limits.silence));
+    let activity = Arc::new(Activity::new(Arc::clone(&worker.clock), limits.timeouts));
     let tracked = |stream| TrackedSocket {
         stream,
         activity: Arc::clone(&activity),
     };
     let mut client = if service.tls {
-        let handshake = shake_hands(worker, route.application, tracked(stream), tls);
-        timeout(Duration::from_secs(limits.silence.head.into()), handshake).await??
+        let handshake = tls_handshake(worker, route.application, tracked(stream), tls);
+        timeout(Duration::from_secs(limits.timeouts.head.into()), handshake).await??
     } else {
         ClientSocket::Plain(tracked(stream))
     };
-    let begun = Instant::now();
+    let started = Instant::now();
     let (mut backend, in_flight, service) =
         timeout(limits.hold, connect(worker, service.port)).await??;
-    let took = begun.elapsed();
+    let duration = started.elapsed();
     backend.set_nodelay(true)?;
     backend.write_all(&preamble(service, remote, local)).await?;
     let mut backend = tracked(backend);
@@ -74,7 +74,7 @@ pub(super) async fn serve(
     in_flight.backend().tallies.count(
         worker.index,
         FinishedRequest {
-            took,
+            duration,
             is_error: false,
             bytes_in,
             bytes_out,
@@ -96,7 +96,7 @@ fn find(worker: &Worker, port: u16) -> io::Result<(Arc<CompiledRoute>, TcpServic
 }
 
 /// Refuses the hostnames of other applications, because browsers send their cookies to every port.
-async fn shake_hands(
+async fn tls_handshake(
     worker: &Worker,
     application: ApplicationId,
     socket: TrackedSocket,

@@ -32,7 +32,7 @@ pub(crate) struct Backend {
     /// Set if it sleeps while it gets no requests.
     pub(crate) lease: Option<Box<AwakeLease>>,
     in_flight: AtomicU64,
-    is_leaving: AtomicBool,
+    is_draining: AtomicBool,
     is_overloaded: AtomicBool,
     /// Notified when a leaving backend has finished its last request.
     report: Arc<Notify>,
@@ -41,7 +41,7 @@ pub(crate) struct Backend {
 impl Backend {
     /// True if [`wake`](Self::wake) must be called before a request.
     pub(crate) fn may_sleep(&self) -> bool {
-        self.lease.as_ref().is_some_and(|lease| lease.is_over())
+        self.lease.as_ref().is_some_and(|lease| lease.is_expired())
     }
 
     /// Waits until the instance runs, or cannot be started.
@@ -67,7 +67,7 @@ impl Backend {
             tallies,
             lease: None,
             in_flight: AtomicU64::new(0),
-            is_leaving: AtomicBool::new(false),
+            is_draining: AtomicBool::new(false),
             is_overloaded: AtomicBool::new(source.is_overloaded),
             report,
         }
@@ -79,13 +79,13 @@ impl Backend {
     }
 
     /// Records whether the newest table has dropped this backend.
-    pub(crate) fn set_leaving(&self, is_leaving: bool) {
-        self.is_leaving.store(is_leaving, Ordering::SeqCst);
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.is_draining.store(is_draining, Ordering::SeqCst);
     }
 
     /// True when the newest table has dropped this backend.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.is_leaving.load(Ordering::Relaxed)
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Relaxed)
     }
 
     /// Takes over what a newer table says about this backend.
@@ -96,20 +96,20 @@ impl Backend {
 
     /// True if the table says that it drops connections because it is too slow. Its machine is alive then.
     pub(crate) fn is_overloaded(&self) -> bool {
-        self.is_overloaded.load(Ordering::Relaxed) && !self.is_leaving()
+        self.is_overloaded.load(Ordering::Relaxed) && !self.is_draining()
     }
 
     /// Counts the start of a request; only for [`InFlight`](crate::upstream::in_flight::InFlight).
-    pub(crate) fn begin_one(&self) {
+    pub(crate) fn start_request(&self) {
         self.in_flight.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Counts the end of a request.
-    pub(crate) fn end_one(&self) {
+    pub(crate) fn end_request(&self) {
         // Both sides are sequentially consistent. Either this call sees that the backend is leaving, or the reporter,
         // woken by the table that dropped it, sees the count without this request.
-        let was = self.in_flight.fetch_sub(1, Ordering::SeqCst);
-        if was == 1 && self.is_leaving.load(Ordering::SeqCst) {
+        let previous = self.in_flight.fetch_sub(1, Ordering::SeqCst);
+        if previous == 1 && self.is_draining.load(Ordering::SeqCst) {
             self.report.notify_one();
         }
     }

@@ -42,9 +42,9 @@ impl StreamState {
     }
 
     /// Corrects the start of a response before hyper reads it.
-    fn answer_begins(&self, answer: &mut [u8]) {
+    fn fix_response(&self, answer: &mut [u8]) {
         self.is_answer_next.store(false, Ordering::Relaxed);
-        if modernize(answer) {
+        if fix_version(answer) {
             self.is_last.store(true, Ordering::Relaxed);
         }
     }
@@ -70,61 +70,61 @@ impl StreamState {
 #[derive(Debug)]
 pub(crate) struct BackendStream {
     stream: CoalescingSocket<TcpStream>,
-    notes: Arc<StreamState>,
+    state: Arc<StreamState>,
     /// The unwritten rest of a head that was changed after hyper wrote it.
     head: Vec<u8>,
     /// The start of a response that is withheld from hyper for now.
-    held: Vec<u8>,
+    buffered: Vec<u8>,
     /// The backend has stopped reading.
-    is_deaf: bool,
+    write_closed: bool,
     /// In a tunnel, a failed write is an error: there may be no response to read.
     may_be_tunnel: bool,
 }
 
 impl BackendStream {
-    pub(crate) fn new(stream: TcpStream, notes: Arc<StreamState>) -> Self {
+    pub(crate) fn new(stream: TcpStream, state: Arc<StreamState>) -> Self {
         Self {
             stream: CoalescingSocket(stream),
-            notes,
+            state,
             head: Vec::new(),
-            held: Vec::new(),
-            is_deaf: false,
+            buffered: Vec::new(),
+            write_closed: false,
             may_be_tunnel: false,
         }
     }
 
     /// A stream that may become a tunnel, where failed writes are errors.
-    pub(crate) fn for_upgrade(stream: TcpStream, notes: Arc<StreamState>) -> Self {
+    pub(crate) fn for_upgrade(stream: TcpStream, state: Arc<StreamState>) -> Self {
         Self {
             may_be_tunnel: true,
-            ..Self::new(stream, notes)
+            ..Self::new(stream, state)
         }
     }
 
-    /// Writes `pieces`. If a request starts, the first piece starts with its head.
-    fn poll_pieces(
+    /// Writes `slices`. If a request starts, the first piece starts with its head.
+    fn poll_slices(
         &mut self,
         ctx: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_head(ctx))?;
-        if let (Some(target), Some(first)) = (self.notes.take_target(), pieces.first()) {
+        if let (Some(target), Some(first)) = (self.state.take_target(), slices.first()) {
             self.head = with_target(first, &target);
             return Poll::Ready(Ok(first.len()));
         }
-        let length = pieces.iter().map(|piece| piece.len()).sum();
-        if self.is_deaf {
+        let length = slices.iter().map(|piece| piece.len()).sum();
+        if self.write_closed {
             return Poll::Ready(Ok(length));
         }
-        let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(ctx, pieces));
-        Poll::Ready(Ok(self.hear(written)?.unwrap_or(length)))
+        let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(ctx, slices));
+        Poll::Ready(Ok(self.check_write(written)?.unwrap_or(length)))
     }
 
     /// Writes the rest of a changed head.
     fn poll_head(&mut self, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.head.is_empty() && !self.is_deaf {
+        while !self.head.is_empty() && !self.write_closed {
             let written = ready!(Pin::new(&mut self.stream).poll_write(ctx, &self.head));
-            if let Some(written) = self.hear(written)? {
+            if let Some(written) = self.check_write(written)? {
                 self.head.drain(..written);
             }
         }
@@ -133,12 +133,12 @@ impl BackendStream {
     }
 
     /// `None` if the backend has stopped reading. Whether it has responded shows when the stream is read.
-    fn hear(&mut self, written: io::Result<usize>) -> io::Result<Option<usize>> {
+    fn check_write(&mut self, written: io::Result<usize>) -> io::Result<Option<usize>> {
         match written {
             Ok(written @ 1..) => Ok(Some(written)),
             Err(error) if self.may_be_tunnel => Err(error),
             Ok(_) | Err(_) => {
-                self.is_deaf = true;
+                self.write_closed = true;
                 Ok(None)
             }
         }
@@ -147,9 +147,9 @@ impl BackendStream {
 
 /// Replaces the target in the first line of `head`.
 fn with_target(head: &[u8], target: &[u8]) -> Vec<u8> {
-    let mut words = head.splitn(3, |byte| *byte == b' ');
-    let method = words.next().unwrap_or_default();
-    let rest = words.nth(1).unwrap_or_default();
+    let mut parts = head.splitn(3, |byte| *byte == b' ');
+    let method = parts.next().unwrap_or_default();
+    let rest = parts.nth(1).unwrap_or_default();
     [method, target, rest].join(&b' ')
 }
 
@@ -164,7 +164,7 @@ fn is_partial(answer: &[u8], seen: usize) -> bool {
 /// Corrects the version of a response that hyper would reject; true when the connection must not be reused.
 ///
 /// Simple servers say `HTTP/1.0` but send a chunked body. Every client accepts that.
-fn modernize(answer: &mut [u8]) -> bool {
+fn fix_version(answer: &mut [u8]) -> bool {
     let Some((version, rest)) = answer.split_at_mut_checked(b"HTTP/1.1".len()) else {
         return false;
     };
@@ -196,27 +196,27 @@ impl AsyncRead for BackendStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        while this.notes.is_answer_next.load(Ordering::Relaxed) {
+        while this.state.is_answer_next.load(Ordering::Relaxed) {
             let before = buffer.filled().len();
             ready!(Pin::new(&mut this.stream).poll_read(ctx, buffer))?;
             let read = &mut buffer.filled_mut()[before..];
-            if this.held.is_empty() && !is_partial(read, 0) {
-                this.notes.answer_begins(read);
+            if this.buffered.is_empty() && !is_partial(read, 0) {
+                this.state.fix_response(read);
                 return Poll::Ready(Ok(()));
             }
-            let (seen, has_ended) = (this.held.len(), read.is_empty());
-            this.held.extend_from_slice(read);
+            let (seen, has_ended) = (this.buffered.len(), read.is_empty());
+            this.buffered.extend_from_slice(read);
             buffer.set_filled(before);
-            if has_ended || !is_partial(&this.held, seen) {
-                this.notes.answer_begins(&mut this.held);
+            if has_ended || !is_partial(&this.buffered, seen) {
+                this.state.fix_response(&mut this.buffered);
             }
         }
-        if this.held.is_empty() {
+        if this.buffered.is_empty() {
             return Pin::new(&mut this.stream).poll_read(ctx, buffer);
         }
-        let length = this.held.len().min(buffer.remaining());
-        buffer.put_slice(&this.held[..length]);
-        this.held.drain(..length);
+        let length = this.buffered.len().min(buffer.remaining());
+        buffer.put_slice(&this.buffered[..length]);
+        this.buffered.drain(..length);
         Poll::Ready(Ok(()))
     }
 }
@@ -227,15 +227,15 @@ impl AsyncWrite for BackendStream {
         ctx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.get_mut().poll_pieces(ctx, &[IoSlice::new(bytes)])
+        self.get_mut().poll_slices(ctx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.get_mut().poll_pieces(ctx, pieces)
+        self.get_mut().poll_slices(ctx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -270,7 +270,7 @@ mod tests {
     fn answers_of_old_servers_with_chunks_are_taken() {
         let check = |answer: &str, expected: Option<&str>| {
             let mut bytes = answer.as_bytes().to_vec();
-            let changed = modernize(&mut bytes).then(|| String::from_utf8(bytes).unwrap());
+            let changed = fix_version(&mut bytes).then(|| String::from_utf8(bytes).unwrap());
             assert_eq!(changed.as_deref(), expected, "{answer:?}");
         };
         check(

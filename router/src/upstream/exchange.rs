@@ -32,11 +32,11 @@ use crate::upstream::http2::Http2Connection;
 
 /// How often a request without a response checks whether its backend is still trusted. Longer than the check that
 /// follows, and short compared to a client's patience.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a client may pause in the middle of a request body. With HTTP/1, the connection's own timeout comes first;
 /// with HTTP/2, other requests keep the connection alive.
-const UPLOAD_SILENCE_LIMIT: Duration = Duration::from_secs(BODY_LIMIT_SECONDS as u64);
+const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(BODY_LIMIT_SECONDS as u64);
 
 /// Why a request got no response.
 pub(crate) type SendFailure = hyper::client::conn::TrySendError<Request<RequestBody>>;
@@ -45,7 +45,7 @@ pub(crate) type SendFailure = hyper::client::conn::TrySendError<Request<RequestB
 pub(crate) struct BackendConnection {
     sender: Sender,
     driver: Driver,
-    notes: Arc<StreamState>,
+    state: Arc<StreamState>,
 }
 
 enum Sender {
@@ -77,36 +77,36 @@ impl fmt::Debug for BackendConnection {
 
 impl BackendConnection {
     /// Starts HTTP/1.1 on a new connection.
-    pub(crate) async fn over(stream: TcpStream) -> Result<Self, hyper::Error> {
-        let notes = Arc::new(StreamState::default());
-        let stream = BackendStream::new(stream, Arc::clone(&notes));
+    pub(crate) async fn http1(stream: TcpStream) -> Result<Self, hyper::Error> {
+        let state = Arc::new(StreamState::default());
+        let stream = BackendStream::new(stream, Arc::clone(&state));
         let (sender, connection) = builder().handshake(TokioIo::new(stream)).await?;
         Ok(Self {
             sender: Sender::Http1(sender),
             driver: Driver::Inline(Box::new(connection)),
-            notes,
+            state,
         })
     }
 
     /// Starts HTTP/1.1 on a new connection that may become a tunnel.
-    pub(crate) async fn over_for_upgrade(stream: TcpStream) -> Result<Self, hyper::Error> {
-        let notes = Arc::new(StreamState::default());
-        let stream = BackendStream::for_upgrade(stream, Arc::clone(&notes));
+    pub(crate) async fn for_upgrade(stream: TcpStream) -> Result<Self, hyper::Error> {
+        let state = Arc::new(StreamState::default());
+        let stream = BackendStream::for_upgrade(stream, Arc::clone(&state));
         let (sender, connection) = builder().handshake(TokioIo::new(stream)).await?;
         spawn(connection.with_upgrades());
         Ok(Self {
             sender: Sender::Http1(sender),
             driver: Driver::Task,
-            notes,
+            state,
         })
     }
 
     /// Starts HTTP/2 on a new connection.
-    pub(crate) async fn over_http2(stream: TcpStream) -> Result<Self, hyper::Error> {
+    pub(crate) async fn http2(stream: TcpStream) -> Result<Self, hyper::Error> {
         Ok(Self {
-            sender: Sender::Http2(Box::new(Http2Connection::over(stream).await?)),
+            sender: Sender::Http2(Box::new(Http2Connection::handshake(stream).await?)),
             driver: Driver::Task,
-            notes: Arc::default(),
+            state: Arc::default(),
         })
     }
 
@@ -121,7 +121,7 @@ impl BackendConnection {
         self.driver.drive(&mut Context::from_waker(Waker::noop()));
         match (&self.sender, &self.driver) {
             (Sender::Http1(sender), Driver::Inline(_)) => {
-                sender.is_ready() && !self.notes.is_last()
+                sender.is_ready() && !self.state.is_last()
             }
             (Sender::Http1(_), Driver::Task | Driver::Ended) => false,
             (Sender::Http2(http2), _) => http2.sender.is_ready(),
@@ -130,22 +130,22 @@ impl BackendConnection {
 
     /// Replaces the target of the next request.
     pub(crate) fn set_target(&self, target: Option<Bytes>) {
-        self.notes.request(target);
+        self.state.request(target);
     }
 
-    /// Sends `request` and waits for the head of the response, at most for `limit` after `chosen`.
+    /// Sends `request` and waits for the head of the response, at most for `limit` after `chosen_at`.
     ///
     /// Progress of `upload` restarts the backend's timeout, and the time spent waiting for the client is not counted.
-    /// Meanwhile, `doubts` is called periodically.
+    /// Meanwhile, `should_probe` is called periodically.
     pub(crate) fn send<D: Fn() -> bool>(
         &mut self,
         request: Request<RequestBody>,
-        chosen: std::time::Instant,
+        chosen_at: std::time::Instant,
         limit: Duration,
         upload: Option<Rc<Upload>>,
-        doubts: D,
+        should_probe: D,
     ) -> SendFuture<'_, impl Future<Output = Sent>, D> {
-        let chosen = Instant::from(chosen);
+        let chosen_at = Instant::from(chosen_at);
         SendFuture {
             // Only `drive` can produce the response, so this future needs no waker. It must run unconstrained: if
             // Tokio's budget made it return early, nothing would wake it again.
@@ -156,11 +156,11 @@ impl BackendConnection {
                 }
             }),
             driver: &mut self.driver,
-            timer: tokio::time::sleep_until(chosen + limit.min(LOOK_INTERVAL)),
-            deadline: chosen + limit,
+            timer: tokio::time::sleep_until(chosen_at + limit.min(CHECK_INTERVAL)),
+            deadline: chosen_at + limit,
             limit,
             upload,
-            doubts,
+            doubts: should_probe,
             progress: Progress::default(),
         }
     }
@@ -273,9 +273,9 @@ where
             let now = Instant::now();
             *this.deadline = now + *this.limit;
             if this.progress.is_awaited {
-                *this.deadline += UPLOAD_SILENCE_LIMIT;
+                *this.deadline += UPLOAD_IDLE_TIMEOUT;
             }
-            let next = now + LOOK_INTERVAL.min(*this.limit);
+            let next = now + CHECK_INTERVAL.min(*this.limit);
             this.timer.as_mut().reset(next);
         }
         while this.timer.as_mut().poll(ctx).is_ready() {
@@ -283,7 +283,7 @@ where
             if now >= *this.deadline {
                 return Poll::Ready(WaitOutcome::Over);
             }
-            let next = (now + LOOK_INTERVAL).min(*this.deadline);
+            let next = (now + CHECK_INTERVAL).min(*this.deadline);
             this.timer.as_mut().reset(next);
             if (this.doubts)() {
                 return Poll::Ready(WaitOutcome::Doubted);

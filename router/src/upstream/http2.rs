@@ -21,7 +21,7 @@ pub(crate) struct Http2Connection {
 }
 
 impl Http2Connection {
-    pub(crate) async fn over(stream: TcpStream) -> Result<Self, hyper::Error> {
+    pub(crate) async fn handshake(stream: TcpStream) -> Result<Self, hyper::Error> {
         let tasks = ConnectionTasks(CancellationToken::new());
         let (sender, connection) = Builder::new(tasks.clone())
             .initial_stream_window_size(WINDOW_BYTES)

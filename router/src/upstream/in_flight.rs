@@ -18,7 +18,7 @@ impl InFlight {
     /// The caller must have taken `route` from its worker's table without awaiting anything since. Therefore, once the
     /// worker has acknowledged a newer table, no request can use the old one.
     pub(crate) fn begin(route: Arc<CompiledRoute>, index: usize) -> Self {
-        route.backends[index].begin_one();
+        route.backends[index].start_request();
         Self { route, index }
     }
 
@@ -33,6 +33,6 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.backend().end_one();
+        self.backend().end_request();
     }
 }

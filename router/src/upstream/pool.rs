@@ -43,7 +43,7 @@ impl Pool {
     /// Takes the most recently used connection that still works.
     pub(crate) fn take(&self, backend: &Backend, now: Instant) -> Option<BackendConnection> {
         let mut slots = self.slots.borrow_mut();
-        let slot = own(&mut slots, backend)?;
+        let slot = slot_mut(&mut slots, backend)?;
         while let Some(mut idle) = slot.idle.pop() {
             if now.saturating_duration_since(idle.since) > IDLE_LIMIT {
                 slot.idle.clear();
@@ -59,7 +59,7 @@ impl Pool {
     /// Stores a connection whose response is complete.
     pub(crate) fn put(&self, backend: &Backend, connection: BackendConnection, now: Instant) {
         let mut slots = self.slots.borrow_mut();
-        let Some(slot) = own(&mut slots, backend) else {
+        let Some(slot) = slot_mut(&mut slots, backend) else {
             return;
         };
         if slot.idle.len() < IDLE_MAX {
@@ -82,7 +82,7 @@ impl Pool {
     /// Ejects or readmits a backend; true if that changed its state.
     pub(crate) fn set_ejected(&self, backend: &Backend, is_ejected: bool) -> bool {
         let mut slots = self.slots.borrow_mut();
-        let Some(slot) = own(&mut slots, backend) else {
+        let Some(slot) = slot_mut(&mut slots, backend) else {
             return false;
         };
         if is_ejected {
@@ -92,18 +92,18 @@ impl Pool {
     }
 
     /// Adds slots for the backends of `table`, and removes those of all others.
-    pub(crate) fn follow(&self, table: &CompiledTable) {
+    pub(crate) fn reconcile(&self, table: &CompiledTable) {
         let mut slots = self.slots.borrow_mut();
         let mut before = std::mem::take(&mut *slots);
         for backend in &table.backends {
             if slots.len() <= backend.slot {
                 slots.resize_with(backend.slot + 1, || None);
             }
-            let kept = before
+            let existing = before
                 .get_mut(backend.slot)
                 .and_then(Option::take)
                 .filter(|slot| slot.number == backend.number);
-            slots[backend.slot] = Some(kept.unwrap_or_else(|| Slot {
+            slots[backend.slot] = Some(existing.unwrap_or_else(|| Slot {
                 number: backend.number,
                 idle: Vec::new(),
                 is_ejected: false,
@@ -121,7 +121,10 @@ impl Pool {
 }
 
 /// The slot of `backend`, if the worker's table names it.
-fn own<'slots>(slots: &'slots mut [Option<Slot>], backend: &Backend) -> Option<&'slots mut Slot> {
+fn slot_mut<'slots>(
+    slots: &'slots mut [Option<Slot>],
+    backend: &Backend,
+) -> Option<&'slots mut Slot> {
     slots
         .get_mut(backend.slot)
         .and_then(Option::as_mut)

@@ -3,7 +3,7 @@
 //! A heart sees whether an application listens, but not whether a firewall or a wrong address blocks its requests.
 //! Workers notice that when they connect, and then all workers prefer other backends. Routers that send no requests to
 //! a backend know nothing about it, so when another router reports a problem, pacemakers ask them to check
-//! ([`Reachability::look`]). Reports contain the results.
+//! ([`Reachability::probe`]). Reports contain the results.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,18 +16,18 @@ use tokio::time::timeout;
 
 /// A live machine responds within this time, unless an application's backlog of connections is full. Then its kernel
 /// is silent too, and only time tells the two apart.
-pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_millis(1_500);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A backend that accepts no connection and answers no request for this long is unreachable. A busy one would have
 /// answered something by then, and a machine with a new address would have reported it.
-const SILENT_FOR: Duration = Duration::from_secs(6);
+const SILENCE_LIMIT: Duration = Duration::from_secs(6);
 /// The same for a backend that refuses connections. A server that reloads its code is away for seconds, and its heart
 /// restarts one that does not come back.
-const REFUSING_FOR: Duration = Duration::from_secs(10);
+const REFUSAL_LIMIT: Duration = Duration::from_secs(10);
 /// The least time between two checks of a backend because of slow responses.
-const SEEN_FOR: Duration = Duration::from_secs(10);
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long reports contain the result of a requested check; pacemakers repeat the request every second while it
 /// matters.
-const TOLD_FOR: Duration = Duration::from_secs(5);
+const RESULT_TTL: Duration = Duration::from_secs(5);
 
 /// Whether one backend is reachable.
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ pub(crate) struct Reachability {
     /// Read for every request, and therefore outside the lock.
     is_failing: AtomicBool,
     /// False for nearly every backend; then reports skip it.
-    is_notable: AtomicBool,
-    known: Mutex<BackendReach>,
+    should_report: AtomicBool,
+    state: Mutex<BackendReach>,
 }
 
 #[derive(Debug, Default)]
@@ -44,9 +44,9 @@ struct BackendReach {
     /// Set while workers cannot connect.
     failing: Option<FailureStreak>,
     /// When it was last checked because of a slow response.
-    looked_at: Option<Instant>,
+    probed_at: Option<Instant>,
     /// When the last requested check ended, and its result.
-    looked: Option<(Instant, Option<FailureStreak>)>,
+    last_probe: Option<(Instant, Option<FailureStreak>)>,
 }
 
 /// A series of connection attempts that have all failed in the same way.
@@ -57,23 +57,23 @@ struct FailureStreak {
 }
 
 impl FailureStreak {
-    /// Adds a failed attempt that started at `begun`.
-    fn go_on(before: Option<Self>, begun: Instant, is_refusing: bool) -> Self {
+    /// Adds a failed attempt that started at `started`.
+    fn extend(before: Option<Self>, started: Instant, is_refusing: bool) -> Self {
         before
             .filter(|before| before.is_refusing == is_refusing)
             .unwrap_or(Self {
-                since: begun,
+                since: started,
                 is_refusing,
             })
     }
 
-    fn is_for(self, silent: Duration, now: Instant) -> bool {
-        let patience = if self.is_refusing {
-            REFUSING_FOR
+    fn has_lasted(self, limit: Duration, now: Instant) -> bool {
+        let timeout = if self.is_refusing {
+            REFUSAL_LIMIT
         } else {
-            silent
+            limit
         };
-        now.saturating_duration_since(self.since) >= patience
+        now.saturating_duration_since(self.since) >= timeout
     }
 }
 
@@ -83,82 +83,84 @@ impl Reachability {
         self.is_failing.load(Ordering::Relaxed)
     }
 
-    /// Records a failed connection attempt that started at `begun`.
-    pub(crate) fn fail(&self, begun: Instant, is_refusing: bool) {
-        let mut known = self.known();
-        known.failing = Some(FailureStreak::go_on(known.failing, begun, is_refusing));
+    /// Records a failed connection attempt that started at `started`.
+    pub(crate) fn record_failure(&self, started: Instant, is_refusing: bool) {
+        let mut state = self.state();
+        state.failing = Some(FailureStreak::extend(state.failing, started, is_refusing));
         self.is_failing.store(true, Ordering::Relaxed);
-        self.is_notable.store(true, Ordering::Relaxed);
+        self.should_report.store(true, Ordering::Relaxed);
     }
 
     /// True if the backend has been unreachable for too long.
-    pub(crate) fn is_out(&self) -> bool {
-        let failing = self.known().failing;
-        failing.is_some_and(|failing| failing.is_for(SILENT_FOR, Instant::now()))
+    pub(crate) fn is_unreachable(&self) -> bool {
+        let failing = self.state().failing;
+        failing.is_some_and(|failing| failing.has_lasted(SILENCE_LIMIT, Instant::now()))
     }
 
     /// Called when a worker has connected or received a response, or when no worker tries any longer.
     pub(crate) fn clear(&self) {
         if self.is_failing() {
-            self.known().failing = None;
+            self.state().failing = None;
             self.is_failing.store(false, Ordering::Relaxed);
         }
     }
 
     /// True if the caller should check whether the backend is alive, because no check was made recently. If the
     /// network failed while a connection was idle, a request on it looks just like one with a slow response.
-    pub(crate) fn begin_look(&self) -> bool {
-        let mut known = self.known();
-        let is_due = known.looked_at.is_none_or(|at| at.elapsed() >= SEEN_FOR);
+    pub(crate) fn claim_probe(&self) -> bool {
+        let mut state = self.state();
+        let is_due = state
+            .probed_at
+            .is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
         if is_due {
-            known.looked_at = Some(Instant::now());
+            state.probed_at = Some(Instant::now());
         }
         is_due
     }
 
     /// Tries to connect to `address` on behalf of a pacemaker; sends no data.
-    pub(crate) async fn look(&self, address: SocketAddr) {
-        let begun = Instant::now();
-        let is_refusing = match timeout(ANSWERS_WITHIN, TcpStream::connect(address)).await {
+    pub(crate) async fn probe(&self, address: SocketAddr) {
+        let started = Instant::now();
+        let is_refusing = match timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(_stream)) => None,
-            Ok(Err(error)) if is_ours(&error) => return,
+            Ok(Err(error)) if is_local_error(&error) => return,
             Ok(Err(error)) => Some(is_refusal(&error)),
             Err(_elapsed) => Some(false),
         };
-        let mut known = self.known();
-        let before = known.looked.and_then(|(_, failing)| failing);
+        let mut state = self.state();
+        let before = state.last_probe.and_then(|(_, failing)| failing);
         let failing =
-            is_refusing.map(|is_refusing| FailureStreak::go_on(before, begun, is_refusing));
-        known.looked = Some((Instant::now(), failing));
-        self.is_notable.store(true, Ordering::Relaxed);
+            is_refusing.map(|is_refusing| FailureStreak::extend(before, started, is_refusing));
+        state.last_probe = Some((Instant::now(), failing));
+        self.should_report.store(true, Ordering::Relaxed);
     }
 
     /// Whether the backend is reachable, if that is worth reporting.
     pub(crate) fn verdict(&self, now: Instant) -> Option<bool> {
-        if !self.is_notable.load(Ordering::Relaxed) {
+        if !self.should_report.load(Ordering::Relaxed) {
             return None;
         }
-        let mut known = self.known();
-        let is_told = |at: Instant| now.saturating_duration_since(at) < TOLD_FOR;
-        known.looked = known.looked.filter(|(at, _)| is_told(*at));
-        let is_notable = known.failing.is_some() || known.looked.is_some();
-        self.is_notable.store(is_notable, Ordering::Relaxed);
-        if known
+        let mut state = self.state();
+        let is_fresh = |at: Instant| now.saturating_duration_since(at) < RESULT_TTL;
+        state.last_probe = state.last_probe.filter(|(at, _)| is_fresh(*at));
+        let should_report = state.failing.is_some() || state.last_probe.is_some();
+        self.should_report.store(should_report, Ordering::Relaxed);
+        if state
             .failing
-            .is_some_and(|failing| failing.is_for(SILENT_FOR, now))
+            .is_some_and(|failing| failing.has_lasted(SILENCE_LIMIT, now))
         {
             return Some(false);
         }
-        match known.looked? {
+        match state.last_probe? {
             (_, None) => Some(true),
             // Another router has already waited long enough.
-            (_, Some(failing)) => failing.is_for(Duration::ZERO, now).then_some(false),
+            (_, Some(failing)) => failing.has_lasted(Duration::ZERO, now).then_some(false),
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, BackendReach> {
+    fn state(&self) -> MutexGuard<'_, BackendReach> {
         // Each change is a single step, so a panic elsewhere cannot leave the state inconsistent.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -171,7 +173,7 @@ pub(crate) fn is_refusal(error: &io::Error) -> bool {
 }
 
 /// True if this process or machine caused the failure, not the backend.
-pub(crate) fn is_ours(error: &io::Error) -> bool {
+pub(crate) fn is_local_error(error: &io::Error) -> bool {
     use rustix::io::Errno;
     [
         Errno::MFILE,
@@ -191,39 +193,39 @@ mod tests {
     #[test]
     fn only_what_fails_for_a_while_is_said() {
         let reach = Reachability::default();
-        let begin = Instant::now();
-        let after = |time| begin + time;
-        assert_eq!(reach.verdict(begin), None);
+        let start = Instant::now();
+        let after = |time| start + time;
+        assert_eq!(reach.verdict(start), None);
 
-        reach.fail(begin, true);
+        reach.record_failure(start, true);
         assert!(reach.is_failing());
-        assert_eq!(reach.verdict(after(SILENT_FOR)), None);
-        assert_eq!(reach.verdict(after(REFUSING_FOR)), Some(false));
+        assert_eq!(reach.verdict(after(SILENCE_LIMIT)), None);
+        assert_eq!(reach.verdict(after(REFUSAL_LIMIT)), Some(false));
 
-        let later = after(REFUSING_FOR);
-        reach.fail(later, false);
+        let later = after(REFUSAL_LIMIT);
+        reach.record_failure(later, false);
         assert_eq!(reach.verdict(later), None, "it fails in another way");
-        assert_eq!(reach.verdict(later + SILENT_FOR), Some(false));
+        assert_eq!(reach.verdict(later + SILENCE_LIMIT), Some(false));
 
         reach.clear();
         assert!(!reach.is_failing());
-        assert_eq!(reach.verdict(later + SILENT_FOR), None);
+        assert_eq!(reach.verdict(later + SILENCE_LIMIT), None);
     }
 
     #[test]
     fn answers_are_told_for_a_while() {
         let reach = Reachability::default();
         let now = Instant::now();
-        reach.is_notable.store(true, Ordering::Relaxed);
-        reach.known().looked = Some((now, None));
+        reach.should_report.store(true, Ordering::Relaxed);
+        reach.state().last_probe = Some((now, None));
         assert_eq!(reach.verdict(now), Some(true));
 
-        let failing = FailureStreak::go_on(None, now, false);
-        reach.known().looked = Some((now, Some(failing)));
+        let failing = FailureStreak::extend(None, now, false);
+        reach.state().last_probe = Some((now, Some(failing)));
         assert_eq!(reach.verdict(now), Some(false));
         assert!(!reach.is_failing(), "workers find out by themselves");
 
-        assert_eq!(reach.verdict(now + TOLD_FOR), None);
-        assert!(!reach.is_notable.load(Ordering::Relaxed));
+        assert_eq!(reach.verdict(now + RESULT_TTL), None);
+        assert!(!reach.should_report.load(Ordering::Relaxed));
     }
 }

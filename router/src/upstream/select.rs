@@ -24,9 +24,9 @@ pub(crate) fn choose(
     if count == 0 {
         return None;
     }
-    let first = draw(random, count);
+    let first = random_index(random, count);
     if count > 1 {
-        let second = (first + 1 + draw(random.rotate_right(32), count - 1)) % count;
+        let second = (first + 1 + random_index(random.rotate_right(32), count - 1)) % count;
         match (candidate(first), candidate(second)) {
             (Candidate::Usable(one), Candidate::Usable(other)) => {
                 return Some(if other < one { second } else { first });
@@ -49,7 +49,7 @@ pub(crate) fn choose(
 }
 
 /// Maps a random number to `0..count` with Lemire's multiplication method, using its low half.
-fn draw(random: u64, count: usize) -> usize {
+fn random_index(random: u64, count: usize) -> usize {
     let low = random & u64::from(u32::MAX);
     let count = u64::try_from(count).unwrap_or(u64::MAX) & u64::from(u32::MAX);
     usize::try_from((low * count) >> 32).unwrap_or(0)

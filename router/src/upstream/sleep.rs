@@ -19,7 +19,7 @@ pub(crate) struct AwakeLease {
     waker: Waker,
     until: Mutex<Instant>,
     /// Held while the heart is being asked, so that all workers wait for one response.
-    asking: tokio::sync::Mutex<()>,
+    renewal: tokio::sync::Mutex<()>,
 }
 
 impl AwakeLease {
@@ -28,28 +28,32 @@ impl AwakeLease {
             sleep,
             waker,
             until: Mutex::new(Instant::now()),
-            asking: tokio::sync::Mutex::default(),
+            renewal: tokio::sync::Mutex::default(),
         }
     }
 
     /// True if [`renew`](Self::renew) must be called before a request.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_expired(&self) -> bool {
         *self.until.lock().unwrap_or_else(PoisonError::into_inner) <= Instant::now()
     }
 
     /// True while the heart is being asked.
     pub(crate) fn is_being_renewed(&self) -> bool {
-        self.asking.try_lock().is_err()
+        self.renewal.try_lock().is_err()
     }
 
     /// Waits until the instance runs, or cannot be started.
     pub(crate) async fn renew(&self, instance: InstanceId, address: SocketAddr) {
-        let _alone = self.asking.lock().await;
-        if self.is_over() {
-            let asked = Instant::now();
-            let is_promised = self.waker.wake(instance, address, &self.sleep).await;
+        let _guard = self.renewal.lock().await;
+        if self.is_expired() {
+            let requested_at = Instant::now();
+            let is_granted = self.waker.wake(instance, address, &self.sleep).await;
             // Without a promise, wait long enough that few requests are delayed by a frozen agent.
-            let since = if is_promised { asked } else { Instant::now() };
+            let since = if is_granted {
+                requested_at
+            } else {
+                Instant::now()
+            };
             *self.until.lock().unwrap_or_else(PoisonError::into_inner) =
                 since + renewal(self.sleep.after).duration();
         }

@@ -10,13 +10,13 @@ use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use crate::harness::backend::Application;
-use crate::harness::program::{Port, Program, place};
+use crate::harness::program::{Port, Program, server_dir};
 use crate::harness::tls::{TlsClient, certificate};
 use crate::harness::wire::{Wire, WireResponse};
 use crate::harness::{World, eventually, listen_for_https, route};
 
 const CONFIGURATION: &str = include_str!("../../../packaging/haproxy.cfg");
-const ASK: &str = "GET /headers HTTP/1.1\r\nhost: one.test\r\nconnection: close\r\n\r\n";
+const REQUEST: &str = "GET /headers HTTP/1.1\r\nhost: one.test\r\nconnection: close\r\n\r\n";
 
 /// Where the clients come from; HAProxy connects to routers from 127.0.0.1.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -32,20 +32,20 @@ async fn no_request_fails_when_one_of_two_routers_behind_haproxy_ends() {
     let https = Port::reserve();
     let http = Port::reserve();
     let balancer = [http.address, https.address];
-    let place = place();
-    let file = place.path().join("haproxy.cfg");
+    let directory = server_dir();
+    let file = directory.path().join("haproxy.cfg");
     std::fs::write(&file, configuration(balancer, [&first, &second])).unwrap();
     let mut command = Command::new(haproxy);
     command.arg("-db").arg("-f").arg(&file);
-    let _haproxy = Program::start(&mut command, http, place).await;
+    let _haproxy = Program::start(&mut command, http, directory).await;
 
     let answered = Arc::new(AtomicUsize::new(0));
-    let enough = CancellationToken::new();
+    let stop = CancellationToken::new();
     let clients = [(); CLIENTS].map(|()| {
-        let (answered, enough) = (Arc::clone(&answered), enough.clone());
+        let (answered, stop) = (Arc::clone(&answered), stop.clone());
         tokio::spawn(async move {
-            while !enough.is_cancelled() {
-                ask_both(balancer).await;
+            while !stop.is_cancelled() {
+                request_both(balancer).await;
                 answered.fetch_add(1, Ordering::SeqCst);
             }
         })
@@ -66,7 +66,7 @@ async fn no_request_fails_when_one_of_two_routers_behind_haproxy_ends() {
         answered.load(Ordering::SeqCst) > before + 100
     })
     .await;
-    enough.cancel();
+    stop.cancel();
 
     for client in clients {
         client.await.expect("a request failed");
@@ -83,7 +83,7 @@ async fn router(application: &Application) -> World {
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
-    world.certify(&[&certificate(&["one.test"])]).await;
+    world.publish_certs(&[&certificate(&["one.test"])]).await;
     world
 }
 
@@ -91,7 +91,7 @@ async fn router(application: &Application) -> World {
 fn configuration(balancer: [SocketAddr; 2], routers: [&World; 2]) -> String {
     let [one, two] = routers.map(|router| (router.address(), router.https()));
     let mut text = CONFIGURATION.to_owned();
-    for (shipped, own) in [
+    for (shipped, replacement) in [
         ("bind :80", format!("bind {}", balancer[0])),
         ("bind :443", format!("bind {}", balancer[1])),
         ("192.0.2.11:80", one.0.to_string()),
@@ -100,20 +100,23 @@ fn configuration(balancer: [SocketAddr; 2], routers: [&World; 2]) -> String {
         ("192.0.2.12:443", two.1.to_string()),
     ] {
         assert_eq!(text.matches(shipped).count(), 1, "{shipped}");
-        text = text.replace(shipped, &own);
+        text = text.replace(shipped, &replacement);
     }
     text
 }
 
 /// Asks by http and by https, on a connection of its own each.
-async fn ask_both([http, https]: [SocketAddr; 2]) {
-    let mut plain = Wire::over(connect(http).await);
-    plain.send(ASK).await;
+async fn request_both([http, https]: [SocketAddr; 2]) {
+    let mut plain = Wire::new(connect(http).await);
+    plain.send(REQUEST).await;
     check(plain.read_answer().await);
 
     let stream = connect(https).await;
-    let mut secure = TlsClient::new().over(stream, "one.test").await.unwrap();
-    secure.send(ASK).await;
+    let mut secure = TlsClient::new()
+        .handshake(stream, "one.test")
+        .await
+        .unwrap();
+    secure.send(REQUEST).await;
     check(secure.read_answer().await);
 }
 

@@ -6,7 +6,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::net::TcpSocket;
 
 use crate::harness::wire::Wire;
-use crate::harness::{World, in_time};
+use crate::harness::{World, with_timeout};
 
 /// Set for the process in which the limit is lowered: its other tests would suffer.
 const INNER: &str = "ROUTER_TEST_DESCRIPTORS";
@@ -25,7 +25,7 @@ async fn without_descriptors_idle_clients_make_room() {
         ])
         .env(INNER, "1")
         .output();
-    let output = in_time("the inner process ends", inner).await.unwrap();
+    let output = with_timeout("the inner process ends", inner).await.unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}");
     assert!(text.contains("1 passed"), "{text}");
@@ -34,11 +34,11 @@ async fn without_descriptors_idle_clients_make_room() {
 async fn use_up_descriptors() {
     let world = World::start_with(|config| config.workers = 1).await;
     world.publish(&[]).await;
-    let ask = "GET / HTTP/1.1\r\nhost: unknown.test\r\n\r\n";
+    let request = "GET / HTTP/1.1\r\nhost: unknown.test\r\n\r\n";
     let mut idle = Vec::new();
     for _ in 0..IDLE_CLIENTS {
         let mut wire = Wire::connect(world.address()).await;
-        wire.send(ask).await;
+        wire.send(request).await;
         assert_eq!(wire.read_answer().await.unwrap().status, 404);
         idle.push(wire);
     }
@@ -52,8 +52,8 @@ async fn use_up_descriptors() {
     }
 
     let stream = next.connect(world.address()).await.unwrap();
-    let mut next = Wire::over(stream);
-    next.send(ask).await;
+    let mut next = Wire::new(stream);
+    next.send(request).await;
     assert_eq!(next.read_answer().await.unwrap().status, 404);
     assert!(world.metric("pm_router_connections_evicted_total") >= 1.0);
 }

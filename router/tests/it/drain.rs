@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::harness::backend::Application;
 use crate::harness::wire::Wire;
-use crate::harness::{World, eventually, in_time, route};
+use crate::harness::{World, eventually, route, with_timeout};
 
 #[tokio::test]
 async fn requests_in_flight_end_and_their_connections_close() {
@@ -38,7 +38,7 @@ async fn requests_in_flight_end_and_their_connections_close() {
     assert_eq!((answer.status, &answer.body[..]), (200, &b"one"[..]));
     assert_eq!(answer.header("connection"), Some("close"));
     assert_eq!(busy.read_to_end().await, b"");
-    in_time("the router ends", stopped).await.unwrap();
+    with_timeout("the router ends", stopped).await.unwrap();
 }
 
 #[tokio::test]
@@ -104,7 +104,7 @@ async fn the_drain_ends_at_its_limit() {
         .await;
     eventually("the request arrives", || application.requests() == 1).await;
 
-    in_time("the router ends", world.stop()).await;
+    with_timeout("the router ends", world.stop()).await;
     assert!(busy.read_answer().await.is_none());
 }
 
@@ -115,22 +115,22 @@ async fn a_request_whose_head_has_begun_is_served_before_its_connection_closes()
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
-    let mut kept = Wire::connect(world.address()).await;
+    let mut keep_alive = Wire::connect(world.address()).await;
     let mut other = Wire::connect(world.address()).await;
-    for wire in [&mut kept, &mut other] {
+    for wire in [&mut keep_alive, &mut other] {
         wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
         assert_eq!(wire.read_answer().await.unwrap().status, 200);
     }
-    kept.send("GET / HTTP/1.1\r\nhost: one.").await;
+    keep_alive.send("GET / HTTP/1.1\r\nhost: one.").await;
     // What the only worker answers here came after the beginning above.
     other.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(other.read_answer().await.unwrap().status, 200);
 
     world.shutdown.cancel();
     assert_eq!(other.read_to_end().await, b"", "the drain has begun");
-    kept.send("test\r\n\r\n").await;
+    keep_alive.send("test\r\n\r\n").await;
 
-    assert_eq!(kept.read_answer().await.unwrap().status, 200);
-    assert_eq!(kept.read_to_end().await, b"");
+    assert_eq!(keep_alive.read_answer().await.unwrap().status, 200);
+    assert_eq!(keep_alive.read_to_end().await, b"");
     world.stop().await;
 }

@@ -30,7 +30,7 @@ async fn a_backend_that_refuses_is_ejected_and_comes_back() {
         "the ejected backend is still asked"
     );
 
-    let second = second.revive("second").await;
+    let second = second.restart("second").await;
     eventually("it is admitted again", || {
         world.metric("pm_router_readmissions_total") == 1.0
     })
@@ -56,7 +56,7 @@ async fn when_all_are_ejected_all_are_tried() {
         assert_eq!(world.get("one.test", "/").await.status(), 502);
     }
 
-    let revived = first.revive("first").await;
+    let revived = first.restart("first").await;
     assert_eq!(
         world.text("one.test").await,
         "first",

@@ -25,11 +25,14 @@ async fn read_and_close(mut stream: TcpStream) {
 
 #[tokio::test]
 async fn a_backend_that_refuses_is_answered_for_by_another() {
-    let gone = Application::start("gone").await.stop().await;
+    let stopped = Application::start("gone").await.stop().await;
     let alive = Application::start("alive").await;
     let world = World::start().await;
     world
-        .publish(&[("one.test", route(&[(1, gone.address), (2, alive.address)]))])
+        .publish(&[(
+            "one.test",
+            route(&[(1, stopped.address), (2, alive.address)]),
+        )])
         .await;
 
     for _ in 0..50 {
@@ -46,10 +49,10 @@ async fn a_backend_that_refuses_is_answered_for_by_another() {
 
 #[tokio::test]
 async fn an_application_that_refuses_everywhere_is_a_502() {
-    let gone = Application::start("gone").await.stop().await;
+    let stopped = Application::start("gone").await.stop().await;
     let world = World::start().await;
     world
-        .publish(&[("one.test", route(&[(1, gone.address)]))])
+        .publish(&[("one.test", route(&[(1, stopped.address)]))])
         .await;
 
     let answer = world.get("one.test", "/").await;
@@ -74,12 +77,12 @@ async fn a_get_without_an_answer_is_sent_to_another_backend_once() {
 
 #[tokio::test]
 async fn a_get_that_kills_backends_kills_no_more_than_two() {
-    let asked = Arc::new(AtomicUsize::new(0));
+    let requests = Arc::new(AtomicUsize::new(0));
     let mut scripts = Vec::new();
     for _ in 0..4 {
-        let asked = Arc::clone(&asked);
+        let requests = Arc::clone(&requests);
         let script = Script::start(move |stream, _| {
-            asked.fetch_add(1, Ordering::SeqCst);
+            requests.fetch_add(1, Ordering::SeqCst);
             read_and_close(stream)
         });
         scripts.push(script.await);
@@ -93,7 +96,7 @@ async fn a_get_that_kills_backends_kills_no_more_than_two() {
     let answer = world.get("one.test", "/").await;
     assert_eq!(answer.status(), 502);
     assert_eq!(answer.headers()["x-pm-router-error"], "backend_closed");
-    assert_eq!(asked.load(Ordering::SeqCst), 2);
+    assert_eq!(requests.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]
@@ -304,10 +307,10 @@ async fn an_upload_that_goes_on_may_take_longer_than_an_answer() {
     wire.send("POST /collect HTTP/1.1\r\nhost: one.test\r\ncontent-length: 8\r\n\r\n")
         .await;
 
-    let mut pause = tokio::time::interval(Duration::from_millis(400));
-    pause.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(Duration::from_millis(400));
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for _ in 0..8 {
-        pause.tick().await;
+        ticker.tick().await;
         wire.send("x").await;
     }
     assert_eq!(wire.read_answer().await.unwrap().body, b"xxxxxxxx");
@@ -327,9 +330,9 @@ async fn an_upload_may_pause_for_longer_than_an_answer_may_take() {
     wire.send("POST /collect HTTP/1.1\r\nhost: one.test\r\ncontent-length: 2\r\n\r\n")
         .await;
 
-    let mut pause = tokio::time::interval(Duration::from_millis(2_500));
+    let mut ticker = tokio::time::interval(Duration::from_millis(2_500));
     for _ in 0..2 {
-        pause.tick().await;
+        ticker.tick().await;
         wire.send("x").await;
     }
     assert_eq!(wire.read_answer().await.unwrap().body, b"xx");
@@ -344,12 +347,12 @@ async fn a_post_waits_for_its_answer_no_longer_than_a_get() {
         .publish(&[("one.test", route(&[(1, silent.address)]))])
         .await;
 
-    let begun = Instant::now();
+    let started = Instant::now();
     let post = world.request(reqwest::Method::POST, "one.test", "/");
     let answer = post.body("payload").send().await.unwrap();
 
     assert_eq!(answer.headers()["x-pm-router-error"], "backend_timeout");
-    assert!(begun.elapsed() < 2 * LIMIT, "{:?}", begun.elapsed());
+    assert!(started.elapsed() < 2 * LIMIT, "{:?}", started.elapsed());
 }
 
 #[tokio::test]
@@ -383,15 +386,15 @@ async fn a_backend_that_does_not_answer_in_time_is_a_504() {
     let answer = world.get("one.test", "/").await;
     assert_eq!(answer.status(), 504);
     assert_eq!(answer.headers()["x-pm-router-error"], "backend_timeout");
-    let sentence = answer.text().await.unwrap();
-    assert!(sentence.contains("within 0.1 seconds"), "{sentence}");
-    assert!(sentence.contains("timeouts: {answer: "), "{sentence}");
+    let message = answer.text().await.unwrap();
+    assert!(message.contains("within 0.1 seconds"), "{message}");
+    assert!(message.contains("timeouts: {answer: "), "{message}");
     eventually("it was asked", || silent.connections() > 0).await;
     assert_eq!(silent.connections(), 1, "it was not asked again");
 }
 
 /// A route whose instance type has limits of its own.
-fn patient(address: SocketAddr, answer_ms: u64, idle_ms: u64) -> Route {
+fn with_timeouts(address: SocketAddr, answer_ms: u64, idle_ms: u64) -> Route {
     Route {
         timeouts: TimeoutsSpec {
             answer: Some(Span(answer_ms)),
@@ -410,16 +413,28 @@ async fn an_instance_type_has_its_own_limits() {
     .await;
     world
         .publish(&[
-            ("patient.test", patient(application.address, 60_000, 60_000)),
-            ("hasty.test", patient(application.address, 1_500, 60_000)),
+            (
+                "patient.test",
+                with_timeouts(application.address, 60_000, 60_000),
+            ),
+            (
+                "hasty.test",
+                with_timeouts(application.address, 1_500, 60_000),
+            ),
         ])
         .await;
 
-    let hasty = world.get("hasty.test", "/wait").await;
-    assert_eq!(hasty.status(), 504);
-    assert!(hasty.text().await.unwrap().contains("within 1.5 seconds"));
+    let short_limit = world.get("hasty.test", "/wait").await;
+    assert_eq!(short_limit.status(), 504);
+    assert!(
+        short_limit
+            .text()
+            .await
+            .unwrap()
+            .contains("within 1.5 seconds")
+    );
 
-    let patient = tokio::spawn(
+    let long_limit = tokio::spawn(
         world
             .request(reqwest::Method::GET, "patient.test", "/wait")
             .send(),
@@ -428,7 +443,7 @@ async fn an_instance_type_has_its_own_limits() {
     // Both have waited for longer than the router's own limit by now.
     application.open();
     application.open();
-    assert_eq!(patient.await.unwrap().unwrap().status(), 200);
+    assert_eq!(long_limit.await.unwrap().unwrap().status(), 200);
 }
 
 #[tokio::test]
@@ -436,13 +451,13 @@ async fn an_answer_that_stops_is_cut_off_when_the_manifest_says_so() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 4096];
         let _read = stream.read(&mut buffer).await;
-        let begun = b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this";
-        stream.write_all(begun).await.unwrap();
+        let partial = b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this";
+        stream.write_all(partial).await.unwrap();
         std::future::pending::<()>().await;
     })
     .await;
     let world = World::start().await;
-    let route = patient(backend.address, 60_000, 100);
+    let route = with_timeouts(backend.address, 60_000, 100);
     world.publish(&[("one.test", route)]).await;
 
     let mut wire = Wire::connect(world.address()).await;

@@ -9,12 +9,12 @@ use tokio::net::TcpStream;
 
 use crate::harness::backend::{Application, Script};
 use crate::harness::wire::Wire;
-use crate::harness::{World, client, eventually, in_time, route};
+use crate::harness::{World, client, eventually, route, with_timeout};
 
 /// More than every buffer on the way together: sockets, hyper, the router.
-const FAR_TOO_MUCH: usize = 256 * 1024 * 1024;
+const HUGE_BYTES: usize = 256 * 1024 * 1024;
 /// What may be under way between a sender and a receiver that does not read.
-const IN_BUFFERS_MAX: usize = 32 * 1024 * 1024;
+const BUFFERED_MAX: usize = 32 * 1024 * 1024;
 
 #[tokio::test]
 async fn the_backend_learns_who_asked_and_nothing_that_a_stranger_forged() {
@@ -53,14 +53,14 @@ async fn the_backend_learns_who_asked_and_nothing_that_a_stranger_forged() {
     ] {
         assert!(seen.lines().any(|found| found == line), "{line} in\n{seen}");
     }
-    for gone in [
+    for stripped in [
         "10.9.9.9",
         "forged",
         "x-drop-me",
         "proxy-authorization",
         "via:",
     ] {
-        assert!(!seen.contains(gone), "{gone} in\n{seen}");
+        assert!(!seen.contains(stripped), "{stripped} in\n{seen}");
     }
 }
 
@@ -160,8 +160,8 @@ async fn hop_by_hop_headers_of_a_response_stay_behind() {
 
     assert_eq!(answer.body, b"hi");
     assert_eq!(answer.header("x-other"), Some("2"));
-    for gone in ["x-mine", "keep-alive", "proxy-authenticate", "connection"] {
-        assert_eq!(answer.header(gone), None, "{gone}");
+    for stripped in ["x-mine", "keep-alive", "proxy-authenticate", "connection"] {
+        assert_eq!(answer.header(stripped), None, "{stripped}");
     }
 }
 
@@ -211,7 +211,7 @@ async fn a_conversation_goes_both_ways_at_once() {
     send.send(Ok("two")).await.unwrap();
     assert_eq!(answer.chunk().await.unwrap().unwrap(), "two");
     drop(send);
-    assert_eq!(in_time("the end", answer.chunk()).await.unwrap(), None);
+    assert_eq!(with_timeout("the end", answer.chunk()).await.unwrap(), None);
 }
 
 /// Waits until `count` stops growing and returns where it stopped.
@@ -237,10 +237,10 @@ async fn a_slow_reader_holds_the_backend_up() {
     let backend = Script::start(move |mut stream: TcpStream, _| {
         let counted = Arc::clone(&counted);
         async move {
-            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {FAR_TOO_MUCH}\r\n\r\n");
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {HUGE_BYTES}\r\n\r\n");
             stream.write_all(head.as_bytes()).await.unwrap();
             let block = vec![b'x'; 64 * 1024];
-            for _ in 0..FAR_TOO_MUCH / block.len() {
+            for _ in 0..HUGE_BYTES / block.len() {
                 if stream.write_all(&block).await.is_err() {
                     return;
                 }
@@ -259,7 +259,7 @@ async fn a_slow_reader_holds_the_backend_up() {
     assert!(wire.read_head().await.is_some());
 
     let stopped_at = plateau(&sent).await;
-    assert!(stopped_at < IN_BUFFERS_MAX, "{stopped_at} bytes were taken");
+    assert!(stopped_at < BUFFERED_MAX, "{stopped_at} bytes were taken");
 }
 
 #[tokio::test]
@@ -277,7 +277,7 @@ async fn a_slow_backend_holds_the_upload_up() {
     let counted = Arc::clone(&sent);
     let mut wire = Wire::connect(world.address()).await;
     wire.send(format!(
-        "POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: {FAR_TOO_MUCH}\r\n\r\n"
+        "POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: {HUGE_BYTES}\r\n\r\n"
     ))
     .await;
     let upload = tokio::spawn(async move {
@@ -288,7 +288,7 @@ async fn a_slow_backend_holds_the_upload_up() {
     });
 
     let stopped_at = plateau(&sent).await;
-    assert!(stopped_at < IN_BUFFERS_MAX, "{stopped_at} bytes were taken");
+    assert!(stopped_at < BUFFERED_MAX, "{stopped_at} bytes were taken");
     upload.abort();
 }
 

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use self::pacemaker::Pacemaker;
 
 /// How long a test waits for what must come; generous, because machines are shared.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A pacemaker, a router that follows it, and the router's directory.
 pub(crate) struct World {
@@ -65,13 +65,13 @@ impl World {
     }
 
     /// Publishes these certificates and waits until the router uses them.
-    pub(crate) async fn certify(&self, certificates: &[&Certificate]) -> Generation {
-        let generation = self.pacemaker.certify(certificates);
-        self.certified(generation).await;
+    pub(crate) async fn publish_certs(&self, certificates: &[&Certificate]) -> Generation {
+        let generation = self.pacemaker.publish_certs(certificates);
+        self.wait_for_certs(generation).await;
         generation
     }
 
-    pub(crate) async fn certified(&self, generation: Generation) {
+    pub(crate) async fn wait_for_certs(&self, generation: Generation) {
         eventually("the certificates are in use", || {
             self.metric("pm_router_certificates_generation ") >= generation.0 as f64
         })
@@ -81,11 +81,11 @@ impl World {
     /// Publishes a table with these routes and waits until every worker uses it.
     pub(crate) async fn publish(&self, routes: &[(&str, Route)]) -> Generation {
         let generation = self.pacemaker.publish(routes);
-        self.applied(generation).await;
+        self.wait_applied(generation).await;
         generation
     }
 
-    pub(crate) async fn applied(&self, generation: Generation) {
+    pub(crate) async fn wait_applied(&self, generation: Generation) {
         eventually("the table is applied", || {
             self.pacemaker
                 .last_report()
@@ -95,10 +95,10 @@ impl World {
     }
 
     /// The value of a metric's line that begins like this, summed over all that do.
-    pub(crate) fn metric(&self, beginning: &str) -> f64 {
+    pub(crate) fn metric(&self, prefix: &str) -> f64 {
         (self.router.metrics)(Names::Shown)
             .lines()
-            .filter(|line| line.starts_with(beginning))
+            .filter(|line| line.starts_with(prefix))
             .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
             .sum()
     }
@@ -145,7 +145,7 @@ pub(crate) fn config(directory: &TempDir, pacemaker: &str) -> Config {
     let mut config = Config::new(NodeId(1), directory.path().join("router"), client);
     config.listen = SocketAddr::from(([127, 0, 0, 1], 0));
     config.workers = 2;
-    config.connect_limit = PATIENCE;
+    config.connect_limit = TIMEOUT;
     config.drain_limit = Duration::from_secs(5);
     config
 }
@@ -202,16 +202,16 @@ pub(crate) fn table(generation: Generation, routes: &[(&str, Route)]) -> Routing
     reason = "the one place where tests wait between looks"
 )]
 pub(crate) async fn eventually(what: &str, mut level: impl FnMut() -> bool) {
-    let begun = Instant::now();
+    let started = Instant::now();
     while !level() {
-        assert!(begun.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(started.elapsed() < TIMEOUT, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
 /// Fails unless `future` ends in time.
-pub(crate) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, future).await {
+pub(crate) async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    match tokio::time::timeout(TIMEOUT, future).await {
         Ok(value) => value,
         Err(_) => panic!("not in time: {what}"),
     }

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use crate::harness::backend::{Application, Script};
 use crate::harness::tls::{TlsClient, TlsWire};
-use crate::harness::{World, eventually, in_time, listen_for_https, route};
+use crate::harness::{World, eventually, listen_for_https, route, with_timeout};
 
 const GET: &str = "GET / HTTP/1.1\r\nhost: one.test\r\n\r\n";
 /// More than the buffers of all sockets on the way.
@@ -18,7 +18,7 @@ async fn connect(world: &World) -> TlsWire {
 }
 
 /// A backend that reads a head, answers this, and closes.
-async fn answering(answer: &'static [u8]) -> Script {
+async fn canned_backend(answer: &'static [u8]) -> Script {
     Script::start(move |mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;
@@ -84,7 +84,7 @@ async fn http_2_is_chosen_by_clients_that_know_it() {
 
     let body = vec![b'x'; 1024 * 1024];
     let sending = client.post(format!("{url}/echo")).body(body.clone()).send();
-    let answer = in_time("the answer", sending).await.unwrap();
+    let answer = with_timeout("the answer", sending).await.unwrap();
     assert_eq!(answer.version(), reqwest::Version::HTTP_2);
     assert!(answer.bytes().await.unwrap() == body, "the bytes changed");
 }
@@ -94,8 +94,8 @@ async fn a_websocket_echoes_through_tls() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = vec![0; 4096];
         let _read = stream.read(&mut buffer).await;
-        let agree = b"HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: websocket\r\n\r\n";
-        stream.write_all(agree).await.unwrap();
+        let upgrade = b"HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: websocket\r\n\r\n";
+        stream.write_all(upgrade).await.unwrap();
         while let Ok(read @ 1..) = stream.read(&mut buffer).await {
             stream.write_all(&buffer[..read]).await.unwrap();
         }
@@ -114,17 +114,17 @@ async fn a_websocket_echoes_through_tls() {
         wire.send(message).await;
         assert!(wire.read_bytes(message.len()).await == message);
     }
-    in_time("the client's end", wire.stream.shutdown())
+    with_timeout("the client's end", wire.stream.shutdown())
         .await
         .unwrap();
-    let end = in_time("the end", wire.stream.read(&mut [0; 8])).await;
+    let end = with_timeout("the end", wire.stream.read(&mut [0; 8])).await;
     assert_eq!(end.unwrap(), 0, "the end was not said");
 }
 
 #[tokio::test]
 async fn an_upload_that_is_refused_early_is_heard_whole() {
     let answer = b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n";
-    let backend = answering(answer).await;
+    let backend = canned_backend(answer).await;
     let world = world_of(&backend).await;
 
     for (host, status) in [("one.test", 413), ("unknown.test", 404), ("a b", 400)] {
@@ -133,7 +133,7 @@ async fn an_upload_that_is_refused_early_is_heard_whole() {
             format!("POST / HTTP/1.1\r\nhost: {host}\r\ncontent-length: {BODY_BYTES}\r\n\r\n");
         wire.send(head).await;
         let block = vec![b'x'; 64 * 1024];
-        in_time("the upload", async {
+        with_timeout("the upload", async {
             for _ in 0..BODY_BYTES / block.len() {
                 wire.stream.write_all(&block).await.unwrap();
             }
@@ -141,18 +141,18 @@ async fn an_upload_that_is_refused_early_is_heard_whole() {
         .await;
         let answer = wire.read_answer().await.expect("the client was reset");
         assert_eq!(answer.status, status);
-        let end = in_time("the end", wire.stream.read(&mut [0; 8])).await;
+        let end = with_timeout("the end", wire.stream.read(&mut [0; 8])).await;
         assert_eq!(end.expect("the end was not said"), 0);
     }
 }
 
 #[tokio::test]
 async fn an_answer_that_breaks_off_is_told_from_a_whole_one() {
-    let whole = &b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\nall of it"[..];
+    let complete = &b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\nall of it"[..];
     let with_length = b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this";
     let in_chunks = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nonly this\r\n";
-    for (sent, is_whole) in [(whole, true), (with_length, false), (in_chunks, false)] {
-        let backend = answering(sent).await;
+    for (sent, is_complete) in [(complete, true), (with_length, false), (in_chunks, false)] {
+        let backend = canned_backend(sent).await;
         let world = world_of(&backend).await;
         for version in ["1.0", "1.1"] {
             let mut wire = connect(&world).await;
@@ -161,9 +161,9 @@ async fn an_answer_that_breaks_off_is_told_from_a_whole_one() {
             ))
             .await;
             let mut answer = Vec::new();
-            let end = in_time("the end", wire.stream.read_to_end(&mut answer)).await;
+            let end = with_timeout("the end", wire.stream.read_to_end(&mut answer)).await;
             let answer = String::from_utf8_lossy(&answer);
-            assert_eq!(end.is_ok(), is_whole, "{version} {answer}");
+            assert_eq!(end.is_ok(), is_complete, "{version} {answer}");
         }
     }
 }
@@ -172,7 +172,7 @@ async fn an_answer_that_breaks_off_is_told_from_a_whole_one() {
 async fn interim_answers_come_first() {
     let answer = b"HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n\
                    HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
-    let backend = answering(answer).await;
+    let backend = canned_backend(answer).await;
     let world = world_of(&backend).await;
 
     let mut wire = connect(&world).await;
@@ -196,7 +196,7 @@ async fn a_silent_connection_is_closed_in_order_and_a_drain_waits_for_requests()
     let mut idle = connect(&world).await;
     idle.send(GET).await;
     assert_eq!(idle.read_answer().await.unwrap().status, 200);
-    let end = in_time("the end", idle.stream.read(&mut [0; 8])).await;
+    let end = with_timeout("the end", idle.stream.read(&mut [0; 8])).await;
     assert_eq!(end.expect("the end was not said"), 0);
 
     let mut busy = connect(&world).await;
@@ -208,7 +208,7 @@ async fn a_silent_connection_is_closed_in_order_and_a_drain_waits_for_requests()
 
     assert_eq!(busy.read_answer().await.unwrap().body, b"one");
     drop(late);
-    in_time("the router ends", stopped).await.unwrap();
+    with_timeout("the router ends", stopped).await.unwrap();
 }
 
 #[tokio::test]
@@ -254,18 +254,18 @@ async fn handshakes_that_stop_keep_nobody_out() {
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
-    let mut sitting = Vec::new();
-    for beginning in [&b""[..], b"\x16\x03\x01"] {
+    let mut stalled = Vec::new();
+    for prefix in [&b""[..], b"\x16\x03\x01"] {
         let mut stream = TcpStream::connect(world.https()).await.unwrap();
-        stream.write_all(beginning).await.unwrap();
-        sitting.push(stream);
+        stream.write_all(prefix).await.unwrap();
+        stalled.push(stream);
     }
 
-    let mut staying = Vec::new();
+    let mut still_open = Vec::new();
     for _ in 0..5 {
         let mut wire = connect(&world).await;
         wire.send(GET).await;
         assert_eq!(wire.read_answer().await.unwrap().status, 200);
-        staying.push(wire);
+        still_open.push(wire);
     }
 }

@@ -22,8 +22,8 @@ async fn rests(world: &World, count: f64) {
 }
 
 /// Asks, rests, and asks again in each way that a client may.
-async fn goes_on<S: AsyncRead + AsyncWrite + Unpin>(world: World, mut wire: Wire<S>) {
-    for pieces in [
+async fn check_resumes<S: AsyncRead + AsyncWrite + Unpin>(world: World, mut wire: Wire<S>) {
+    for chunks in [
         &[REQUEST][..],
         &["\r\n", REQUEST],
         &["G", "ET / HTTP/1.1\r\nhost: one.test\r\n", "\r\n"],
@@ -31,11 +31,11 @@ async fn goes_on<S: AsyncRead + AsyncWrite + Unpin>(world: World, mut wire: Wire
         wire.send(REQUEST).await;
         assert!(is_served(&mut wire).await);
         rests(&world, 1.0).await;
-        for piece in pieces {
-            wire.send(piece).await;
+        for chunk in chunks {
+            wire.send(chunk).await;
             wire.stream.flush().await.unwrap();
         }
-        assert!(is_served(&mut wire).await, "{pieces:?}");
+        assert!(is_served(&mut wire).await, "{chunks:?}");
     }
     rests(&world, 1.0).await;
     // Two at once, the second of which hyper has not seen yet when it answers the first.
@@ -55,7 +55,7 @@ async fn a_connection_goes_on_after_a_rest() {
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
     let wire = Wire::connect(world.address()).await;
-    goes_on(world, wire).await;
+    check_resumes(world, wire).await;
 }
 
 #[tokio::test]
@@ -65,16 +65,16 @@ async fn a_connection_below_tls_goes_on_after_a_rest() {
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
-    world.certify(&[&certificate(&["one.test"])]).await;
+    world.publish_certs(&[&certificate(&["one.test"])]).await;
     let wire = TlsClient::new().connect(world.https(), "one.test").await;
-    goes_on(world, wire).await;
+    check_resumes(world, wire).await;
 }
 
 #[tokio::test]
 async fn a_client_that_pauses_in_a_body_does_not_rest() {
     // It answers before the body has come whole.
     let hasty = Script::start(|mut stream, _| async move {
-        let mut wire = Wire::over(&mut stream);
+        let mut wire = Wire::new(&mut stream);
         wire.read_head().await;
         wire.send("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\none")
             .await;

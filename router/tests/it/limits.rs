@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::harness::backend::Application;
 use crate::harness::wire::Wire;
-use crate::harness::{World, eventually, in_time, route};
+use crate::harness::{World, eventually, route, with_timeout};
 
 #[tokio::test]
 async fn a_head_that_trickles_is_cut_off_while_others_are_served() {
@@ -14,19 +14,21 @@ async fn a_head_that_trickles_is_cut_off_while_others_are_served() {
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
     let mut slow = Vec::new();
-    for beginning in [
+    for prefix in [
         "",
         "G",
         "GET / HTTP/1.1\r\nhost: one.te",
         "PRI * HTTP/2.0\r\n",
     ] {
         let mut wire = Wire::connect(world.address()).await;
-        wire.send(beginning).await;
+        wire.send(prefix).await;
         slow.push(wire);
     }
-    let mut kept = Wire::connect(world.address()).await;
-    kept.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
-    assert_eq!(kept.read_answer().await.unwrap().status, 200);
+    let mut keep_alive = Wire::connect(world.address()).await;
+    keep_alive
+        .send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n")
+        .await;
+    assert_eq!(keep_alive.read_answer().await.unwrap().status, 200);
 
     for wire in slow {
         let mut trickle = 0;
@@ -41,9 +43,11 @@ async fn a_head_that_trickles_is_cut_off_while_others_are_served() {
         .await;
     }
     assert!(world.metric("pm_router_connections_timed_out_total") >= 4.0);
-    kept.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
+    keep_alive
+        .send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n")
+        .await;
     assert_eq!(
-        kept.read_answer().await.unwrap().status,
+        keep_alive.read_answer().await.unwrap().status,
         200,
         "an idle connection stays"
     );
@@ -109,8 +113,8 @@ async fn a_response_that_an_http_2_client_does_not_take_frees_its_backend() {
     let url = |path: &str| format!("http://one.test:{}{path}", world.address().port());
 
     let large = client.post(url("/collect")).body(vec![b'x'; 1024 * 1024]);
-    let left_lying = large.send().await.unwrap();
-    assert_eq!(left_lying.status(), 200);
+    let unread = large.send().await.unwrap();
+    assert_eq!(unread.status(), 200);
     eventually("the router gives it up", || {
         world.metric("pm_router_responses_stalled_total") == 1.0
             && world.metric("pm_router_requests_in_flight") == 0.0
@@ -120,11 +124,11 @@ async fn a_response_that_an_http_2_client_does_not_take_frees_its_backend() {
     let other = client.get(url("/")).send().await.unwrap();
     assert_eq!(other.text().await.unwrap(), "one");
     assert_eq!(world.metric("pm_router_connections_accepted_total"), 1.0);
-    let end = in_time("the end of the response", left_lying.bytes()).await;
+    let end = with_timeout("the end of the response", unread.bytes()).await;
     assert!(end.is_err(), "it looked whole");
 }
 
-async fn with_two_places() -> (Application, World) {
+async fn with_two_slots() -> (Application, World) {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         config.workers = 1;
@@ -139,7 +143,7 @@ async fn with_two_places() -> (Application, World) {
 
 #[tokio::test]
 async fn when_all_places_are_busy_the_next_client_waits() {
-    let (application, world) = with_two_places().await;
+    let (application, world) = with_two_slots().await;
     let mut busy = Vec::new();
     for arrived in 1..=2 {
         let mut wire = Wire::connect(world.address()).await;
@@ -164,7 +168,7 @@ async fn when_all_places_are_busy_the_next_client_waits() {
 
 #[tokio::test]
 async fn clients_that_only_sit_there_keep_nobody_out() {
-    let (application, world) = with_two_places().await;
+    let (application, world) = with_two_slots().await;
     let mut idle = Wire::connect(world.address()).await;
     idle.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(idle.read_answer().await.unwrap().status, 200);
@@ -172,12 +176,12 @@ async fn clients_that_only_sit_there_keep_nobody_out() {
     slow.send("GET / HTT").await;
 
     // Each stays, so that the next one finds no place but one that is made for it.
-    let mut staying = Vec::new();
+    let mut still_open = Vec::new();
     for _ in 0..5 {
         let mut next = Wire::connect(world.address()).await;
         next.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
         assert_eq!(next.read_answer().await.unwrap().status, 200);
-        staying.push(next);
+        still_open.push(next);
     }
     assert_eq!(application.requests(), 6);
     assert!(world.metric("pm_router_connections_evicted_total") >= 2.0);
@@ -186,7 +190,7 @@ async fn clients_that_only_sit_there_keep_nobody_out() {
 
 #[tokio::test]
 async fn one_connection_with_many_requests_takes_no_more_than_its_worker_has() {
-    let (application, world) = with_two_places().await;
+    let (application, world) = with_two_slots().await;
     let client = reqwest::Client::builder()
         .no_proxy()
         .http2_prior_knowledge()

@@ -155,17 +155,17 @@ async fn the_api_says_which_table_is_applied() {
     .await;
     let generation = world.publish(&[("one.test", route(&[]))]).await;
 
-    let ask = async |authorization: &str| {
+    let send = async |authorization: &str| {
         let request = axum::extract::Request::get("/v1/router/table")
             .header("authorization", authorization)
             .body(axum::body::Body::empty())
             .unwrap();
         world.router.routes.clone().oneshot(request).await.unwrap()
     };
-    for stranger in ["", "known", "Bearer ", "Bearer other", "Basic known"] {
-        assert_eq!(ask(stranger).await.status(), 401, "{stranger}");
+    for invalid in ["", "known", "Bearer ", "Bearer other", "Basic known"] {
+        assert_eq!(send(invalid).await.status(), 401, "{invalid}");
     }
-    let answer = ask("Bearer known").await;
+    let answer = send("Bearer known").await;
     assert_eq!(answer.status(), 200);
     let bytes = axum::body::to_bytes(answer.into_body(), 4096)
         .await

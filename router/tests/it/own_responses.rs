@@ -21,14 +21,14 @@ fn with_https(address: SocketAddr, redirect: bool, hsts: Option<u64>) -> Route {
     }
 }
 
-async fn ask(world: &World, request: impl AsRef<[u8]>) -> WireResponse {
+async fn send(world: &World, request: impl AsRef<[u8]>) -> WireResponse {
     let mut wire = Wire::connect(world.address()).await;
     wire.send(request).await;
     wire.read_answer().await.unwrap()
 }
 
 async fn get(world: &World, host: &str, path: &str) -> WireResponse {
-    ask(
+    send(
         world,
         format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n"),
     )
@@ -48,7 +48,7 @@ async fn http_is_sent_to_https_where_that_is_wanted_and_can_be() {
         ])
         .await;
     world
-        .certify(&[&certificate(&["one.test", "both.test"])])
+        .publish_certs(&[&certificate(&["one.test", "both.test"])])
         .await;
 
     let port = world.https().port();
@@ -117,13 +117,13 @@ async fn a_trusted_balancer_that_speaks_https_is_not_sent_there() {
     world
         .publish(&[("one.test", with_https(application.address, true, Some(60)))])
         .await;
-    world.certify(&[&certificate(&["one.test"])]).await;
+    world.publish_certs(&[&certificate(&["one.test"])]).await;
 
-    let said = |scheme: &str| {
+    let output = |scheme: &str| {
         format!("GET / HTTP/1.1\r\nhost: one.test\r\nx-forwarded-proto: {scheme}\r\n\r\n")
     };
-    assert_eq!(ask(&world, said("http")).await.status, 301);
-    let answer = ask(&world, said("https")).await;
+    assert_eq!(send(&world, output("http")).await.status, 301);
+    let answer = send(&world, output("https")).await;
     assert_eq!(answer.status, 200);
     assert_eq!(
         answer.header("strict-transport-security"),
@@ -165,7 +165,7 @@ async fn challenges_are_answered_for_hostnames_of_the_cluster() {
     with_api.api = Some("paasmaker.test".to_owned());
     world.pacemaker.publish_table(with_api);
     world
-        .applied(common::id::Generation(generation.0 + 1))
+        .wait_applied(common::id::Generation(generation.0 + 1))
         .await;
     assert_eq!(
         get(&world, "one.test", &format!("{PATH}a")).await.status,
@@ -179,7 +179,7 @@ async fn challenges_are_answered_for_hostnames_of_the_cluster() {
     let changed = world.pacemaker.change_certificates(|all| {
         all.thumbprint = Some("thumb".to_owned());
     });
-    world.certified(changed).await;
+    world.wait_for_certs(changed).await;
 
     for host in ["one.test", "paasmaker.test"] {
         let answer = get(&world, host, &format!("{PATH}LoqXcYV8-_q5")).await;
@@ -199,11 +199,11 @@ async fn challenges_are_answered_for_hostnames_of_the_cluster() {
         assert_eq!(answer.status, 404, "{other}");
         assert_eq!(application.requests(), number + 2, "{other}");
     }
-    world.certify(&[&certificate(&["one.test"])]).await;
+    world.publish_certs(&[&certificate(&["one.test"])]).await;
     let changed = world
         .pacemaker
         .change_certificates(|all| all.thumbprint = Some("thumb".to_owned()));
-    world.certified(changed).await;
+    world.wait_for_certs(changed).await;
     let mut secure = TlsClient::new().connect(world.https(), "one.test").await;
     secure
         .send(format!("GET {PATH}a HTTP/1.1\r\nhost: one.test\r\n\r\n"))

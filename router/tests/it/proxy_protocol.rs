@@ -5,7 +5,8 @@ use crate::harness::tls::TlsClient;
 use crate::harness::wire::Wire;
 use crate::harness::{World, listen_for_https, route};
 
-const ASK: &str = "GET /headers HTTP/1.1\r\nhost: one.test\r\nx-forwarded-for: 203.0.113.9\r\n\r\n";
+const REQUEST: &str =
+    "GET /headers HTTP/1.1\r\nhost: one.test\r\nx-forwarded-for: 203.0.113.9\r\n\r\n";
 const TEXT: &[u8] = b"PROXY TCP4 192.0.2.7 192.0.2.1 51234 443\r\n";
 const BINARY: &[u8] =
     b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0f\xc0\0\x02\x07\xc0\0\x02\x01\xc8\x22\x01\xbb\x04\0\0";
@@ -25,11 +26,11 @@ async fn world(trusted: &[&str]) -> (World, Application) {
 }
 
 /// The addresses that the application sees when these pieces are sent one by one.
-async fn seen(world: &World, pieces: impl IntoIterator<Item = &[u8]>) -> String {
+async fn seen_addresses(world: &World, chunks: impl IntoIterator<Item = &[u8]>) -> String {
     let mut wire = Wire::connect(world.address()).await;
     wire.stream.set_nodelay(true).unwrap();
-    for piece in pieces {
-        wire.send(piece).await;
+    for chunk in chunks {
+        wire.send(chunk).await;
         tokio::task::yield_now().await;
     }
     let answer = wire.read_answer().await.unwrap();
@@ -49,13 +50,19 @@ async fn a_trusted_balancer_says_whose_a_connection_is() {
     let (world, _application) = world(&["127.0.0.0/8"]).await;
 
     for header in [TEXT, BINARY] {
-        let whole = [header, ASK.as_bytes()].concat();
-        assert_eq!(seen(&world, [&whole[..]]).await, "192.0.2.7");
-        assert_eq!(seen(&world, whole.chunks(1)).await, "192.0.2.7");
+        let combined = [header, REQUEST.as_bytes()].concat();
+        assert_eq!(seen_addresses(&world, [&combined[..]]).await, "192.0.2.7");
+        assert_eq!(
+            seen_addresses(&world, combined.chunks(1)).await,
+            "192.0.2.7"
+        );
     }
     let believed = "203.0.113.9, 127.0.0.1";
     for header in [&b"PROXY UNKNOWN\r\n"[..], LOCAL, b""] {
-        assert_eq!(seen(&world, [header, ASK.as_bytes()]).await, believed);
+        assert_eq!(
+            seen_addresses(&world, [header, REQUEST.as_bytes()]).await,
+            believed
+        );
     }
 }
 
@@ -63,7 +70,7 @@ async fn a_trusted_balancer_says_whose_a_connection_is() {
 async fn whether_the_client_itself_is_trusted_is_decided_anew() {
     let (world, _application) = world(&["127.0.0.1", "192.0.2.7"]).await;
 
-    let seen = seen(&world, [TEXT, ASK.as_bytes()]).await;
+    let seen = seen_addresses(&world, [TEXT, REQUEST.as_bytes()]).await;
 
     assert_eq!(seen, "203.0.113.9, 192.0.2.7");
 }
@@ -75,8 +82,8 @@ async fn the_header_comes_before_tls() {
         let mut wire = Wire::connect(world.https()).await;
         wire.send(header).await;
         let client = TlsClient::new();
-        let mut wire = client.over(wire.stream, "one.test").await.unwrap();
-        wire.send(ASK).await;
+        let mut wire = client.handshake(wire.stream, "one.test").await.unwrap();
+        wire.send(REQUEST).await;
         let answer = wire.read_answer().await.unwrap();
         assert_eq!(addresses(&answer.body), "192.0.2.7");
     }
@@ -85,13 +92,13 @@ async fn the_header_comes_before_tls() {
 #[tokio::test]
 async fn what_only_begins_like_a_header_is_a_request() {
     let (world, _application) = world(&["127.0.0.0/8"]).await;
-    let ask = ASK.replacen("GET", "PROPFIND", 1);
+    let request = REQUEST.replacen("GET", "PROPFIND", 1);
 
-    let seen = seen(&world, ask.as_bytes().chunks(1)).await;
+    let seen = seen_addresses(&world, request.as_bytes().chunks(1)).await;
     assert_eq!(seen, "203.0.113.9, 127.0.0.1");
 
     let mut wire = Wire::connect(world.https()).await;
-    for byte in ask.as_bytes().chunks(1) {
+    for byte in request.as_bytes().chunks(1) {
         wire.send(byte).await;
     }
     let answer = wire.read_answer().await.unwrap();
@@ -108,7 +115,7 @@ async fn malformed_headers_end_the_connection_and_strangers_are_not_asked() {
     assert_eq!(wire.read_to_end().await, b"");
     for header in [TEXT, BINARY] {
         let mut wire = Wire::connect(world.address()).await;
-        wire.send([header, ASK.as_bytes()].concat()).await;
+        wire.send([header, REQUEST.as_bytes()].concat()).await;
         assert_eq!(wire.read_answer().await.unwrap().status, 400);
     }
     assert_eq!(application.requests(), 0);

@@ -10,13 +10,13 @@ use tokio_util::sync::CancellationToken;
 use crate::harness::backend::Application;
 use crate::harness::pacemaker::Pacemaker;
 use crate::harness::wire::Wire;
-use crate::harness::{World, config, eventually, in_time, route, table};
+use crate::harness::{World, config, eventually, route, table, with_timeout};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pacemaker_that_hangs_delays_a_table_by_a_moment() {
     let application = Application::start("one").await;
     let pacemaker = Pacemaker::start().await;
-    let others = [pacemaker.another().await, pacemaker.another().await];
+    let others = [pacemaker.start_peer().await, pacemaker.start_peer().await];
     let endpoints = [&pacemaker, &others[0], &others[1]].map(Pacemaker::endpoint);
     let directory = tempfile::tempdir().unwrap();
     let shutdown = CancellationToken::new();
@@ -33,10 +33,10 @@ async fn a_pacemaker_that_hangs_delays_a_table_by_a_moment() {
     world.publish(&routes).await;
 
     // The watch waits for the one that begins to hang; a watch takes half a minute.
-    let begun = Instant::now();
+    let started = Instant::now();
     world.pacemaker.hang(true);
     world.publish(&routes).await;
-    assert!(begun.elapsed() < Duration::from_secs(15));
+    assert!(started.elapsed() < Duration::from_secs(15));
 
     world.pacemaker.hang(false);
     for other in &others {
@@ -59,22 +59,22 @@ async fn another_clusters_table_is_refused_whatever_its_generation() {
         )
     };
     world.pacemaker.publish_table(of("a", 1, &ours));
-    world.applied(Generation(1)).await;
+    world.wait_applied(Generation(1)).await;
     eventually("the report says whose the router is", || {
         world.pacemaker.reported_cluster() == "a"
     })
     .await;
 
-    let before = world.pacemaker.tables_given();
+    let before = world.pacemaker.tables_served();
     world.pacemaker.publish_table(of("b", 99, &theirs));
     eventually("it is given more than once", || {
-        world.pacemaker.tables_given() > before + 2
+        world.pacemaker.tables_served() > before + 2
     })
     .await;
     assert_eq!(world.text("one.test").await, "ours");
 
     world.pacemaker.publish_table(of("a", 2, &theirs));
-    world.applied(Generation(2)).await;
+    world.wait_applied(Generation(2)).await;
     assert_eq!(world.text("one.test").await, "theirs");
 }
 
@@ -89,7 +89,7 @@ async fn a_kept_table_of_another_cluster_is_not_served() {
             &[("one.test", route(&[(1, application.address)]))],
         )
     });
-    world.applied(Generation(7)).await;
+    world.wait_applied(Generation(7)).await;
     let directory = world.stop().await;
 
     for (cluster, status) in [("a", 200), ("b", 503), ("", 200)] {
@@ -108,7 +108,7 @@ async fn a_kept_table_of_another_cluster_is_not_served() {
 
         shutdown.cancel();
         drop(wire);
-        in_time("the router ends", router.finished)
+        with_timeout("the router ends", router.finished)
             .await
             .unwrap()
             .unwrap();

@@ -9,7 +9,7 @@ mod servers;
 
 use std::time::Duration;
 
-use self::corpus::{CORPUS, Fate, MARK};
+use self::corpus::{CORPUS, MARKER, Verdict};
 use crate::harness::backend::Script;
 use crate::harness::wire::{Wire, find};
 use crate::harness::{World, eventually, route};
@@ -63,17 +63,17 @@ fn answer(received: &[u8]) -> Option<&'static [u8]> {
     let head = find(received, b"\r\n\r\n")? + 4;
     let is_chunked = find(&received[..head], b"transfer-encoding: chunked").is_some();
     let has_body = find(&received[..head], b"content-length: 1").is_some();
-    let is_whole = match (is_chunked, has_body) {
+    let is_complete = match (is_chunked, has_body) {
         (true, _) => received.ends_with(b"0\r\n\r\n"),
         (false, true) => received.len() > head,
         (false, false) => true,
     };
-    is_whole.then_some(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
+    is_complete.then_some(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
 }
 
 #[tokio::test]
 async fn every_hostile_request_is_refused_or_forwarded_as_one() {
-    for (name, bytes, fate) in CORPUS {
+    for (name, bytes, verdict) in CORPUS {
         let (backend, received) = Script::recording(answer).await;
         let world = World::start_with(|config| config.workers = 1).await;
         world
@@ -86,8 +86,8 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
         let mut wire = Wire::connect(world.address()).await;
         wire.send(bytes).await;
         let first = wire.read_answer().await;
-        match fate {
-            Fate::Refused => {
+        match verdict {
+            Verdict::Refused => {
                 assert!(
                     first.as_ref().is_none_or(|answer| answer.status >= 400),
                     "{name}: {first:?}"
@@ -98,8 +98,8 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
                     "{name}: the connection stays open"
                 );
             }
-            Fate::One(_) => assert_eq!(first.expect(name).status, 200, "{name}"),
-            Fate::Two => {
+            Verdict::One(_) => assert_eq!(first.expect(name).status, 200, "{name}"),
+            Verdict::Two => {
                 assert_eq!(first.expect(name).status, 200, "{name}");
                 assert_eq!(wire.read_answer().await.expect(name).status, 200, "{name}");
             }
@@ -108,22 +108,22 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
         settle(&world).await;
 
         let received: Vec<u8> = received.lock().unwrap().concat();
-        let seen = match fate {
+        let seen = match verdict {
             // A body may have begun before its fault showed; no whole request may have arrived.
-            Fate::Refused => {
-                assert_eq!(find(&received, MARK), None, "{name}");
+            Verdict::Refused => {
+                assert_eq!(find(&received, MARKER), None, "{name}");
                 continue;
             }
-            Fate::One(_) | Fate::Two => requests(&received),
+            Verdict::One(_) | Verdict::Two => requests(&received),
         };
-        match fate {
-            Fate::One(body) => {
+        match verdict {
+            Verdict::One(body) => {
                 assert_eq!(seen.len(), 1, "{name}: {seen:?}");
                 assert_eq!(&seen[0].1, body, "{name}");
-                assert_eq!(find(&received, MARK), None, "{name}");
+                assert_eq!(find(&received, MARKER), None, "{name}");
             }
-            Fate::Two => assert_eq!(seen.len(), 2, "{name}"),
-            Fate::Refused => {}
+            Verdict::Two => assert_eq!(seen.len(), 2, "{name}"),
+            Verdict::Refused => {}
         }
     }
 }

@@ -9,11 +9,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::harness::backend::{Application, Script};
 use crate::harness::wire::Wire;
-use crate::harness::{World, config, eventually, in_time, route, table};
+use crate::harness::{World, config, eventually, route, table, with_timeout};
 
 /// Clients that ask without a pause while tables change.
 const CLIENTS: usize = 16;
-const REQUESTS_AT_LEAST: usize = 5_000;
+const MIN_REQUESTS: usize = 5_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_swapped_under_load_lose_no_request() {
@@ -49,7 +49,7 @@ async fn tables_swapped_under_load_lose_no_request() {
         })
         .collect();
     let mut swaps = 0;
-    while done.load(Ordering::SeqCst) < REQUESTS_AT_LEAST || swaps < 50 {
+    while done.load(Ordering::SeqCst) < MIN_REQUESTS || swaps < 50 {
         swaps += 1;
         world
             .publish(&[("one.test", routes[[1, 2, 1, 0][swaps % 4]].clone())])
@@ -58,7 +58,7 @@ async fn tables_swapped_under_load_lose_no_request() {
     stop.store(true, Ordering::SeqCst);
 
     for client in clients {
-        in_time("the client ends", client).await.unwrap();
+        with_timeout("the client ends", client).await.unwrap();
     }
 }
 
@@ -68,8 +68,8 @@ async fn a_drained_router_answers_and_sends_load_balancers_elsewhere() {
     let world = World::start().await;
     let routes = [("one.test", route(&[(1, application.address)]))];
     world.publish(&routes).await;
-    let becomes = async |status: u16| {
-        in_time("load balancers are told", async {
+    let wait_for = async |status: u16| {
+        with_timeout("load balancers are told", async {
             while world.get("10.0.0.1", "/healthz").await.status().as_u16() != status {
                 tokio::task::yield_now().await;
             }
@@ -77,12 +77,12 @@ async fn a_drained_router_answers_and_sends_load_balancers_elsewhere() {
         .await;
         assert_eq!(world.get("one.test", "/").await.status().as_u16(), 200);
     };
-    becomes(200).await;
+    wait_for(200).await;
 
     world.pacemaker.drain_node(true);
-    becomes(503).await;
+    wait_for(503).await;
     world.pacemaker.drain_node(false);
-    becomes(200).await;
+    wait_for(200).await;
 }
 
 #[tokio::test]
@@ -101,7 +101,7 @@ async fn a_removed_router_routes_nothing_any_more_and_neither_does_its_next_star
             code.map(|code| code.to_str().unwrap().to_owned()),
         )
     };
-    in_time("the router believes it", async {
+    with_timeout("the router believes it", async {
         while code("/").await.0 == 200 {
             tokio::task::yield_now().await;
         }
@@ -111,9 +111,9 @@ async fn a_removed_router_routes_nothing_any_more_and_neither_does_its_next_star
     assert_eq!(code("/").await, (503, removed));
     assert_eq!(code("/healthz").await, (503, None));
     let directory = world.stop().await;
-    let nobody = "http://127.0.0.1:1";
+    let dead_url = "http://127.0.0.1:1";
     let shutdown = CancellationToken::new();
-    let router = router::start(config(&directory, nobody), shutdown.clone())
+    let router = router::start(config(&directory, dead_url), shutdown.clone())
         .await
         .unwrap();
     let mut wire = Wire::connect(router.address).await;
@@ -130,9 +130,9 @@ async fn a_restarted_router_serves_its_last_table_without_a_pacemaker() {
     let generation = world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
-    let kept = world.directory.path().join("router/routes.json");
+    let cache_file = world.directory.path().join("router/routes.json");
     eventually("the table is on disk", || {
-        std::fs::read_to_string(&kept)
+        std::fs::read_to_string(&cache_file)
             .is_ok_and(|text| text.contains(&format!("\"generation\":{generation}")))
     })
     .await;
@@ -169,7 +169,7 @@ async fn a_restarted_router_serves_its_last_table_without_a_pacemaker() {
     assert_eq!(wire.read_answer().await.unwrap().body, b"one");
 
     shutdown.cancel();
-    in_time("the router ends", router.finished)
+    with_timeout("the router ends", router.finished)
         .await
         .unwrap()
         .unwrap();
@@ -249,7 +249,7 @@ async fn an_older_table_is_ignored() {
         Generation(9),
         &[("one.test", route(&[(1, old.address)]))],
     ));
-    world.applied(Generation(9)).await;
+    world.wait_applied(Generation(9)).await;
     assert_eq!(world.text("one.test").await, "old");
 }
 
@@ -257,9 +257,9 @@ async fn an_older_table_is_ignored() {
 async fn a_held_request_goes_on_when_a_backend_appears() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    let mut held = route(&[]);
-    held.hold = true;
-    world.publish(&[("one.test", held.clone())]).await;
+    let mut held_route = route(&[]);
+    held_route.hold = true;
+    world.publish(&[("one.test", held_route.clone())]).await;
 
     let mut wires = Vec::new();
     for _ in 0..8 {
@@ -272,7 +272,7 @@ async fn a_held_request_goes_on_when_a_backend_appears() {
         world.metric("pm_router_requests_held") == 8.0
     })
     .await;
-    world.publish(&[("one.test", held)]).await;
+    world.publish(&[("one.test", held_route)]).await;
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
@@ -289,9 +289,9 @@ async fn a_held_request_ends_with_its_limit() {
         config.hold_limit = std::time::Duration::from_millis(50);
     })
     .await;
-    let mut held = route(&[]);
-    held.hold = true;
-    world.publish(&[("one.test", held)]).await;
+    let mut held_route = route(&[]);
+    held_route.hold = true;
+    world.publish(&[("one.test", held_route)]).await;
 
     let answer = world.get("one.test", "/").await;
     assert_eq!(answer.status(), 503);
@@ -299,7 +299,7 @@ async fn a_held_request_ends_with_its_limit() {
 }
 
 /// Answers every request of a connection with one text, until told to close.
-async fn answering(text: &'static str) -> Script {
+async fn canned_backend(text: &'static str) -> Script {
     Script::start(move |mut stream, _| async move {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let answer = format!(
@@ -316,7 +316,7 @@ async fn answering(text: &'static str) -> Script {
 
 #[tokio::test]
 async fn an_address_reused_by_another_instance_gets_no_old_connection() {
-    let backend = answering("x").await;
+    let backend = canned_backend("x").await;
     let world = World::start_with(|config| config.workers = 1).await;
     world
         .publish(&[("one.test", route(&[(1, backend.address)]))])

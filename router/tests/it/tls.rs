@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::harness::backend::Application;
 use crate::harness::tls::{TlsClient, TlsWire, certificate, certificate_until};
 use crate::harness::wire::Wire;
-use crate::harness::{World, config, eventually, in_time, listen_for_https, route};
+use crate::harness::{World, config, eventually, listen_for_https, route, with_timeout};
 
 /// A world with one application, at `one.test`, and these certificates.
 async fn world(certificates: &[&Certificate]) -> (World, Application) {
@@ -17,7 +17,7 @@ async fn world(certificates: &[&Certificate]) -> (World, Application) {
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
-    world.certify(certificates).await;
+    world.publish_certs(certificates).await;
     (world, application)
 }
 
@@ -29,34 +29,37 @@ async fn is_served(wire: &mut TlsWire) -> bool {
 
 #[tokio::test]
 async fn a_client_is_shown_the_certificate_of_the_hostname_that_it_names() {
-    let own = certificate(&["one.test"]);
+    let exact = certificate(&["one.test"]);
     let wildcard = certificate(&["*.test"]);
-    let (world, _application) = world(&[&own, &wildcard]).await;
+    let (world, _application) = world(&[&exact, &wildcard]).await;
     let client = TlsClient::new();
 
-    for (name, shown) in [
-        ("one.test", &own),
-        ("ONE.test", &own),
+    for (name, presented) in [
+        ("one.test", &exact),
+        ("ONE.test", &exact),
         ("two.test", &wildcard),
     ] {
         let wire = client.connect(world.https(), name).await;
-        assert!(wire.was_shown(shown), "{name}");
+        assert!(wire.was_presented(presented), "{name}");
     }
     // An address is never named to the server.
-    for stranger in ["a.two.test", "other", "127.0.0.1"] {
-        let mut wire = client.connect(world.https(), stranger).await;
-        let (_, shown) = x509_parser::parse_x509_certificate(&wire.shown())
-            .map(|(rest, shown)| (rest.len(), shown.subject().to_string()))
+    for unknown in ["a.two.test", "other", "127.0.0.1"] {
+        let mut wire = client.connect(world.https(), unknown).await;
+        let (_, presented) = x509_parser::parse_x509_certificate(&wire.peer_cert())
+            .map(|(rest, presented)| (rest.len(), presented.subject().to_string()))
             .unwrap();
-        assert_eq!(shown, "CN=No certificate for this hostname", "{stranger}");
+        assert_eq!(
+            presented, "CN=No certificate for this hostname",
+            "{unknown}"
+        );
         assert!(is_served(&mut wire).await);
     }
 }
 
 #[tokio::test]
 async fn a_session_is_resumed() {
-    let shown = certificate(&["one.test"]);
-    let (world, _application) = world(&[&shown]).await;
+    let presented = certificate(&["one.test"]);
+    let (world, _application) = world(&[&presented]).await;
 
     for version in [&TLS12, &TLS13] {
         let client = TlsClient::with(&[version], b"http/1.1");
@@ -72,8 +75,8 @@ async fn a_session_is_resumed() {
 
 #[tokio::test]
 async fn a_router_that_starts_without_any_pacemaker_speaks_tls_at_once() {
-    let shown = certificate(&["one.test"]);
-    let (world, _application) = world(&[&shown]).await;
+    let presented = certificate(&["one.test"]);
+    let (world, _application) = world(&[&presented]).await;
     let client = TlsClient::new();
     assert!(is_served(&mut client.connect(world.https(), "one.test").await).await);
     let directory = world.stop().await;
@@ -86,7 +89,7 @@ async fn a_router_that_starts_without_any_pacemaker_speaks_tls_at_once() {
     let address = router.https_address.unwrap();
 
     let mut wire = client.connect(address, "one.test").await;
-    assert!(wire.was_shown(&shown));
+    assert!(wire.was_presented(&presented));
     assert!(is_served(&mut wire).await);
 }
 
@@ -95,7 +98,7 @@ async fn certificates_change_without_a_failed_request() {
     let first = certificate(&["one.test"]);
     let (world, _application) = world(&[&first]).await;
     let address = world.https();
-    let mut kept = TlsClient::new().connect(address, "one.test").await;
+    let mut keep_alive = TlsClient::new().connect(address, "one.test").await;
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let load = tokio::spawn(async move {
         let mut served = 0;
@@ -109,14 +112,14 @@ async fn certificates_change_without_a_failed_request() {
 
     for year in 2100..2110 {
         let next = certificate_until(&["one.test"], year);
-        world.certify(&[&next]).await;
+        world.publish_certs(&[&next]).await;
         let wire = TlsClient::new().connect(address, "one.test").await;
-        assert!(wire.was_shown(&next));
-        assert!(is_served(&mut kept).await);
+        assert!(wire.was_presented(&next));
+        assert!(is_served(&mut keep_alive).await);
     }
 
     stop.send_replace(true);
-    assert!(in_time("the load ends", load).await.unwrap() > 0);
+    assert!(with_timeout("the load ends", load).await.unwrap() > 0);
     assert_eq!(world.metric("pm_router_tls_handshakes_failed_total"), 0.0);
     let ends = world.metric("pm_router_certificate_expires_timestamp_seconds");
     assert!(ends > 4_417_000_000.0, "{ends}");
@@ -143,9 +146,9 @@ async fn a_handshake_that_stops_is_given_up() {
     })
     .await;
     let mut slow = Vec::new();
-    for beginning in [&b""[..], b"\x16", b"\x16\x03\x01\x02\x00\x01"] {
+    for prefix in [&b""[..], b"\x16", b"\x16\x03\x01\x02\x00\x01"] {
         let mut wire = Wire::connect(world.https()).await;
-        wire.send(beginning).await;
+        wire.send(prefix).await;
         slow.push(wire);
     }
 

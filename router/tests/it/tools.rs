@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 use crate::harness::backend::Application;
 use crate::harness::tls::certificate;
-use crate::harness::{PATIENCE, World, route};
+use crate::harness::{TIMEOUT, World, route};
 
 #[tokio::test]
 async fn h2load_counts_no_failed_request() {
@@ -19,11 +19,11 @@ async fn h2load_counts_no_failed_request() {
         .arg("--max-concurrent-streams=50")
         .arg(format!("--connect-to={}", world.https()))
         .arg("https://one.test/");
-    let said = output(command).await;
+    let text = output(command).await;
 
     let counts = "5000 total, 5000 started, 5000 done, 5000 succeeded, 0 failed, 0 errored";
-    assert!(said.contains(counts), "{said}");
-    assert!(said.contains("Application protocol: h2"), "{said}");
+    assert!(text.contains(counts), "{text}");
+    assert!(text.contains("Application protocol: h2"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,18 +53,18 @@ async fn others_are_served_while_slowhttptest_sends_and_reads_slowly() {
     }
 
     let mut answered = 0;
-    let mut said = Vec::new();
+    let mut text = Vec::new();
     while !tools.is_empty() {
         assert_eq!(world.text("one.test").await, "one");
         answered += 1;
         while let Some(tool) = tools.try_join_next() {
-            said.push(tool.unwrap());
+            text.push(tool.unwrap());
         }
     }
 
     assert!(answered > 10, "others got {answered} answers");
-    for said in said {
-        assert!(said.contains("Hit test time limit"), "{said}");
+    for text in text {
+        assert!(text.contains("Hit test time limit"), "{text}");
     }
 }
 
@@ -75,16 +75,16 @@ async fn world() -> (World, Application) {
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
-    world.certify(&[&certificate(&["one.test"])]).await;
+    world.publish_certs(&[&certificate(&["one.test"])]).await;
     (world, application)
 }
 
 /// What a tool prints, until it has ended well.
 async fn output(mut command: Command) -> String {
     let running = command.kill_on_drop(true).output();
-    let output = tokio::time::timeout(PATIENCE, running).await;
+    let output = tokio::time::timeout(TIMEOUT, running).await;
     let output = output.expect("the tool ends in time").unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{said}");
-    said
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{text}");
+    text
 }

@@ -11,7 +11,7 @@ use crate::harness::wire::{Wire, find};
 use crate::harness::{World, route};
 
 /// A router before a backend that answers each request with these bytes, and keeps what it gets.
-async fn answering(answer: &'static [u8]) -> (World, Arc<Mutex<Vec<Vec<u8>>>>, Script) {
+async fn canned_backend(answer: &'static [u8]) -> (World, Arc<Mutex<Vec<Vec<u8>>>>, Script) {
     let (backend, received) = Script::recording(move |request| {
         let head = find(request, b"\r\n\r\n")? + 4;
         let is_chunked = find(&request[..head], b"chunked").is_some();
@@ -29,7 +29,7 @@ const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
 #[tokio::test]
 async fn a_url_arrives_byte_for_byte() {
-    let (world, received, _backend) = answering(OK).await;
+    let (world, received, _backend) = canned_backend(OK).await;
     let mut wire = Wire::connect(world.address()).await;
     let mut seen = 0;
     for (target, expected) in [
@@ -61,7 +61,7 @@ async fn a_url_arrives_byte_for_byte() {
 
 #[tokio::test]
 async fn a_later_http_1_is_spoken_to_in_1_1() {
-    let (world, _, _backend) = answering(OK).await;
+    let (world, _, _backend) = canned_backend(OK).await;
     let mut wire = Wire::connect(world.address()).await;
     for _ in 0..2 {
         wire.send("GET / HTTP/1.2\r\nhost: one.test\r\n\r\n").await;
@@ -74,7 +74,7 @@ async fn hundreds_of_header_lines_pass_both_ways() {
     let lines: String = (0..250).map(|n| format!("x-{n}: {n}\r\n")).collect();
     let answer = format!("HTTP/1.1 200 OK\r\n{lines}content-length: 2\r\n\r\nok");
     let (world, received, _backend) =
-        answering(Box::leak(answer.into_boxed_str()).as_bytes()).await;
+        canned_backend(Box::leak(answer.into_boxed_str()).as_bytes()).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send(format!(
@@ -91,7 +91,7 @@ async fn hundreds_of_header_lines_pass_both_ways() {
 
 #[tokio::test]
 async fn a_get_keeps_its_body_and_leaves_nothing_behind() {
-    let (world, received, backend) = answering(OK).await;
+    let (world, received, backend) = canned_backend(OK).await;
     let mut wire = Wire::connect(world.address()).await;
     wire.send(
         "GET /search HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n\
@@ -132,7 +132,7 @@ async fn answers_are_read_as_clients_read_them() {
             "ok",
         ),
     ] {
-        let (world, _, _backend) = answering(answer).await;
+        let (world, _, _backend) = canned_backend(answer).await;
         for _ in 0..2 {
             let found = world.get("one.test", "/").await;
             assert_eq!(found.status(), 200, "{}", answer.escape_ascii());
@@ -151,16 +151,16 @@ async fn an_old_answer_with_chunks_may_come_in_pieces() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;
-        let mut pause = tokio::time::interval(Duration::from_millis(50));
-        for piece in [
+        let mut ticker = tokio::time::interval(Duration::from_millis(50));
+        for chunk in [
             "HTT",
             "P/1.0 200 OK\r\n",
             "transfer-encoding: chunked\r\n\r",
             "\n2\r\nok\r\n",
             "0\r\n\r\n",
         ] {
-            pause.tick().await;
-            stream.write_all(piece.as_bytes()).await.unwrap();
+            ticker.tick().await;
+            stream.write_all(chunk.as_bytes()).await.unwrap();
         }
     })
     .await;
@@ -176,7 +176,7 @@ async fn an_old_answer_with_chunks_may_come_in_pieces() {
 
 #[tokio::test]
 async fn interim_answers_come_before_the_last_one() {
-    let (world, _, _backend) = answering(
+    let (world, _, _backend) = canned_backend(
         b"HTTP/1.1 103 Early Hints\r\nlink: </a.css>; rel=preload\r\nconnection: x\r\n\r\n\
           HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok",
     )

@@ -5,13 +5,13 @@ use tokio::net::TcpStream;
 
 use crate::harness::backend::Script;
 use crate::harness::wire::Wire;
-use crate::harness::{World, eventually, in_time, route};
+use crate::harness::{World, eventually, route, with_timeout};
 
 /// More than the buffers of all sockets on the way.
 const BODY_BYTES: usize = 24 * 1024 * 1024;
 
 /// A backend that reads no more than a head, refuses, and closes: its system resets the connection.
-async fn refusing(answer: &'static [u8]) -> Script {
+async fn refusing_backend(answer: &'static [u8]) -> Script {
     Script::start(move |mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;
@@ -26,7 +26,7 @@ async fn upload(world: &World, host: &str) -> Wire {
     let head = format!("POST / HTTP/1.1\r\nhost: {host}\r\ncontent-length: {BODY_BYTES}\r\n\r\n");
     wire.send(head).await;
     let block = vec![b'x'; 64 * 1024];
-    in_time("the upload", async {
+    with_timeout("the upload", async {
         for _ in 0..BODY_BYTES / block.len() {
             wire.stream.write_all(&block).await.unwrap();
         }
@@ -51,7 +51,7 @@ async fn an_application_that_refuses_an_upload_is_heard() {
             false,
         ),
     ] {
-        let backend = refusing(answer).await;
+        let backend = refusing_backend(answer).await;
         let world = World::start().await;
         world
             .publish(&[("one.test", route(&[(1, backend.address)]))])

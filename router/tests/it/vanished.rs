@@ -15,12 +15,12 @@ use tokio::task::JoinHandle;
 use tower::ServiceExt as _;
 
 use crate::harness::backend::{Application, Script};
-use crate::harness::{PATIENCE, World, eventually, in_time, route};
+use crate::harness::{TIMEOUT, World, eventually, route, with_timeout};
 
 /// Connections that the kernel takes for a listener that takes none: more than its backlog.
-const WAITING: usize = 4;
+const BACKLOG_FILL: usize = 4;
 /// A connection that is not there within this has found nobody.
-const NOBODY: Duration = Duration::from_millis(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A machine that can be made to vanish: what is connected stays open, and new packets get nowhere.
 struct Machine {
@@ -45,20 +45,23 @@ impl Machine {
 
     /// Takes the router's connection, and nothing else ever again.
     async fn vanish(self) -> Vanished {
-        let (taken, _) = in_time("the router connects", self.listener.accept())
+        let (accepted, _) = with_timeout("the router connects", self.listener.accept())
             .await
             .unwrap();
-        let mut kept = vec![taken];
-        for _ in 0..WAITING {
+        let mut streams = vec![accepted];
+        for _ in 0..BACKLOG_FILL {
             let connecting = TcpStream::connect(self.address);
-            if let Ok(connected) = tokio::time::timeout(NOBODY, connecting).await {
-                kept.push(connected.unwrap());
+            if let Ok(connected) = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
+                streams.push(connected.unwrap());
             }
         }
-        assert!(kept.len() <= WAITING, "new connections are still taken");
+        assert!(
+            streams.len() <= BACKLOG_FILL,
+            "new connections are still taken"
+        );
         Vanished {
             _listener: self.listener,
-            _kept: kept,
+            _streams: streams,
         }
     }
 }
@@ -66,11 +69,11 @@ impl Machine {
 /// Keeps open what was.
 struct Vanished {
     _listener: TcpListener,
-    _kept: Vec<TcpStream>,
+    _streams: Vec<TcpStream>,
 }
 
 /// A request that is under way.
-fn ask(world: &World, method: Method) -> JoinHandle<reqwest::Response> {
+fn spawn_request(world: &World, method: Method) -> JoinHandle<reqwest::Response> {
     let request = world.request(method, "one.test", "/");
     tokio::spawn(async move { request.send().await.unwrap() })
 }
@@ -82,18 +85,21 @@ async fn a_get_that_waits_for_a_vanished_machine_is_answered_by_another() {
     let other = Application::start("other").await;
     let world = World::start().await;
     world.publish(&[("one.test", route(&[(1, address)]))]).await;
-    let waiting = ask(&world, Method::GET);
+    let waiting = spawn_request(&world, Method::GET);
     let _vanished = machine.vanish().await;
 
-    let left = Instant::now();
+    let removed_at = Instant::now();
     world
         .publish(&[("one.test", route(&[(2, other.address)]))])
         .await;
 
-    let answer = in_time("another answers", waiting).await.unwrap();
+    let answer = with_timeout("another answers", waiting).await.unwrap();
     assert_eq!(answer.status(), 200);
     assert_eq!(answer.text().await.unwrap(), "other");
-    assert!(left.elapsed() < Duration::from_secs(8), "{left:?}");
+    assert!(
+        removed_at.elapsed() < Duration::from_secs(8),
+        "{removed_at:?}"
+    );
 }
 
 #[tokio::test]
@@ -103,37 +109,37 @@ async fn a_backend_out_of_reach_is_passed_over_and_reported_and_others_are_when_
     let other = Application::start("other").await;
     let world = World::start_with(|config| {
         config.token_hashes = vec![Digest::of(b"known").to_string()];
-        config.connect_limit = NOBODY;
+        config.connect_limit = CONNECT_TIMEOUT;
     })
     .await;
     world.publish(&[("one.test", route(&[(1, address)]))]).await;
-    let waiting = ask(&world, Method::GET);
+    let waiting = spawn_request(&world, Method::GET);
     let _vanished = machine.vanish().await;
     let both = route(&[(1, address), (2, other.address)]);
     world.publish(&[("one.test", both)]).await;
 
     // Nobody took it out of the table.
-    let answer = in_time("another answers", waiting).await.unwrap();
+    let answer = with_timeout("another answers", waiting).await.unwrap();
     assert_eq!(answer.text().await.unwrap(), "other");
     for _ in 0..20 {
         assert_eq!(world.text("one.test").await, "other");
     }
-    let said = |instance| {
+    let output = |instance| {
         let report = world.pacemaker.last_report()?;
         report.reached.get(&InstanceId(instance)).copied()
     };
-    eventually("it is reported", || said(1) == Some(false)).await;
-    assert_eq!(said(2), None);
+    eventually("it is reported", || output(1) == Some(false)).await;
+    assert_eq!(output(2), None);
 
-    let question = Request::post(instances::ROUTER_LOOKS.path)
+    let request = Request::post(instances::ROUTER_PROBES.path)
         .header("authorization", "Bearer known")
         .header("content-type", "application/json")
         .body(Body::from("[2, 7]"))
         .unwrap();
-    let answer = world.router.routes.clone().oneshot(question).await.unwrap();
+    let answer = world.router.routes.clone().oneshot(request).await.unwrap();
     assert_eq!(answer.status(), 204);
-    eventually("the answer is reported", || said(2) == Some(true)).await;
-    assert_eq!(said(7), None);
+    eventually("the answer is reported", || output(2) == Some(true)).await;
+    assert_eq!(output(7), None);
 }
 
 #[tokio::test]
@@ -144,14 +150,14 @@ async fn a_post_that_waits_for_a_vanished_machine_is_not_sent_to_another() {
     let limit = Duration::from_secs(6);
     let world = World::start_with(|config| config.response_limit = limit).await;
     world.publish(&[("one.test", route(&[(1, address)]))]).await;
-    let waiting = ask(&world, Method::POST);
+    let waiting = spawn_request(&world, Method::POST);
     let _vanished = machine.vanish().await;
 
     world
         .publish(&[("one.test", route(&[(2, other.address)]))])
         .await;
 
-    let answer = in_time("its time is over", waiting).await.unwrap();
+    let answer = with_timeout("its time is over", waiting).await.unwrap();
     assert_eq!(answer.status(), 504);
     assert!(received.lock().unwrap().is_empty());
 }
@@ -179,7 +185,7 @@ async fn a_slow_backend_that_leaves_the_table_answers_what_it_has_begun() {
     world
         .publish(&[("one.test", route(&[(1, slow.address)]))])
         .await;
-    let waiting = ask(&world, Method::GET);
+    let waiting = spawn_request(&world, Method::GET);
     eventually("it is asked", || slow.connections() == 1).await;
 
     world
@@ -189,7 +195,7 @@ async fn a_slow_backend_that_leaves_the_table_answers_what_it_has_begun() {
     eventually("it is looked after", || slow.connections() > 1).await;
     release.notify_one();
 
-    let answer = tokio::time::timeout(PATIENCE, waiting).await.unwrap();
+    let answer = tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
     assert_eq!(answer.unwrap().text().await.unwrap(), "slow");
     assert!(received.lock().unwrap().is_empty());
 }

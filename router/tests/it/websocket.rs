@@ -7,25 +7,25 @@ use tokio::net::TcpStream;
 
 use crate::harness::backend::{Application, Script};
 use crate::harness::wire::{Wire, find};
-use crate::harness::{World, eventually, in_time, route};
+use crate::harness::{World, eventually, route, with_timeout};
 
-const ASK: &str = "GET /chat HTTP/1.1\r\nhost: one.test\r\nconnection: keep-alive, Upgrade\r\n\
+const UPGRADE_REQUEST: &str = "GET /chat HTTP/1.1\r\nhost: one.test\r\nconnection: keep-alive, Upgrade\r\n\
                    upgrade: websocket\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
                    sec-websocket-version: 13\r\n\r\n";
-const AGREE: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\n\
+const UPGRADE_REPLY: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\n\
                        upgrade: websocket\r\nsec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n";
 
 /// A backend that agrees to every upgrade and then echoes bytes.
 async fn echo() -> (Script, Arc<Mutex<Vec<u8>>>) {
     let head: Arc<Mutex<Vec<u8>>> = Arc::default();
-    let kept = Arc::clone(&head);
+    let recorded = Arc::clone(&head);
     let script = Script::start(move |mut stream: TcpStream, _| {
-        let kept = Arc::clone(&kept);
+        let recorded = Arc::clone(&recorded);
         async move {
             let mut buffer = vec![0; 4096];
             let read = stream.read(&mut buffer).await.unwrap();
-            kept.lock().unwrap().extend_from_slice(&buffer[..read]);
-            stream.write_all(AGREE).await.unwrap();
+            recorded.lock().unwrap().extend_from_slice(&buffer[..read]);
+            stream.write_all(UPGRADE_REPLY).await.unwrap();
             while let Ok(read @ 1..) = stream.read(&mut buffer).await {
                 stream.write_all(&buffer[..read]).await.unwrap();
             }
@@ -37,7 +37,7 @@ async fn echo() -> (Script, Arc<Mutex<Vec<u8>>>) {
 
 async fn open(world: &World) -> Wire {
     let mut wire = Wire::connect(world.address()).await;
-    wire.send(ASK).await;
+    wire.send(UPGRADE_REQUEST).await;
     let head = wire.read_head().await.unwrap().to_ascii_lowercase();
     assert!(head.starts_with("http/1.1 101"), "{head}");
     assert!(head.contains("upgrade: websocket\r\n"), "{head}");
@@ -58,7 +58,7 @@ async fn a_websocket_echoes_through_the_router() {
     for message in [&b"hello"[..], &[0, 255, 13, 10], &vec![7; 100_000]] {
         let (mut reader, mut writer) = wire.stream.split();
         let mut answer = vec![0; message.len()];
-        let (sent, received) = in_time("the echo", async {
+        let (sent, received) = with_timeout("the echo", async {
             tokio::join!(writer.write_all(message), reader.read_exact(&mut answer))
         })
         .await;
@@ -102,7 +102,7 @@ async fn nothing_is_forwarded_before_the_backend_agrees() {
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send(format!(
-        "{ASK}GET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n"
+        "{UPGRADE_REQUEST}GET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n"
     ))
     .await;
     eventually("the request arrives", || {
@@ -130,7 +130,7 @@ async fn an_upgrade_that_is_refused_is_an_ordinary_answer() {
         .await;
 
     let mut wire = Wire::connect(world.address()).await;
-    wire.send(ASK.replace("/chat", "/")).await;
+    wire.send(UPGRADE_REQUEST.replace("/chat", "/")).await;
     let answer = wire.read_answer().await.unwrap();
     assert_eq!((answer.status, &answer.body[..]), (200, &b"plain"[..]));
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
@@ -155,15 +155,15 @@ async fn no_other_protocol_is_tunnelled() {
 
     let seen = String::from_utf8(answer.body).unwrap();
     assert_eq!(answer.status, 200);
-    for gone in ["upgrade", "http2-settings", "connection"] {
-        assert!(!seen.contains(gone), "{gone} in\n{seen}");
+    for stripped in ["upgrade", "http2-settings", "connection"] {
+        assert!(!seen.contains(stripped), "{stripped} in\n{seen}");
     }
 }
 
 #[tokio::test]
 async fn any_protocol_but_http_is_tunnelled_also_after_a_body() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
-        let mut wire = Wire::over(stream);
+        let mut wire = Wire::new(stream);
         let head = wire.read_head().await.unwrap();
         assert!(head.contains("upgrade: tcp\r\n"), "{head}");
         assert_eq!(wire.read_bytes(2).await, b"{}");
@@ -203,7 +203,7 @@ async fn a_connection_is_as_before_when_an_upgrade_is_declined() {
         .await;
 
     let mut wire = Wire::connect(world.address()).await;
-    wire.send(ASK.replace("/chat", "/")).await;
+    wire.send(UPGRADE_REQUEST.replace("/chat", "/")).await;
     assert_eq!(wire.read_answer().await.unwrap().status, 200);
     wire.send("GET /path/a\"b HTTP/1.1\r\nhost: one.test\r\n\r\n")
         .await;
@@ -218,7 +218,7 @@ async fn an_unasked_101_is_a_bad_answer() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;
-        stream.write_all(AGREE).await.unwrap();
+        stream.write_all(UPGRADE_REPLY).await.unwrap();
         let _read = stream.read(&mut buffer).await;
     })
     .await;
@@ -246,5 +246,5 @@ async fn tunnels_end_with_the_drain() {
 
     let stopped = tokio::spawn(world.stop());
     assert_eq!(wire.read_to_end().await, b"");
-    in_time("the router ends", stopped).await.unwrap();
+    with_timeout("the router ends", stopped).await.unwrap();
 }

@@ -70,7 +70,7 @@ impl DataDirectory {
     /// # Errors
     /// When it cannot be used, or another process has it.
     pub fn lock(path: &Path) -> Result<Self, Error> {
-        LockedDirectory::lock(path).and_then(Self::of)
+        LockedDirectory::lock(path).and_then(Self::from_locked)
     }
 
     /// Locks an existing directory; never creates one.
@@ -78,13 +78,13 @@ impl DataDirectory {
     /// # Errors
     /// When it cannot be used, or another process has it.
     pub fn lock_existing(path: &Path) -> Result<Self, Error> {
-        LockedDirectory::lock_existing(path).and_then(Self::of)
+        LockedDirectory::lock_existing(path).and_then(Self::from_locked)
     }
 
-    fn of(locked: LockedDirectory) -> Result<Self, Error> {
+    fn from_locked(locked: LockedDirectory) -> Result<Self, Error> {
         if locked.path().join("tls").exists() {
-            let doing = format!("use the data directory {}", locked.path().display());
-            return Err(Error::new(doing, Reason::DirectoryOfNode));
+            let action = format!("use the data directory {}", locked.path().display());
+            return Err(Error::new(action, Reason::DirectoryOfNode));
         }
         // The previous process no longer listens at these addresses.
         locked.remove("addresses.json")?;
@@ -112,7 +112,7 @@ impl DataDirectory {
     }
 
     /// Saves the node's number.
-    pub(crate) fn keep_node(&self, node: NodeId) -> Result<(), Error> {
+    pub(crate) fn save_node(&self, node: NodeId) -> Result<(), Error> {
         self.write("node.json", &NodeIdentity { node })
     }
 
@@ -120,7 +120,7 @@ impl DataDirectory {
     ///
     /// # Errors
     /// When they cannot be written.
-    pub fn keep_addresses(&self, addresses: &Addresses) -> Result<(), Error> {
+    pub fn save_addresses(&self, addresses: &Addresses) -> Result<(), Error> {
         self.write("addresses.json", addresses)
     }
 }
@@ -139,7 +139,7 @@ mod tests {
         drop(DataDirectory::lock(&path).unwrap());
         fs::write(path.join("addresses.json"), "{}").unwrap();
 
-        let _held = DataDirectory::lock(&path).unwrap();
+        let _lock = DataDirectory::lock(&path).unwrap();
 
         assert!(!path.join("addresses.json").exists());
     }

@@ -96,7 +96,7 @@ impl RunningNode {
             client: client(api, &secrets.node_token)?,
             secrets,
             starter: Starter {
-                port: Port::expecting(&["pacemaker", "heart", "router"]).held(),
+                port: Port::expecting(&["pacemaker", "heart", "router"]).defer_ready(),
                 statistics: Statistics::new(data.path()),
                 roles,
                 shutdown,
@@ -131,20 +131,20 @@ impl Start<'_> {
             statistics: starter.statistics.clone(),
             gate: Gate::new(hashes),
         };
-        let counting = starter.statistics.clone().run(starter.shutdown.clone());
-        starter.roles.watch("statistics", tokio::spawn(counting));
-        let serving = starter
+        let collector = starter.statistics.clone().run(starter.shutdown.clone());
+        starter.roles.watch("statistics", tokio::spawn(collector));
+        let server = starter
             .port
             .clone()
             .serve(listener, machine, starter.shutdown.clone());
-        starter.roles.watch("API", tokio::spawn(serving));
+        starter.roles.watch("API", tokio::spawn(server));
         Ok(())
     }
 
     async fn all(&mut self) -> Result<(), Error> {
         let known = self.data.node()?;
         if let Some(node) = known {
-            self.heart_and_router(node).await?;
+            self.start_heart_and_router(node).await?;
         }
         self.pacemaker().await?;
         let node = match (self.register().await, known) {
@@ -153,7 +153,7 @@ impl Start<'_> {
                 known
             }
             (registered, _) => {
-                registered.map_err(|error| asking(self.api, "register this node", error))?
+                registered.map_err(|error| api_error(self.api, "register this node", error))?
             }
         };
         match known {
@@ -163,13 +163,13 @@ impl Start<'_> {
                 Reason::OtherNode { known, node },
             )),
             None => {
-                self.data.keep_node(node)?;
-                self.heart_and_router(node).await
+                self.data.save_node(node)?;
+                self.start_heart_and_router(node).await
             }
         }
     }
 
-    async fn heart_and_router(&mut self, node: NodeId) -> Result<(), Error> {
+    async fn start_heart_and_router(&mut self, node: NodeId) -> Result<(), Error> {
         self.heart(node).await?;
         self.router(node).await
     }
@@ -195,7 +195,7 @@ impl Start<'_> {
                 .map(|port| SocketAddr::new(self.api.ip(), port)),
             version: crate::VERSION,
             manual: self.settings.manual,
-            ..pacemaker::Config::alone(self.data.role("pacemaker"), self.api)
+            ..pacemaker::Config::standalone(self.data.role("pacemaker"), self.api)
         };
         self.starter.pacemaker(config).await
     }
@@ -287,15 +287,15 @@ impl Start<'_> {
 
 fn client(api: SocketAddr, token: &str) -> Result<Client, Error> {
     Client::new(&[format!("http://{api}")], token)
-        .map_err(|error| asking(api, "reach the API", error))
+        .map_err(|error| api_error(api, "reach the API", error))
 }
 
-fn asking(api: SocketAddr, doing: &str, error: pacemaker_client::Error) -> Error {
+fn api_error(api: SocketAddr, action: &str, error: pacemaker_client::Error) -> Error {
     let reason = Reason::Api {
         url: format!("http://{api}"),
         source: Box::new(error),
     };
-    Error::new(doing, reason)
+    Error::new(action, reason)
 }
 
 fn is_storage_full(error: &pacemaker_client::Error) -> bool {

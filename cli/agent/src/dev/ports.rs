@@ -59,12 +59,12 @@ mod tests {
     #[test]
     fn a_busy_port_is_named_with_its_setting() {
         let holder = bind(0, "router", &["router_port"]).unwrap();
-        let held = holder.local_addr().unwrap().port();
+        let busy_port = holder.local_addr().unwrap().port();
 
-        let refused = reserve(held, &["router_port"]).unwrap_err();
+        let refused = reserve(busy_port, &["router_port"]).unwrap_err();
 
         assert!(
-            matches!(refused.reason, Reason::PortInUse { port, settings } if port == held && settings == ["router_port"]),
+            matches!(refused.reason, Reason::PortInUse { port, settings } if port == busy_port && settings == ["router_port"]),
             "{refused:?}"
         );
     }

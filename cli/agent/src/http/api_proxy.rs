@@ -36,13 +36,13 @@ pub(crate) async fn open(
     trusted: &[Network],
     roles: &mut Roles,
 ) -> Result<ApiProxy, Error> {
-    let doing = "start the API proxy";
+    let action = "start the API proxy";
     let relay = Relay::new(pacemakers.clone(), tls)
-        .map_err(|error| Error::new(doing, Reason::Start(Box::new(error))))?;
+        .map_err(|error| Error::new(action, Reason::Start(Box::new(error))))?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-    let listener = listener.map_err(|error| Error::new(doing, error))?;
+    let listener = listener.map_err(|error| Error::new(action, error))?;
     let address = listener.local_addr();
-    let address = address.map_err(|error| Error::new(doing, error))?;
+    let address = address.map_err(|error| Error::new(action, error))?;
     let secret = random_text()?;
     let shutdown = roles.shutdown();
     let forwarder = Forwarder {
@@ -100,7 +100,9 @@ async fn serve(
     listener: TcpListener,
     shutdown: CancellationToken,
 ) -> std::io::Result<()> {
-    let routes = Router::new().fallback(pass).with_state(Arc::new(forwarder));
+    let routes = Router::new()
+        .fallback(forward)
+        .with_state(Arc::new(forwarder));
     // Does not wait for open requests: following a log would keep it open forever.
     tokio::select! {
         served = axum::serve(listener, routes) => served,
@@ -108,11 +110,11 @@ async fn serve(
     }
 }
 
-async fn pass(State(forwarder): State<Arc<Forwarder>>, mut request: Request) -> Response {
+async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) -> Response {
     let visitor = forwarder.visitor(request.headers());
     request.headers_mut().remove(ROUTER_SECRET_HEADER);
     let request = request.map(|body| reqwest::Body::wrap_stream(body.into_data_stream()));
-    match forwarder.relay.hand_on(request, visitor).await {
+    match forwarder.relay.forward(request, visitor).await {
         Ok(answer) => answer.map(Body::new),
         Err(error) => {
             tracing::debug!(

@@ -11,7 +11,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
-use common::api::disks::{CHECK, DiskCheck, DiskMeasurement, DiskPart, OF_NODE, SLOW_WRITE};
+use common::api::disks::{CHECK, DiskCheck, DiskMeasurement, DiskPart, MEASURE_NODE, SLOW_WRITE};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -27,7 +27,7 @@ const BLOCK: u64 = 512;
 struct DiskRoutes {
     data: PathBuf,
     /// Held during a write, so that a disk that hangs blocks only one thread.
-    writing: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<()>>,
     /// The last measurement, and until when it is reused.
     measured: Arc<Mutex<Option<(Instant, DiskMeasurement)>>>,
 }
@@ -36,25 +36,25 @@ struct DiskRoutes {
 pub(super) fn routes(data: PathBuf) -> Router {
     let state = DiskRoutes {
         data,
-        writing: Arc::default(),
+        write_lock: Arc::default(),
         measured: Arc::default(),
     };
     Router::new()
         .route(CHECK.path, get(check))
-        .route(OF_NODE.path, get(usage))
+        .route(MEASURE_NODE.path, get(usage))
         .with_state(Arc::new(state))
 }
 
 async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
     let file = disk.data.join(CHECK_FILE);
     let written = async {
-        let turn = Arc::clone(&disk.writing).lock_owned().await;
+        let guard = Arc::clone(&disk.write_lock).lock_owned().await;
         spawn_blocking(move || {
             // A full disk is reported by its fill.
             if let Err(error) = write_and_flush(&file) {
                 tracing::debug!(%error, "could not write to the disk for a check");
             }
-            drop(turn);
+            drop(guard);
         })
         .await
     };
@@ -79,19 +79,19 @@ fn write_and_flush(path: &Path) -> io::Result<()> {
 
 async fn usage(State(disk): State<Arc<DiskRoutes>>) -> Result<Json<DiskMeasurement>, StatusCode> {
     let mut last = Arc::clone(&disk.measured).lock_owned().await;
-    let measuring = spawn_blocking(move || {
-        let began = Instant::now();
+    let task = spawn_blocking(move || {
+        let started = Instant::now();
         let (until, measured) = last
             .take()
-            .filter(|(until, _)| began < *until)
+            .filter(|(until, _)| started < *until)
             .unwrap_or_else(|| {
                 let measured = measure(&disk.data);
-                (began + began.elapsed() * REUSE_FACTOR, measured)
+                (started + started.elapsed() * REUSE_FACTOR, measured)
             });
         *last = Some((until, measured.clone()));
         measured
     });
-    measuring.await.map(Json).map_err(|error| {
+    task.await.map(Json).map_err(|error| {
         tracing::error!(%error, "could not measure the data directory");
         StatusCode::INTERNAL_SERVER_ERROR
     })

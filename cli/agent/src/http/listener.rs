@@ -36,18 +36,18 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// keep idle connections, so that they close first.
 const NODE_HEAD_LIMIT: Duration = Duration::from_secs(120);
 /// The same for clients without a certificate.
-const STRANGER_HEAD_LIMIT: Duration = Duration::from_secs(30);
+const ANONYMOUS_HEAD_LIMIT: Duration = Duration::from_secs(30);
 /// Concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 256;
 /// How long a connection may be silent before a keepalive probe.
-const ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long sent data may stay unacknowledged. A machine that loses power closes no connection, and a watch would
 /// otherwise keep it for a quarter of an hour.
 const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 /// The wait after the process has run out of descriptors.
 const ACCEPT_INTERVAL: Duration = Duration::from_millis(100);
 /// How long requests in progress may continue after the shutdown; following a log would never end.
-pub(crate) const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A listener with or without TLS.
 enum Source {
@@ -96,22 +96,22 @@ pub(crate) async fn serve(
         abort: CancellationToken::new(),
     };
     let tasks = TaskTracker::new();
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut source = match tls {
         Some(tls) => Source::Tls(TlsListener::new(listener, &tls)),
         None => Source::Plain(listener),
     };
     loop {
         let next = async {
-            let place = Arc::clone(&places)
+            let permit = Arc::clone(&permits)
                 .acquire_owned()
                 .await
                 .expect("the semaphore is never closed");
-            (place, source.accept().await)
+            (permit, source.accept().await)
         };
         tokio::select! {
-            (place, (stream, peer)) = next => {
-                tasks.spawn(contain(service.clone().connection(stream, peer, place)));
+            (permit, (stream, peer)) = next => {
+                tasks.spawn(contain(service.clone().connection(stream, peer, permit)));
             }
             () = shutdown.cancelled() => break,
         }
@@ -119,7 +119,7 @@ pub(crate) async fn serve(
     // Stop accepting, and release the port for the next process.
     drop(source);
     tasks.close();
-    if timeout(SHUTDOWN_PATIENCE, tasks.wait()).await.is_err() {
+    if timeout(SHUTDOWN_TIMEOUT, tasks.wait()).await.is_err() {
         tracing::info!("aborted requests that were still in progress at the shutdown");
         service.abort.cancel();
         tasks.wait().await;
@@ -150,7 +150,7 @@ impl Source {
 }
 
 impl Service {
-    async fn connection(self, stream: Stream, peer: Peer, place: OwnedSemaphorePermit) {
+    async fn connection(self, stream: Stream, peer: Peer, permit: OwnedSemaphorePermit) {
         let Peer { address, identity } = peer;
         let socket = match &stream {
             Stream::Plain(stream) => stream,
@@ -163,7 +163,7 @@ impl Service {
             Stream::Plain(stream) => self.requests(stream, address, identity).await,
             Stream::Tls(stream) => self.requests(*stream, address, identity).await,
         }
-        drop(place);
+        drop(permit);
     }
 
     async fn requests(
@@ -175,7 +175,7 @@ impl Service {
         let head_limit = if identity.is_some() {
             NODE_HEAD_LIMIT
         } else {
-            STRANGER_HEAD_LIMIT
+            ANONYMOUS_HEAD_LIMIT
         };
         let routes = self.routes;
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {
@@ -196,8 +196,8 @@ impl Service {
             .http2()
             .timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_MAX)
-            .keep_alive_interval(ALIVE_INTERVAL)
-            .keep_alive_timeout(SILENCE_LIMIT - ALIVE_INTERVAL);
+            .keep_alive_interval(KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(SILENCE_LIMIT - KEEPALIVE_INTERVAL);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
         let ended = tokio::select! {
@@ -221,8 +221,8 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
-    sockopt::set_tcp_keepidle(stream, ALIVE_INTERVAL)?;
-    sockopt::set_tcp_keepintvl(stream, ALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepidle(stream, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
     let limit = u32::try_from(SILENCE_LIMIT.as_millis()).unwrap_or(u32::MAX);
     sockopt::set_tcp_user_timeout(stream, limit)?;
     Ok(())

@@ -16,7 +16,7 @@ use pacemaker_client::{Client, Error};
 use tokio::time::timeout;
 
 /// The timeout for the pacemakers; Prometheus waits for ten seconds.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metrics that a scrape may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) struct Readers {
     pacemakers: Client,
     tls: Option<Tls>,
     /// The SHA-256 of the last accepted token.
-    taken: Arc<Mutex<Option<Digest>>>,
+    last_accepted: Arc<Mutex<Option<Digest>>>,
 }
 
 impl Readers {
@@ -52,7 +52,7 @@ impl Readers {
         Self {
             pacemakers,
             tls,
-            taken: Arc::default(),
+            last_accepted: Arc::default(),
         }
     }
 
@@ -62,15 +62,18 @@ impl Readers {
             return MetricsAccess::Totals;
         };
         let digest = Digest::of(token.as_bytes());
-        let answer = timeout(PATIENCE, self.ask(token)).await;
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let answer = timeout(TIMEOUT, self.verify_token(token)).await;
+        let mut last_accepted = self
+            .last_accepted
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         match answer {
             Ok(Ok(())) => {
-                *taken = Some(digest);
+                *last_accepted = Some(digest);
                 return MetricsAccess::Named;
             }
             Ok(Err(Error::Refused { problem, .. })) if problem.status < 500 => {
-                taken.take_if(|taken| *taken == digest);
+                last_accepted.take_if(|last_accepted| *last_accepted == digest);
                 return MetricsAccess::TokenRefused;
             }
             Ok(Err(error)) => {
@@ -78,7 +81,7 @@ impl Readers {
             }
             Err(_) => tracing::debug!("could not check a token: no pacemaker responded in time"),
         }
-        if taken.as_ref() == Some(&digest) {
+        if last_accepted.as_ref() == Some(&digest) {
             MetricsAccess::Named
         } else {
             MetricsAccess::Totals
@@ -86,7 +89,7 @@ impl Readers {
     }
 
     /// Requests something that requires access to the whole cluster.
-    async fn ask(&self, token: &str) -> Result<(), Error> {
+    async fn verify_token(&self, token: &str) -> Result<(), Error> {
         let pacemakers = self.pacemakers.endpoints();
         let client = match &self.tls {
             Some(tls) => Client::with_authority(&pacemakers, token, &tls.identity().authority)?,

@@ -7,7 +7,7 @@ use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use common::api::statistics::{OF_NODE, Question};
+use common::api::statistics::{QUERY_NODE, Question};
 use tokio::sync::Semaphore;
 
 use crate::clock::now;
@@ -19,27 +19,27 @@ const ANSWERS_MAX: usize = 2;
 /// The state of the route.
 struct StatisticsRoute {
     statistics: Statistics,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 /// The route.
 pub(super) fn routes(statistics: Statistics) -> Router {
-    let asked = StatisticsRoute {
+    let route = StatisticsRoute {
         statistics,
-        places: Semaphore::new(ANSWERS_MAX),
+        permits: Semaphore::new(ANSWERS_MAX),
     };
     Router::new()
-        .route(OF_NODE.path, get(answer))
-        .with_state(Arc::new(asked))
+        .route(QUERY_NODE.path, get(handle_query))
+        .with_state(Arc::new(route))
 }
 
-async fn answer(
-    State(asked): State<Arc<StatisticsRoute>>,
-    Query(question): Query<Question>,
+async fn handle_query(
+    State(route): State<Arc<StatisticsRoute>>,
+    Query(query): Query<Question>,
 ) -> Response {
-    let _place = asked.places.acquire().await;
-    let statistics = asked.statistics.clone();
-    let reading = move || statistics.answer(&question, now()).to_bytes();
+    let _permit = route.permits.acquire().await;
+    let statistics = route.statistics.clone();
+    let reading = move || statistics.answer(&query, now()).to_bytes();
     match tokio::task::spawn_blocking(reading).await {
         Ok(bytes) => {
             let headers = [(header::CONTENT_TYPE, "application/octet-stream")];

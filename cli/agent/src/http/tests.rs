@@ -4,12 +4,12 @@ use std::path::Path;
 
 use super::*;
 
-async fn ask(port: &Port, path: &str) -> Response {
+async fn send(port: &Port, path: &str) -> Response {
     let request = Request::builder()
         .uri(path)
         .body(axum::body::Body::empty())
         .unwrap();
-    port.pass(request).await
+    port.dispatch(request).await
 }
 
 async fn scrape(port: &Port) -> String {
@@ -26,12 +26,12 @@ async fn a_request_waits_for_the_role_that_answers_it() {
     assert_eq!(port.health().status(), 503);
 
     let early = port.clone();
-    let waiting = tokio::spawn(async move { ask(&early, "/one").await.status() });
+    let waiting = tokio::spawn(async move { send(&early, "/one").await.status() });
     port.add("router", Router::new(), metrics.clone());
     port.add("heart", one, metrics);
 
     assert_eq!(waiting.await.unwrap(), 200);
-    assert_eq!(ask(&port, "/two").await.status(), 404);
+    assert_eq!(send(&port, "/two").await.status(), 404);
     assert_eq!(port.health().status(), 200);
     assert!(scrape(&port).await.ends_with("a 1\na 1\n# EOF\n"));
 
@@ -46,28 +46,28 @@ async fn a_request_waits_for_the_role_that_answers_it() {
         "{text}"
     );
     assert_eq!(port.health().status(), 503);
-    assert_eq!(ask(&port, "/one").await.status(), 503);
+    assert_eq!(send(&port, "/one").await.status(), 503);
 }
 
 #[tokio::test]
 async fn a_node_is_ready_when_all_is_done_that_it_is_for() {
-    let port = Port::expecting(&["pacemaker"]).held();
+    let port = Port::expecting(&["pacemaker"]).defer_ready();
     let routes = Router::new().route(READYZ, get(|| async { "ready" }));
     port.add("pacemaker", routes, Arc::new(|_| String::new()));
     let request = || Request::new(axum::body::Body::empty());
-    let asked = |port: Port| async move {
+    let send_request = |port: Port| async move {
         let mut request = request();
         *request.uri_mut() = READYZ.parse().unwrap();
         port.readiness(request).await.status()
     };
 
-    let mut early = std::pin::pin!(asked(port.clone()));
-    let soon = Duration::from_millis(1);
-    assert!(timeout(soon, early.as_mut()).await.is_err());
+    let mut early = std::pin::pin!(send_request(port.clone()));
+    let short_wait = Duration::from_millis(1);
+    assert!(timeout(short_wait, early.as_mut()).await.is_err());
     port.ready();
 
     assert_eq!(early.await, 200);
-    assert_eq!(asked(port).await, 200);
+    assert_eq!(send_request(port).await, 200);
 }
 
 #[tokio::test]
@@ -99,12 +99,12 @@ async fn a_request_that_goes_on_does_not_keep_the_port() {
 
     shutdown.cancel();
 
-    let ended = timeout(listener::SHUTDOWN_PATIENCE * 5, serving).await;
+    let ended = timeout(listener::SHUTDOWN_TIMEOUT * 5, serving).await;
     ended.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_role_that_never_starts_is_not_waited_for_without_end() {
     let port = Port::expecting(&["pacemaker"]);
-    assert_eq!(ask(&port, "/one").await.status(), 503);
+    assert_eq!(send(&port, "/one").await.status(), 503);
 }

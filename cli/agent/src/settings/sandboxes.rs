@@ -19,14 +19,14 @@ impl FromStr for UserRange {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         /// Lower IDs belong to the machine's users and services.
-        const LEAST: u32 = 1000;
+        const MIN: u32 = 1000;
         let users = text.split_once('-').and_then(|(first, last)| {
             let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
-            (first >= LEAST && first < last && last < u32::MAX).then_some(first..=last)
+            (first >= MIN && first < last && last < u32::MAX).then_some(first..=last)
         });
         users.map(Self).ok_or_else(|| {
             format!(
-                "`{text}` is not a range of user IDs of {LEAST} or more, such as 1900000000-1999999999"
+                "`{text}` is not a range of user IDs of {MIN} or more, such as 1900000000-1999999999"
             )
         })
     }

@@ -13,15 +13,15 @@ impl Statistics {
     /// Returns the known statistics of the requested steps.
     ///
     /// A step consists of seconds if all of them are in memory, and otherwise of the minutes that started in it.
-    pub(crate) fn answer(&self, question: &Question, now: Timestamp) -> Record {
-        let ahead = i128::from(now.0) - i128::from(question.now.0);
+    pub(crate) fn answer(&self, query: &Question, now: Timestamp) -> Record {
+        let clock_skew = i128::from(now.0) - i128::from(query.now.0);
         // Rounded, because the request took some milliseconds to arrive.
-        let ahead = i64::try_from((ahead + 500).div_euclid(1000)).unwrap_or(0);
-        let window = question.window().moved(ahead);
-        let (first, seconds, minute) = self.kept(|kept| {
+        let clock_skew = i64::try_from((clock_skew + 500).div_euclid(1000)).unwrap_or(0);
+        let window = query.window().shifted(clock_skew);
+        let (first, seconds, minute) = self.with_recent(|kept| {
             let since = kept.seconds.since().unwrap_or(u64::MAX);
-            let first = (0..window.count).find(|step| window.begin(*step) >= since);
-            let first = first.map_or_else(|| window.until(), |step| window.begin(step));
+            let first = (0..window.count).find(|step| window.step_start(*step) >= since);
+            let first = first.map_or_else(|| window.until(), |step| window.step_start(step));
             let first = match window.step < MINUTE {
                 true => window.from,
                 false => first,
@@ -31,18 +31,18 @@ impl Statistics {
         });
 
         let mut steps = Steps {
-            question,
+            query,
             window,
             steps: BTreeMap::new(),
         };
         if window.from < first {
-            let minutes = Minutes::of(&self.data.join(DIRECTORY));
-            minutes.read(window.from, first, |begin, minute| steps.add(begin, minute));
-            let (begin, minute) = minute;
-            if (window.from..first).contains(&begin) {
+            let minutes = Minutes::new(&self.data.join(DIRECTORY));
+            minutes.read(window.from, first, |start, minute| steps.add(start, minute));
+            let (start, minute) = minute;
+            if (window.from..first).contains(&start) {
                 let mut bytes = Vec::new();
                 minute.write(&mut bytes);
-                steps.add(begin, &bytes);
+                steps.add(start, &bytes);
             }
         }
         for (second, bytes) in seconds {
@@ -57,7 +57,7 @@ impl Statistics {
 
 /// The requested steps, while they are put together.
 struct Steps<'a> {
-    question: &'a Question,
+    query: &'a Question,
     window: Window,
     steps: BTreeMap<u64, Moment>,
 }
@@ -67,12 +67,12 @@ impl Steps<'_> {
         let Some(step) = self.window.step_of(time) else {
             return;
         };
-        let moment = match self.question.by {
-            Some(series) => Moment::read_within(&mut bytes, series, self.question.application),
+        let moment = match self.query.by {
+            Some(series) => Moment::read_within(&mut bytes, series, self.query.application),
             None => Moment::read_machine(bytes),
         };
         match moment {
-            Ok(moment) => self.steps.entry(step).or_default().then(moment),
+            Ok(moment) => self.steps.entry(step).or_default().add_period(moment),
             Err(error) => tracing::warn!(%error, time, "could not read a part of the statistics"),
         }
     }

@@ -33,13 +33,13 @@ impl Machine {
         }
     }
 
-    /// The use in the time that has `passed`; `None` for the first call.
-    pub(super) fn look(&mut self, passed: Span) -> Option<Used> {
+    /// The use in the time that has `elapsed`; `None` for the first call.
+    pub(super) fn sample(&mut self, elapsed: Span) -> Option<Used> {
         let busy_ms = processors().busy_ms;
         let before = self.before.replace(busy_ms)?;
         let load = heart::machine_load(&self.data);
         Some(Used {
-            known: passed,
+            known: elapsed,
             cpu_ms: busy_ms.saturating_sub(before),
             memory: load.memory_total.saturating_sub(load.memory_available),
             disk_free: load.disk_available,
@@ -99,8 +99,8 @@ mod tests {
     #[test]
     fn this_machine_has_all_of_it() {
         let mut machine = Machine::new(Path::new("/"));
-        assert_eq!(machine.look(Span(0)), None);
-        let used = machine.look(Span::seconds(1)).unwrap();
+        assert_eq!(machine.sample(Span(0)), None);
+        let used = machine.sample(Span::seconds(1)).unwrap();
         let sizes = sizes(Path::new("/"));
 
         assert!(sizes.cores_milli >= 1000);

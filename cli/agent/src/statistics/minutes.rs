@@ -14,15 +14,15 @@ use std::path::{Path, PathBuf};
 use common::statistics::{FORMAT, Moment};
 
 /// The first bytes of each file.
-const MARK: [u8; 8] = [b'p', b'm', b'-', b's', b't', b'a', b't', FORMAT];
+const MAGIC: [u8; 8] = [b'p', b'm', b'-', b's', b't', b'a', b't', FORMAT];
 /// The length and checksum before each minute.
-const HEAD: usize = 8;
+const HEADER_BYTES: usize = 8;
 const DAY: u64 = 24 * 3600;
 /// How many days are kept: a month, and the current day.
-const KEPT_DAYS: u64 = 31;
+const RETENTION_DAYS: u64 = 31;
 /// How many minutes of today must be written before old days are deleted, so that a clock that is wrong for a moment
 /// deletes nothing.
-const SETTLED_MINUTES: u64 = 60;
+const CLEANUP_AFTER_MINUTES: u64 = 60;
 /// The limit on the size of all files. A node with 100 busy instances writes half of this in a month.
 pub(super) const MAX_BYTES: u64 = 512 << 20;
 
@@ -40,13 +40,13 @@ pub(super) struct Minutes {
 
 impl Minutes {
     /// Uses the files in this directory, which the first write creates.
-    pub(super) fn of(directory: &Path) -> Self {
+    pub(super) fn new(directory: &Path) -> Self {
         Self {
             directory: directory.to_owned(),
             max_bytes: MAX_BYTES,
             end: None,
             count: 0,
-            settled: SETTLED_MINUTES,
+            settled: CLEANUP_AFTER_MINUTES,
         }
     }
 
@@ -55,15 +55,15 @@ impl Minutes {
     }
 
     /// Writes a minute, and deletes days that are too old or too large.
-    pub(super) fn add(&mut self, begin: u64, minute: &Moment) -> io::Result<()> {
-        let mut content = begin.to_le_bytes().to_vec();
+    pub(super) fn add(&mut self, start: u64, minute: &Moment) -> io::Result<()> {
+        let mut content = start.to_le_bytes().to_vec();
         minute.write(&mut content);
         let length = u32::try_from(content.len()).map_err(io::Error::other)?;
         let mut record = length.to_le_bytes().to_vec();
         record.extend(crc32c::crc32c(&content).to_le_bytes());
         record.extend(content);
 
-        let day = begin / DAY;
+        let day = start / DAY;
         let path = self.path(day);
         fs::create_dir_all(&self.directory)?;
         // The file may have been deleted.
@@ -75,7 +75,7 @@ impl Minutes {
             }
             Some(_) | None => {
                 self.count = 1;
-                whole(&fs::read(&path).or_else(absent)?)
+                valid_length(&fs::read(&path).or_else(empty_if_missing)?)
             }
         };
         let mut file = File::options()
@@ -87,7 +87,7 @@ impl Minutes {
         file.set_len(end)?;
         file.seek(SeekFrom::Start(end))?;
         if end == 0 {
-            record.splice(0..0, MARK);
+            record.splice(0..0, MAGIC);
         }
         self.end = None;
         file.write_all(&record)?;
@@ -108,7 +108,7 @@ impl Minutes {
         days.sort_unstable();
         let mut bytes: u64 = days.iter().map(|(_, length)| length).sum();
         for (day, length) in days {
-            let is_old = day + KEPT_DAYS < today && self.count >= self.settled;
+            let is_old = day + RETENTION_DAYS < today && self.count >= self.settled;
             if !is_old && bytes <= self.max_bytes {
                 break;
             }
@@ -118,11 +118,11 @@ impl Minutes {
         Ok(())
     }
 
-    /// Passes each minute that started between these times to `take`, in its encoded form; skips damaged ones.
-    pub(super) fn read(&self, from: u64, until: u64, mut take: impl FnMut(u64, &[u8])) {
+    /// Passes each minute that started between these times to `visit`, in its encoded form; skips damaged ones.
+    pub(super) fn read(&self, from: u64, until: u64, mut visit: impl FnMut(u64, &[u8])) {
         let days = from / DAY..until.div_ceil(DAY);
         for path in days.map(|day| self.path(day)) {
-            let file = match fs::read(&path).or_else(absent) {
+            let file = match fs::read(&path).or_else(empty_if_missing) {
                 Ok(file) => file,
                 Err(error) => {
                     tracing::warn!(%error, file = %path.display(), "could not read the statistics of a day");
@@ -130,12 +130,12 @@ impl Minutes {
                 }
             };
             for (_, content) in records(&file) {
-                let Some((begin, minute)) = content.split_first_chunk() else {
+                let Some((start, minute)) = content.split_first_chunk() else {
                     continue;
                 };
-                let begin = u64::from_le_bytes(*begin);
-                if (from..until).contains(&begin) {
-                    take(begin, minute);
+                let start = u64::from_le_bytes(*start);
+                if (from..until).contains(&start) {
+                    visit(start, minute);
                 }
             }
         }
@@ -147,7 +147,7 @@ impl Minutes {
 }
 
 /// Treats a missing file as empty.
-fn absent(error: io::Error) -> io::Result<Vec<u8>> {
+fn empty_if_missing(error: io::Error) -> io::Result<Vec<u8>> {
     match error.kind() {
         io::ErrorKind::NotFound => Ok(Vec::new()),
         _ => Err(error),
@@ -155,28 +155,28 @@ fn absent(error: io::Error) -> io::Result<Vec<u8>> {
 }
 
 /// The end of a file's last complete record; 0 if the file must be rewritten.
-fn whole(file: &[u8]) -> u64 {
-    let begin = if file.starts_with(&MARK) {
-        MARK.len()
+fn valid_length(file: &[u8]) -> u64 {
+    let start = if file.starts_with(&MAGIC) {
+        MAGIC.len()
     } else {
         0
     };
-    let end = records(file).last().map_or(begin, |(end, _)| end);
+    let end = records(file).last().map_or(start, |(end, _)| end);
     u64::try_from(end).unwrap_or(0)
 }
 
 /// The complete records of a file, each with its end.
 fn records(file: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let mut at = MARK.len();
-    let mut rest = file.strip_prefix(&MARK).unwrap_or_default();
+    let mut at = MAGIC.len();
+    let mut rest = file.strip_prefix(&MAGIC).unwrap_or_default();
     std::iter::from_fn(move || {
         loop {
-            let (head, behind) = rest.split_first_chunk::<HEAD>()?;
+            let (head, tail) = rest.split_first_chunk::<HEADER_BYTES>()?;
             let [a, b, c, d, checksum @ ..] = *head;
             let length = usize::try_from(u32::from_le_bytes([a, b, c, d])).ok()?;
             // After a power cut, the file may end in zeros, which would look like empty records.
-            let (content, next) = behind.split_at_checked(length).filter(|_| length > 0)?;
-            at += HEAD + length;
+            let (content, next) = tail.split_at_checked(length).filter(|_| length > 0)?;
+            at += HEADER_BYTES + length;
             rest = next;
             if crc32c::crc32c(content) == u32::from_le_bytes(checksum) {
                 return Some((at, content));
@@ -188,7 +188,7 @@ fn records(file: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 #[cfg(test)]
 mod tests {
     use common::id::ApplicationId;
-    use common::statistics::{Amount, Subject};
+    use common::statistics::{PeriodMetrics, Subject};
 
     use super::*;
 
@@ -202,42 +202,42 @@ mod tests {
             version: None,
             instance: None,
         };
-        let amount = Amount {
+        let amount = PeriodMetrics {
             memory: memory << 12,
             // The last byte, which may become zero in a power cut.
             cpu_ms: 7,
-            ..Amount::default()
+            ..PeriodMetrics::default()
         };
         minute.add(subject, amount);
         minute
     }
 
-    fn begins(minutes: &Minutes) -> Vec<u64> {
+    fn start_times(minutes: &Minutes) -> Vec<u64> {
         let mut found = Vec::new();
-        minutes.read(0, TODAY + DAY, |begin, _| found.push(begin));
+        minutes.read(0, TODAY + DAY, |start, _| found.push(start));
         found
     }
 
     #[test]
     fn a_torn_record_costs_itself_and_nothing_else() {
-        let place = tempfile::tempdir().unwrap();
-        let mut minutes = Minutes::of(place.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut minutes = Minutes::new(temp_dir.path());
         for index in 0..3 {
             minutes.add(TODAY + index * 60, &minute(index)).unwrap();
         }
         let path = minutes.path(20_000);
         let file = fs::read(&path).unwrap();
-        let length = (file.len() - MARK.len()) / 3;
+        let length = (file.len() - MAGIC.len()) / 3;
 
         for torn in [&file[..file.len() - 1], &file[..file.len() - length + 3]] {
             for tail in [0, 500] {
                 fs::write(&path, [torn, &vec![0; tail]].concat()).unwrap();
-                assert_eq!(begins(&minutes), [TODAY, TODAY + 60]);
+                assert_eq!(start_times(&minutes), [TODAY, TODAY + 60]);
 
-                let mut later = Minutes::of(place.path());
-                later.add(TODAY + 180, &minute(9)).unwrap();
+                let mut reopened = Minutes::new(temp_dir.path());
+                reopened.add(TODAY + 180, &minute(9)).unwrap();
 
-                assert_eq!(begins(&later), [TODAY, TODAY + 60, TODAY + 180]);
+                assert_eq!(start_times(&reopened), [TODAY, TODAY + 60, TODAY + 180]);
                 assert_eq!(fs::read(&path).unwrap().len(), file.len());
             }
         }
@@ -245,73 +245,73 @@ mod tests {
 
     #[test]
     fn a_damaged_record_costs_itself_and_nothing_else() {
-        let place = tempfile::tempdir().unwrap();
-        let mut minutes = Minutes::of(place.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut minutes = Minutes::new(temp_dir.path());
         for index in 0..3 {
             minutes.add(TODAY + index * 60, &minute(1)).unwrap();
         }
         let path = minutes.path(20_000);
         let mut file = fs::read(&path).unwrap();
-        let second = MARK.len() + (file.len() - MARK.len()) / 3;
-        file[second + HEAD + 9] ^= 1;
+        let second = MAGIC.len() + (file.len() - MAGIC.len()) / 3;
+        file[second + HEADER_BYTES + 9] ^= 1;
         fs::write(&path, file).unwrap();
 
-        assert_eq!(begins(&minutes), [TODAY, TODAY + 120]);
+        assert_eq!(start_times(&minutes), [TODAY, TODAY + 120]);
     }
 
     #[test]
     fn a_file_of_another_format_is_written_anew() {
-        let place = tempfile::tempdir().unwrap();
-        let mut minutes = Minutes::of(place.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut minutes = Minutes::new(temp_dir.path());
         fs::write(minutes.path(20_000), b"something else").unwrap();
-        assert!(begins(&minutes).is_empty());
+        assert!(start_times(&minutes).is_empty());
 
         minutes.add(TODAY, &minute(1)).unwrap();
 
-        assert_eq!(begins(&minutes), [TODAY]);
+        assert_eq!(start_times(&minutes), [TODAY]);
     }
 
     #[test]
     fn a_directory_may_be_removed_at_any_time() {
-        let place = tempfile::tempdir().unwrap();
-        let directory = place.path().join("statistics");
-        let mut minutes = Minutes::of(&directory);
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = temp_dir.path().join("statistics");
+        let mut minutes = Minutes::new(&directory);
         minutes.add(TODAY, &minute(1)).unwrap();
         fs::remove_dir_all(&directory).unwrap();
 
         minutes.add(TODAY + 60, &minute(1)).unwrap();
 
-        assert_eq!(begins(&minutes), [TODAY + 60]);
+        assert_eq!(start_times(&minutes), [TODAY + 60]);
     }
 
     #[test]
     fn a_clock_that_is_wrong_for_a_moment_costs_nothing() {
-        let place = tempfile::tempdir().unwrap();
-        let mut minutes = Minutes::of(place.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut minutes = Minutes::new(temp_dir.path());
         minutes.add(TODAY, &minute(1)).unwrap();
 
         minutes.add(TODAY + 400 * DAY, &minute(1)).unwrap();
         minutes.add(TODAY + 60, &minute(1)).unwrap();
 
-        assert_eq!(begins(&minutes), [TODAY, TODAY + 60]);
+        assert_eq!(start_times(&minutes), [TODAY, TODAY + 60]);
     }
 
     #[test]
     fn the_oldest_days_go_when_they_are_old_or_too_large() {
-        let place = tempfile::tempdir().unwrap();
-        let mut minutes = Minutes::of(place.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut minutes = Minutes::new(temp_dir.path());
         minutes.settled = 1;
         for day in [33, 32, 31, 2, 1] {
             minutes.add(TODAY - day * DAY, &minute(1)).unwrap();
         }
         minutes.add(TODAY, &minute(1)).unwrap();
         let expected = [31, 2, 1, 0].map(|day| TODAY - day * DAY);
-        assert_eq!(begins(&minutes), expected);
+        assert_eq!(start_times(&minutes), expected);
 
         let one = fs::metadata(minutes.path(20_000)).unwrap().len();
         minutes.max_bytes = one * 5 / 2;
         minutes.add(TODAY + 60, &minute(1)).unwrap();
 
-        assert_eq!(begins(&minutes), [TODAY, TODAY + 60]);
+        assert_eq!(start_times(&minutes), [TODAY, TODAY + 60]);
     }
 }

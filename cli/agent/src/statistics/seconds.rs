@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::statistics::Moment;
 
 /// How many seconds are kept.
-const KEPT: u64 = 3600;
+const RETAINED_SECONDS: u64 = 3600;
 /// The limit on their total size in bytes: with 1,000 busy instances behind a router, it is enough for half an hour.
 const MAX_BYTES: usize = 64 << 20;
 
@@ -36,7 +36,7 @@ impl Seconds {
         let since = self.since.get_or_insert(second);
         *since = (*since).min(second);
         while let Some((oldest, bytes)) = self.all.front()
-            && (oldest.saturating_add(KEPT) <= second || self.bytes > MAX_BYTES)
+            && (oldest.saturating_add(RETAINED_SECONDS) <= second || self.bytes > MAX_BYTES)
         {
             self.bytes -= bytes.len();
             *since = (*since).max(oldest.saturating_add(1));
@@ -52,8 +52,8 @@ impl Seconds {
     /// The seconds between two times. They are filtered one by one, because the clock may have been set.
     pub(super) fn between(&self, from: u64, until: u64) -> Vec<Second> {
         let all = self.all.iter();
-        let asked = all.filter(|(second, _)| (from..until).contains(second));
-        asked.cloned().collect()
+        let in_range = all.filter(|(second, _)| (from..until).contains(second));
+        in_range.cloned().collect()
     }
 }
 

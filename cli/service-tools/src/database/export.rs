@@ -12,7 +12,7 @@ use crate::failed;
 
 /// A query for the search path, if it was changed, because functions in indexes and constraints may need it; and for
 /// the tables of extensions that the application may not read.
-const POSTGRES_FACTS: &str = "SELECT 'path ' || quote_literal(setting) FROM pg_settings WHERE name = 'search_path' AND setting <> boot_val \
+const POSTGRES_INFO_QUERY: &str = "SELECT 'path ' || quote_literal(setting) FROM pg_settings WHERE name = 'search_path' AND setting <> boot_val \
     UNION ALL SELECT 'table ' || format('%I.%I', nspname, relname) FROM pg_depend \
     JOIN pg_class c ON classid = 'pg_class'::regclass AND objid = c.oid JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE deptype = 'e' AND relkind = 'r' \
@@ -38,12 +38,12 @@ impl Export {
         let mut first = String::new();
         if database.protocol == "mysql" {
             let help = Command::new(words[0]).arg("--help").output();
-            let help = help.map_err(|error| database.not_started(words[0], &error))?;
+            let help = help.map_err(|error| database.spawn_error(words[0], &error))?;
             let help = String::from_utf8_lossy(&help.stdout).into_owned();
             let known = MYSQL_OPTIONS.iter().filter(|(name, _)| help.contains(name));
             program.args(known.map(|(_, option)| option));
         } else {
-            for fact in database.ask(POSTGRES_FACTS)?.lines() {
+            for fact in database.query(POSTGRES_INFO_QUERY)?.lines() {
                 match fact.split_once(' ') {
                     Some(("path", path)) => {
                         first = format!(
@@ -68,8 +68,8 @@ pub(crate) fn export(database: &Database) -> Result<(), ToolError> {
     let written = output
         .write_all(first.as_bytes())
         .and_then(|()| output.flush());
-    written.map_err(|error| unwritten(&error))?;
-    Err(database.become_program(program))
+    written.map_err(|error| write_error(&error))?;
+    Err(database.exec(program))
 }
 
 /// Writes a compressed dump to standard output.
@@ -78,17 +78,17 @@ pub(crate) fn back_up(database: &Database) -> Result<(), ToolError> {
     let mut child = database.spawn(program.stdout(Stdio::piped()))?;
     let dump = child.stdout.take();
     let mut dump = dump.ok_or_else(|| failed("the program has no output"))?;
-    let mut packed = GzEncoder::new(io::stdout().lock(), Compression::fast());
-    let copied = packed
+    let mut encoder = GzEncoder::new(io::stdout().lock(), Compression::fast());
+    let copied = encoder
         .write_all(first.as_bytes())
-        .and_then(|()| io::copy(&mut dump, &mut packed))
-        .and_then(|_| packed.finish()?.flush());
+        .and_then(|()| io::copy(&mut dump, &mut encoder))
+        .and_then(|_| encoder.finish()?.flush());
     // The program ends when it can no longer write.
     drop(dump);
     wait(database.kind.client.export[0], &mut child)?;
-    copied.map_err(|error| unwritten(&error))
+    copied.map_err(|error| write_error(&error))
 }
 
-fn unwritten(error: &io::Error) -> ToolError {
+fn write_error(error: &io::Error) -> ToolError {
     failed(format!("could not write the dump: {error}"))
 }

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use common::api::backups::TestDepth;
 
 use super::Database;
-use crate::dump::mysql::{self, FOREIGN_STRING, Mysql};
+use crate::dump::mysql::{self, BAD_STRING_ERROR, Mysql};
 use crate::dump::postgres::{self, Postgres};
 use crate::dump::{self, CopyError, Rules, SchemaOnly};
 use crate::error::ToolError;
@@ -36,7 +36,7 @@ const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout
     SELECT CONCAT('DROP EVENT IF EXISTS `', REPLACE(event_name, '`', '``'), '`;') \
     FROM information_schema.events WHERE event_schema = DATABASE()";
 /// The beginning of lines in which MySQL's client adds details about a statement.
-const REMARKS: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
+const WARNING_PREFIXES: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
 
 /// Adds the data from standard input to the database.
 pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
@@ -49,7 +49,7 @@ pub(crate) fn restore(database: &Database) -> Result<(), ToolError> {
         _ if !database.is_live => load(database, "", TestDepth::Full),
         "mysql" => load(
             database,
-            &database.ask(EMPTY_MYSQL)?.replace('\n', " "),
+            &database.query(EMPTY_MYSQL)?.replace('\n', " "),
             TestDepth::Full,
         ),
         _ => load(database, EMPTY_POSTGRES, TestDepth::Full),
@@ -66,7 +66,7 @@ pub(crate) fn load(database: &Database, first: &str, depth: TestDepth) -> Result
     };
     let mut program = database.command(database.kind.client.import);
     if protocol == "mysql" {
-        let rules = Mysql::new(&database.ask(mysql::FACTS)?);
+        let rules = Mysql::new(&database.query(mysql::INFO_QUERY)?);
         let client = Client {
             database,
             program,
@@ -76,7 +76,7 @@ pub(crate) fn load(database: &Database, first: &str, depth: TestDepth) -> Result
         };
         return client.run(rules, sql);
     }
-    let rules = Postgres::new(&database.ask(postgres::FACTS)?);
+    let rules = Postgres::new(&database.query(postgres::INFO_QUERY)?);
     // As arguments, these statements do not change the line numbers of the dump.
     let begin = format!("{}{first}", postgres::BEGIN_IMPORT);
     let begin = [&begin, postgres::FUNCTIONS].map(|statements| format!("--command={statements}"));
@@ -109,31 +109,35 @@ impl Client<'_> {
         let (Some(input), Some(output), Some(errors)) = pipes else {
             return Err(failed("the client has no input or output"));
         };
-        let output = thread::spawn(move || hand_on(BufReader::new(output)));
-        let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), tell));
+        let output = thread::spawn(move || forward_output(BufReader::new(output)));
+        let errors =
+            thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
 
         let mut input = BufWriter::new(input);
         let copied = self.copy(sql, &mut rules, &mut input);
         if let Err(CopyError::Refused(_)) = copied {
             // At the end of its input, the client would execute an incomplete last statement.
-            child.kill().map_err(|error| broken(&error))?;
+            child.kill().map_err(|error| io_error(&error))?;
         }
         drop(input);
-        let status = child.wait().map_err(|error| broken(&error))?;
-        let (remark, failure) = (joined(output)?, joined(errors)?);
+        let status = child.wait().map_err(|error| io_error(&error))?;
+        let (warning, failure) = (join_thread(output)?, join_thread(errors)?);
 
-        if let Err(CopyError::Refused(why)) = copied {
-            return Err(refused(why));
+        if let Err(CopyError::Refused(reason)) = copied {
+            return Err(refused(reason));
         }
-        if status.success() && copied.is_ok() && remark.is_none() {
-            rules.notes().iter().for_each(|note| tell(note));
+        if status.success() && copied.is_ok() && warning.is_none() {
+            rules
+                .notices()
+                .iter()
+                .for_each(|notice| print_notice(notice));
             return Ok(());
         }
-        let why = remark.unwrap_or_else(|| failure.to_string());
-        Err(refused(match (rules.explain(&why), why.as_str()) {
-            (Some(cause), _) => format!("{cause}\n{why}"),
+        let reason = warning.unwrap_or_else(|| failure.to_string());
+        Err(refused(match (rules.explain(&reason), reason.as_str()) {
+            (Some(cause), _) => format!("{cause}\n{reason}"),
             (None, "") => format!("the database's client ended with {status}"),
-            (None, _) => why,
+            (None, _) => reason,
         }))
     }
 
@@ -155,18 +159,18 @@ impl Client<'_> {
 
 /// Copies the results of queries to standard output, without warnings. Returns the first warning about a string that
 /// the server changed.
-fn hand_on(mut from: impl BufRead) -> io::Result<Option<String>> {
+fn forward_output(mut from: impl BufRead) -> io::Result<Option<String>> {
     let mut output = io::stdout().lock();
     let mut line = Vec::new();
     while from.read_until(b'\n', &mut line)? > 0 {
-        let is_remark = REMARKS
+        let is_warning = WARNING_PREFIXES
             .iter()
             .any(|begin| line.starts_with(begin.as_bytes()));
         let text = String::from_utf8_lossy(&line);
-        if is_remark && text.contains(FOREIGN_STRING) {
+        if is_warning && text.contains(BAD_STRING_ERROR) {
             return Ok(Some(text.trim_end().to_owned()));
         }
-        if !is_remark {
+        if !is_warning {
             output.write_all(&line)?;
         }
         line.clear();
@@ -175,24 +179,24 @@ fn hand_on(mut from: impl BufRead) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-fn joined<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {
+fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {
     let result = thread.join();
     result
         .map_err(|_| failed("a thread panicked"))?
-        .map_err(|error| broken(&error))
+        .map_err(|error| io_error(&error))
 }
 
 /// Prints a message for the user, although nothing failed.
-fn tell(note: &str) {
+fn print_notice(notice: &str) {
     // A closed standard error does not stop an import.
-    writeln!(io::stderr(), "note: {note}").ok();
+    writeln!(io::stderr(), "note: {notice}").ok();
 }
 
-fn refused(why: impl Into<String>) -> ToolError {
-    ToolError::new("import the dump", why)
+fn refused(reason: impl Into<String>) -> ToolError {
+    ToolError::new("import the dump", reason)
 }
 
-fn broken(error: &io::Error) -> ToolError {
+fn io_error(error: &io::Error) -> ToolError {
     refused(format!(
         "lost the connection to the database's client: {error}"
     ))
@@ -218,7 +222,7 @@ fn unpack(
         pipes.ok_or_else(|| failed("pg_restore has no input or output"))?;
     // If the archive is incomplete, the program reports what is missing.
     thread::spawn(move || io::copy(&mut archive, &mut pipe));
-    let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), tell));
+    let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
     Ok(UnpackedArchive {
         program,
         sql,
@@ -238,11 +242,11 @@ impl Read for UnpackedArchive {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.sql.read(buffer)?;
         if count == 0 && !buffer.is_empty() && !self.program.wait()?.success() {
-            let said = self
+            let stderr = self
                 .errors
                 .take()
                 .and_then(|errors| errors.join().ok()?.ok());
-            return Err(io::Error::other(said.unwrap_or_default().to_string()));
+            return Err(io::Error::other(stderr.unwrap_or_default().to_string()));
         }
         Ok(count)
     }

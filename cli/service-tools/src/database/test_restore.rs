@@ -9,7 +9,7 @@ use crate::error::ToolError;
 use crate::failed;
 
 /// The tables whose rows one query counts. The query is an argument of a program, which may have 128 KiB.
-const TABLES_AT_ONCE: usize = 200;
+const TABLES_PER_QUERY: usize = 200;
 
 /// Restores standard input, and prints the contents.
 pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolError> {
@@ -17,12 +17,12 @@ pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolE
         return Err(failed("a test needs an empty database: give `--database`"));
     }
     import::load(database, "", depth)?;
-    let tables = database.ask(database.kind.client.tables)?;
+    let tables = database.query(database.kind.client.tables)?;
     let tables: Vec<&str> = tables.lines().collect();
     let mut counts = vec![(tables.len() as u64, "table")];
     if depth == TestDepth::Full {
         let rows = tables
-            .chunks(TABLES_AT_ONCE)
+            .chunks(TABLES_PER_QUERY)
             .map(|some| rows(database, some));
         counts.push((rows.sum::<Result<u64, ToolError>>()?, "row"));
     }
@@ -33,7 +33,7 @@ fn rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
     let counts = tables
         .iter()
         .map(|table| format!("(SELECT count(*) FROM {table})"));
-    let sum = database.ask(&format!(
+    let sum = database.query(&format!(
         "SELECT {}",
         counts.collect::<Vec<_>>().join(" + ")
     ))?;
@@ -47,10 +47,10 @@ fn rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
 
 /// Prints the line that the leader records: `12 tables, 1 row`.
 pub(crate) fn print_contents(counts: &[(u64, &str)]) -> Result<(), ToolError> {
-    let words = counts.iter().map(|(count, noun)| {
+    let parts = counts.iter().map(|(count, noun)| {
         let plural = if *count == 1 { "" } else { "s" };
         format!("{count} {noun}{plural}")
     });
-    writeln!(io::stdout(), "{}", words.collect::<Vec<_>>().join(", "))
+    writeln!(io::stdout(), "{}", parts.collect::<Vec<_>>().join(", "))
         .map_err(|error| failed(format!("could not print the contents: {error}")))
 }

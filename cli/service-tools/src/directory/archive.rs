@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
 use common::application::image::VOLUMES;
-use common::assignment::{DISK_KEPT_BYTES, service_of_directory};
+use common::assignment::{DISK_RESERVE_BYTES, service_of_directory};
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
@@ -20,20 +20,20 @@ use crate::error::ToolError;
 use crate::failed;
 
 /// The first bytes of gzip files.
-const GZIP: &[u8] = &[0x1f, 0x8b];
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The exit code of `tar` if files changed while it read them.
 const CHANGED: i32 = 1;
 /// The directory in which earlier releases unpacked a backup. A restore that was killed may have left it.
-const LEFT_OVER: &str = "./.restoring";
+const LEGACY_STAGING: &str = "./.restoring";
 /// The number of zeros at the end of an archive. If they are missing, files may be missing too.
 const END_BYTES: usize = 1024;
 const INCOMPLETE: &str = "the archive is incomplete: its end is missing";
 /// The most that is read at once.
-const PIECE_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 /// The most lines of `tar` that are shown; it may print one for each file.
 const LINES_MAX: usize = 20;
 /// Lines of `tar` that only say that it failed, but not why.
-const EMPTY_WORDS: [&str; 2] = ["tar: Exiting with failure", "tar: Error is not recoverable"];
+const GENERIC_ERRORS: [&str; 2] = ["tar: Exiting with failure", "tar: Error is not recoverable"];
 
 /// Something to pack, and the directory that its name is relative to.
 pub(super) struct Part {
@@ -71,7 +71,7 @@ pub(super) fn pack(
 ) -> Result<(), ToolError> {
     let mut command = tar();
     command.args(["--create", "--sparse", "--anchored", "--no-wildcards"]);
-    command.arg(format!("--exclude={LEFT_OVER}"));
+    command.arg(format!("--exclude={LEGACY_STAGING}"));
     command.arg(option("--exclude-from=", &copies.originals()));
     command.arg(option("--directory=", &copies.directory()));
     command.args(["--null", "--verbatim-files-from"]);
@@ -81,28 +81,28 @@ pub(super) fn pack(
         command.arg(&part.name);
     }
     let mut running = TarProcess::start(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
-    let unwritten = |error: io::Error| failed(format!("could not write the archive: {error}"));
-    let mut packed = GzEncoder::new(output, Compression::default());
+    let write_error = |error: io::Error| failed(format!("could not write the archive: {error}"));
+    let mut encoder = GzEncoder::new(output, Compression::default());
     if let Some(mut archive) = running.child.stdout.take() {
-        io::copy(&mut archive, &mut packed).map_err(unwritten)?;
+        io::copy(&mut archive, &mut encoder).map_err(write_error)?;
     }
     running.end(&[0, CHANGED])?;
-    let written = packed.finish().and_then(|mut output| output.flush());
-    written.map_err(unwritten)
+    let written = encoder.finish().and_then(|mut output| output.flush());
+    written.map_err(write_error)
 }
 
 /// Unpacks an archive into an empty directory. Fails if the archive is incomplete.
 pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError> {
-    let unread = |error: io::Error| match error.kind() {
+    let read_error = |error: io::Error| match error.kind() {
         io::ErrorKind::UnexpectedEof => failed(INCOMPLETE),
         _ => failed(format!("could not read the archive: {error}")),
     };
-    let mut input = BufReader::with_capacity(PIECE_BYTES, input);
-    let beginning = input.fill_buf().map_err(unread)?;
-    if beginning.is_empty() {
+    let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
+    let head = input.fill_buf().map_err(read_error)?;
+    if head.is_empty() {
         return Err(failed("the archive is empty"));
     }
-    let mut input: Box<dyn Read + '_> = if beginning.starts_with(GZIP) {
+    let mut input: Box<dyn Read + '_> = if head.starts_with(GZIP_MAGIC) {
         Box::new(MultiGzDecoder::new(input))
     } else {
         Box::new(input)
@@ -111,7 +111,7 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
     command.args(["--extract", "--preserve-permissions", "--file=-"]);
     // With volumes, this runs as root of a user namespace. The application's other files belong to that user.
     let is_volumes = |name: &OsStr| {
-        service_of_directory(&name.to_string_lossy()) == VOLUMES || name == super::ARRIVING
+        service_of_directory(&name.to_string_lossy()) == VOLUMES || name == super::INCOMING
     };
     if !directory.iter().any(is_volumes) {
         command.arg("--no-same-owner");
@@ -119,21 +119,21 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
     command.arg(option("--directory=", directory));
     let mut running = TarProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
     let mut pipe = running.child.stdin.take();
-    let disk = File::open(directory).map_err(unread)?;
-    let (mut piece, mut zeros) = (vec![0; PIECE_BYTES], 0);
+    let disk = File::open(directory).map_err(read_error)?;
+    let (mut chunk, mut zeros) = (vec![0; CHUNK_BYTES], 0);
     loop {
-        let count = input.read(&mut piece).map_err(unread)?;
-        let piece = &piece[..count];
+        let count = input.read(&mut chunk).map_err(read_error)?;
+        let chunk = &chunk[..count];
         if count == 0 {
             break;
         }
-        check_room(&disk)?;
-        let tail = piece.iter().rev().take_while(|byte| **byte == 0).count();
+        check_space(&disk)?;
+        let tail = chunk.iter().rev().take_while(|byte| **byte == 0).count();
         zeros = if tail == count { zeros + tail } else { tail };
-        match pipe.as_mut().map(|pipe| pipe.write_all(piece)) {
+        match pipe.as_mut().map(|pipe| pipe.write_all(chunk)) {
             // `tar` has ended, and prints why.
             Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => break,
-            Some(written) => written.map_err(unread)?,
+            Some(written) => written.map_err(read_error)?,
             None => break,
         }
     }
@@ -159,10 +159,10 @@ fn option(name: &str, path: &Path) -> OsString {
 }
 
 /// Fails before the disk is full, because the application needs space too.
-pub(super) fn check_room(disk: &File) -> Result<(), ToolError> {
+pub(super) fn check_space(disk: &File) -> Result<(), ToolError> {
     let found = fstatvfs(disk)
         .map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
-    if found.f_bavail.saturating_mul(found.f_frsize) > DISK_KEPT_BYTES {
+    if found.f_bavail.saturating_mul(found.f_frsize) > DISK_RESERVE_BYTES {
         return Ok(());
     }
     Err(failed(
@@ -173,7 +173,7 @@ pub(super) fn check_room(disk: &File) -> Result<(), ToolError> {
 /// A running `tar`. Dropping this kills it.
 struct TarProcess {
     child: Child,
-    said: Option<JoinHandle<VecDeque<String>>>,
+    stderr: Option<JoinHandle<VecDeque<String>>>,
 }
 
 impl TarProcess {
@@ -181,24 +181,25 @@ impl TarProcess {
         let started = command.stderr(Stdio::piped()).spawn();
         let mut child = started.map_err(|error| failed(format!("could not start tar: {error}")))?;
         let errors = child.stderr.take();
-        let said = errors.map(|errors| std::thread::spawn(move || last_lines(errors)));
-        Ok(Self { child, said })
+        let stderr = errors.map(|errors| std::thread::spawn(move || last_lines(errors)));
+        Ok(Self { child, stderr })
     }
 
-    /// Waits for the end. If the exit code is not in `fine`, the last message is the reason.
-    fn end(mut self, fine: &[i32]) -> Result<(), ToolError> {
+    /// Waits for the end. If the exit code is not in `ok_codes`, the last message is the reason.
+    fn end(mut self, ok_codes: &[i32]) -> Result<(), ToolError> {
         let ended = self.child.wait();
         let status = ended.map_err(|error| failed(format!("could not wait for tar: {error}")))?;
-        let said = self.said.take().and_then(|said| said.join().ok());
-        let said = said.unwrap_or_default();
-        if status.code().is_some_and(|code| fine.contains(&code)) {
-            for line in said {
+        let stderr = self.stderr.take().and_then(|stderr| stderr.join().ok());
+        let stderr = stderr.unwrap_or_default();
+        if status.code().is_some_and(|code| ok_codes.contains(&code)) {
+            for line in stderr {
                 writeln!(io::stderr(), "{line}").unwrap_or_default();
             }
             return Ok(());
         }
-        let is_reason = |line: &&String| !EMPTY_WORDS.iter().any(|empty| line.starts_with(empty));
-        let reason = said.iter().rfind(is_reason);
+        let is_reason =
+            |line: &&String| !GENERIC_ERRORS.iter().any(|empty| line.starts_with(empty));
+        let reason = stderr.iter().rfind(is_reason);
         Err(failed(reason.map_or_else(
             || format!("tar ended with {status}"),
             Clone::clone,

@@ -23,11 +23,11 @@ use common::shared_directory::{CLIENT_FOLDERS, LIVE_FILES};
 use host::remove_if_present;
 use rustix::fs::{FlockOperation, flock, syncfs};
 
-use super::not_replaced;
+use super::replace_error;
 use crate::error::ToolError;
 
 /// The number for replaced files that are deleted immediately.
-const UNWANTED: u64 = 0;
+const DISCARD: u64 = 0;
 
 const PARTIAL: &str = "partial";
 const NEW: &str = "new";
@@ -79,7 +79,7 @@ impl KeptFiles {
     }
 
     /// The path of the files that were replaced under a number.
-    pub(super) fn kept(&self, number: u64) -> PathBuf {
+    pub(super) fn replaced_path(&self, number: u64) -> PathBuf {
         self.replaced.join(number.to_string())
     }
 
@@ -93,11 +93,11 @@ impl KeptFiles {
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
         let scratch = self.replaced.join(PARTIAL);
-        remove_if_present(&scratch).map_err(not_replaced)?;
-        fs::create_dir(&scratch).map_err(not_replaced)?;
+        remove_if_present(&scratch).map_err(replace_error)?;
+        fs::create_dir(&scratch).map_err(replace_error)?;
         let filled = fill(&scratch);
         // Runs even after a failure.
-        let removed = remove_if_present(&scratch).map_err(not_replaced);
+        let removed = remove_if_present(&scratch).map_err(replace_error);
         filled.and(removed)
     }
 
@@ -109,10 +109,10 @@ impl KeptFiles {
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
         let [new, entering] = [NEW, ENTERING].map(|state| self.state(number, state));
-        if !self.kept(number).exists() && !new.exists() && !entering.exists() {
+        if !self.replaced_path(number).exists() && !new.exists() && !entering.exists() {
             self.fill(number, &new, fill)?;
         }
-        self.enter(number).map_err(not_replaced)
+        self.swap_in(number).map_err(replace_error)
     }
 
     /// Keeps the files that `fill` puts into an empty directory under a number, and leaves the live ones alone.
@@ -121,11 +121,11 @@ impl KeptFiles {
         number: u64,
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
-        let kept = self.kept(number);
+        let kept = self.replaced_path(number);
         if !kept.exists() {
             self.fill(number, &kept, fill)?;
         }
-        sync(&self.replaced).map_err(not_replaced)
+        sync(&self.replaced).map_err(replace_error)
     }
 
     /// Lets `fill` use an empty directory, which is renamed to `target` when it is complete.
@@ -136,15 +136,15 @@ impl KeptFiles {
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
         let partial = self.state(number, PARTIAL);
-        remove_if_present(&partial).map_err(not_replaced)?;
-        fs::create_dir(&partial).map_err(not_replaced)?;
+        remove_if_present(&partial).map_err(replace_error)?;
+        fs::create_dir(&partial).map_err(replace_error)?;
         if let Err(error) = fill(&partial) {
             // The first error is the one to report.
             remove_if_present(&partial).unwrap_or_default();
             return Err(error);
         }
         let complete = sync(&self.replaced).and_then(|()| fs::rename(&partial, target));
-        complete.map_err(not_replaced)
+        complete.map_err(replace_error)
     }
 
     /// Like [`restore`](Self::restore), but deletes the old files.
@@ -152,41 +152,41 @@ impl KeptFiles {
         &self,
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
-        self.discard(UNWANTED).map_err(not_replaced)?;
-        self.restore(UNWANTED, fill)?;
-        self.discard(UNWANTED).map_err(not_replaced)
+        self.discard(DISCARD).map_err(replace_error)?;
+        self.restore(DISCARD, fill)?;
+        self.discard(DISCARD).map_err(replace_error)
     }
 
     /// Replaces the live files with those that are kept under a number, and keeps the old ones under another.
     pub(super) fn swap(&self, from: u64, number: u64) -> io::Result<()> {
         let [new, entering, origin] =
             [NEW, ENTERING, ORIGIN].map(|state| self.state(number, state));
-        if !self.kept(number).exists() && !new.exists() && !entering.exists() {
-            if !self.kept(from).exists() {
-                let why = "the old files are no longer on this machine";
-                return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        if !self.replaced_path(number).exists() && !new.exists() && !entering.exists() {
+            if !self.replaced_path(from).exists() {
+                let reason = "the old files are no longer on this machine";
+                return Err(io::Error::new(io::ErrorKind::NotFound, reason));
             }
             remove_if_present(&origin)?;
             symlink(from.to_string(), &origin)?;
-            fs::rename(self.kept(from), &new)?;
+            fs::rename(self.replaced_path(from), &new)?;
         }
-        self.enter(number)
+        self.swap_in(number)
     }
 
     /// Deletes everything that is kept under a number. If its restore is incomplete, it is undone first.
     pub(super) fn discard(&self, number: u64) -> io::Result<()> {
-        if !self.kept(number).exists() {
+        if !self.replaced_path(number).exists() {
             self.undo(number)?;
         }
         for state in [PARTIAL, NEW, ENTERING, ORIGIN] {
             remove_if_present(&self.state(number, state))?;
         }
-        remove_if_present(&self.kept(number))
+        remove_if_present(&self.replaced_path(number))
     }
 
     /// Exchanges the live files with those in `new`. Continues where an earlier process stopped.
-    fn enter(&self, number: u64) -> io::Result<()> {
-        if !self.kept(number).exists()
+    fn swap_in(&self, number: u64) -> io::Result<()> {
+        if !self.replaced_path(number).exists()
             && let Err(error) = self.exchange(number)
         {
             self.undo(number).map_err(|again| {
@@ -209,14 +209,14 @@ impl KeptFiles {
             if !old.exists() {
                 fs::create_dir(&old)?;
                 for (from, to) in [(&self.live, &old), (&new, &self.live), (&new, &new)] {
-                    take_mode(from, to)?;
+                    copy_mode(from, to)?;
                 }
             }
-            pour(&self.live, &old, &old)?;
+            move_entries(&self.live, &old, &old)?;
             fs::rename(&new, &entering)?;
         }
-        pour(&entering, &self.live, &old)?;
-        fs::rename(&old, self.kept(number))
+        move_entries(&entering, &self.live, &old)?;
+        fs::rename(&old, self.replaced_path(number))
     }
 
     /// Puts everything back that an incomplete exchange has renamed.
@@ -224,12 +224,12 @@ impl KeptFiles {
         let [new, entering, old, origin] =
             [NEW, ENTERING, OLD, ORIGIN].map(|state| self.state(number, state));
         if entering.exists() {
-            pour(&self.live, &entering, &entering)?;
+            move_entries(&self.live, &entering, &entering)?;
             fs::rename(&entering, &new)?;
         }
         if old.exists() {
-            pour(&old, &self.live, &new)?;
-            take_mode(&old, &self.live)?;
+            move_entries(&old, &self.live, &new)?;
+            copy_mode(&old, &self.live)?;
             fs::remove_dir(&old)?;
         }
         if let Ok(kept) = fs::read_link(&origin) {
@@ -256,21 +256,21 @@ fn on_common_mount(path: &Path) -> io::Result<PathBuf> {
 }
 
 /// Moves all entries of one directory to another. If the application has just created an entry with the same name
-/// there, that moves to `aside`.
-fn pour(from: &Path, to: &Path, aside: &Path) -> io::Result<()> {
+/// there, that moves to `conflicts`.
+fn move_entries(from: &Path, to: &Path, conflicts: &Path) -> io::Result<()> {
     let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name()));
     for name in names.collect::<io::Result<Vec<_>>>()? {
-        let place = to.join(&name);
-        if is_taken(&place) {
+        let target = to.join(&name);
+        if is_taken(&target) {
             let mut names = (1..).map(|number| {
                 let mut name = name.clone();
                 name.push(format!("~{number}"));
-                aside.join(name)
+                conflicts.join(name)
             });
             let free = names.find(|name| !is_taken(name));
-            carry(&place, &free.unwrap_or_default())?;
+            force_rename(&target, &free.unwrap_or_default())?;
         }
-        match carry(&from.join(&name), &place) {
+        match force_rename(&from.join(&name), &target) {
             // The application has deleted it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             carried => carried?,
@@ -284,13 +284,13 @@ fn is_taken(path: &Path) -> bool {
 }
 
 /// Renames a file or a directory. A directory that its owner may not change cannot leave another without this.
-pub(super) fn carry(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn force_rename(from: &Path, to: &Path) -> io::Result<()> {
     match fs::rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             let before = fs::symlink_metadata(from)?;
             let mode = before.permissions();
-            let opened = Permissions::from_mode(mode.mode() | OWNER);
-            if !before.is_dir() || fs::set_permissions(from, opened).is_err() {
+            let writable = Permissions::from_mode(mode.mode() | OWNER);
+            if !before.is_dir() || fs::set_permissions(from, writable).is_err() {
                 return Err(error);
             }
             let renamed = fs::rename(from, to);
@@ -302,7 +302,7 @@ pub(super) fn carry(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Gives a directory the mode of another, but keeps the owner's permission to change it.
-fn take_mode(from: &Path, to: &Path) -> io::Result<()> {
+fn copy_mode(from: &Path, to: &Path) -> io::Result<()> {
     let mode = fs::metadata(from)?.permissions().mode();
     fs::set_permissions(to, Permissions::from_mode(mode | OWNER))
 }

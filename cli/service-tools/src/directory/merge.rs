@@ -5,22 +5,22 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::kept::{OWNER, carry};
-use super::not_replaced;
-use super::sqlite::{COMPANIONS, is_database, with_ending};
+use super::kept::{OWNER, force_rename};
+use super::replace_error;
+use super::sqlite::{SIDECARS, is_database, with_suffix};
 use crate::error::ToolError;
 use crate::failed;
 
-/// Moves everything in `new` into `live`. What that replaces is in `aside` afterwards. Directories that exist already keep
+/// Moves everything in `new` into `live`. What that replaces is in `displaced` afterwards. Directories that exist already keep
 /// their modes and their other files.
-pub(super) fn merge(new: &Path, live: &Path, aside: &Path) -> Result<(), ToolError> {
+pub(super) fn merge(new: &Path, live: &Path, displaced: &Path) -> Result<(), ToolError> {
     let names = names_to_move(new, live)?;
     let mut moved = MovedPaths::default();
     for (number, name) in names.iter().enumerate() {
-        let place = aside.join(number.to_string());
-        if let Err(error) = moved.replace(&new.join(name), &live.join(name), &place) {
-            moved.undo().map_err(not_replaced)?;
-            return Err(not_replaced(error));
+        let target = displaced.join(number.to_string());
+        if let Err(error) = moved.replace(&new.join(name), &live.join(name), &target) {
+            moved.undo().map_err(replace_error)?;
+            return Err(replace_error(error));
         }
     }
     Ok(())
@@ -30,12 +30,12 @@ pub(super) fn merge(new: &Path, live: &Path, aside: &Path) -> Result<(), ToolErr
 fn names_to_move(new: &Path, live: &Path) -> Result<Vec<PathBuf>, ToolError> {
     let (mut names, mut open) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(directory) = open.pop() {
-        for entry in fs::read_dir(new.join(&directory)).map_err(not_replaced)? {
-            let entry = entry.map_err(not_replaced)?;
+        for entry in fs::read_dir(new.join(&directory)).map_err(replace_error)? {
+            let entry = entry.map_err(replace_error)?;
             let name = directory.join(entry.file_name());
-            let is_directory = entry.file_type().map_err(not_replaced)?.is_dir();
-            let there = fs::symlink_metadata(live.join(&name));
-            match there.is_ok_and(|there| there.is_dir()) {
+            let is_directory = entry.file_type().map_err(replace_error)?.is_dir();
+            let existing = fs::symlink_metadata(live.join(&name));
+            match existing.is_ok_and(|existing| existing.is_dir()) {
                 true if is_directory => open.push(name),
                 true => {
                     return Err(failed(format!(
@@ -55,20 +55,20 @@ fn names_to_move(new: &Path, live: &Path) -> Result<Vec<PathBuf>, ToolError> {
 struct MovedPaths(Vec<(PathBuf, PathBuf)>);
 
 impl MovedPaths {
-    fn replace(&mut self, from: &Path, to: &Path, aside: &Path) -> io::Result<()> {
+    fn replace(&mut self, from: &Path, to: &Path, displaced: &Path) -> io::Result<()> {
         if is_database(from) {
             // SQLite would apply the old transactions to the new database.
-            for ending in COMPANIONS {
-                let old = with_ending(to, ending);
-                if old.exists() && !with_ending(from, ending).exists() {
-                    self.rename(&old, &with_ending(aside, ending))?;
+            for suffix in SIDECARS {
+                let old = with_suffix(to, suffix);
+                if old.exists() && !with_suffix(from, suffix).exists() {
+                    self.rename(&old, &with_suffix(displaced, suffix))?;
                 }
             }
         }
         if to.symlink_metadata().is_ok() {
             // The old file gets a second name, so it stays in place until the new one replaces it.
-            fs::hard_link(to, aside)?;
-            self.0.push((aside.to_owned(), to.to_owned()));
+            fs::hard_link(to, displaced)?;
+            self.0.push((displaced.to_owned(), to.to_owned()));
         }
         self.rename(from, to)
     }
@@ -81,13 +81,13 @@ impl MovedPaths {
 
     fn undo(self) -> io::Result<()> {
         let mut moved = self.0.into_iter().rev();
-        moved.try_for_each(|(place, before)| rename(&place, &before))
+        moved.try_for_each(|(target, before)| rename(&target, &before))
     }
 }
 
 /// Also renames in directories that their owner may not change, and keeps their modes.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    match carry(from, to) {
+    match force_rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             let mut modes = Vec::new();
             for directory in [from, to].into_iter().filter_map(Path::parent) {
@@ -95,7 +95,7 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
                 fs::set_permissions(directory, Permissions::from_mode(mode.mode() | OWNER))?;
                 modes.push((directory, mode));
             }
-            let renamed = carry(from, to);
+            let renamed = force_rename(from, to);
             for (directory, mode) in modes {
                 fs::set_permissions(directory, mode)?;
             }

@@ -17,7 +17,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Instant;
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 use common::freeze::{DONE, FREEZE_LIMIT, SOCKET_VARIABLE};
 use common::time::Span;
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
     // SQLite databases are copied once more, to check them.
     let needed = host::directory_size(live)
         .saturating_mul(2)
-        .saturating_add(DISK_KEPT_BYTES);
+        .saturating_add(DISK_RESERVE_BYTES);
     if target
         .parent()
         .and_then(host::free_bytes)
@@ -78,11 +78,11 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
     let mut tracker = Tracker::new(vec![Part::all_of(live)]);
     for _ in 0..FREEZES_MAX {
         tracker.catch_up(&mut write)?;
-        let began = Instant::now();
+        let started = Instant::now();
         let freeze = Freeze::begin();
         let entries = tracker.pass(&mut write)?;
         if freeze.and_then(Freeze::end).is_ok() {
-            let frozen = Span(u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX));
+            let frozen = Span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
             return assembly.finish(&entries).map(|()| frozen);
         }
     }

@@ -22,41 +22,41 @@ const HEADER: &[u8] = b"SQLite format 3\0";
 /// The size of a database is a multiple of this, the smallest page.
 const PAGE_BYTES: u64 = 512;
 /// The endings of files that belong to a database.
-pub(super) const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
+pub(super) const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
 /// How long a copy waits for a transaction to end.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Copies of databases, until this is dropped.
 pub(super) struct Copies {
-    place: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
     list: File,
     originals: File,
 }
 
 impl Copies {
     pub(super) fn new() -> io::Result<Self> {
-        let place = tempfile::tempdir()?;
-        fs::create_dir(place.path().join("copies"))?;
+        let temp_dir = tempfile::tempdir()?;
+        fs::create_dir(temp_dir.path().join("copies"))?;
         Ok(Self {
-            list: File::create(place.path().join("list"))?,
-            originals: File::create(place.path().join("originals"))?,
-            place,
+            list: File::create(temp_dir.path().join("list"))?,
+            originals: File::create(temp_dir.path().join("originals"))?,
+            temp_dir,
         })
     }
 
     /// The directory with the copies, under the paths of their originals.
     pub(super) fn directory(&self) -> PathBuf {
-        self.place.path().join("copies")
+        self.temp_dir.path().join("copies")
     }
 
     /// The file that lists them, for `tar`.
     pub(super) fn list(&self) -> PathBuf {
-        self.place.path().join("list")
+        self.temp_dir.path().join("list")
     }
 
     /// The file that lists what `tar` must leave out.
     pub(super) fn originals(&self) -> PathBuf {
-        self.place.path().join("originals")
+        self.temp_dir.path().join("originals")
     }
 
     /// Copies the databases of a part. Returns those that could not be copied, and why.
@@ -94,9 +94,9 @@ impl Copies {
             fs::remove_file(&copy).unwrap_or_default();
             return Err(error);
         }
-        take_attributes(path, &copy).map_err(disk)?;
-        for ending in [""].iter().chain(&COMPANIONS) {
-            let line = [with_ending(name, ending).as_os_str().as_bytes(), b"\n"].concat();
+        copy_attributes(path, &copy).map_err(disk)?;
+        for suffix in [""].iter().chain(&SIDECARS) {
+            let line = [with_suffix(name, suffix).as_os_str().as_bytes(), b"\n"].concat();
             self.originals.write_all(&line).map_err(disk)?;
         }
         let listed = [member.as_os_str().as_bytes(), b"\0"].concat();
@@ -105,9 +105,9 @@ impl Copies {
 }
 
 /// The path of a file that belongs to a database.
-pub(super) fn with_ending(path: &Path, ending: &str) -> PathBuf {
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 
@@ -115,31 +115,31 @@ pub(super) fn is_database(path: &Path) -> bool {
     let Ok(metadata) = fs::symlink_metadata(path) else {
         return false;
     };
-    let is_possible =
+    let is_candidate =
         metadata.is_file() && metadata.len() > 0 && metadata.len().is_multiple_of(PAGE_BYTES);
-    let mut beginning = [0; HEADER.len()];
-    is_possible
-        && File::open(path).is_ok_and(|mut file| file.read_exact(&mut beginning).is_ok())
-        && beginning == HEADER
+    let mut header = [0; HEADER.len()];
+    is_candidate
+        && File::open(path).is_ok_and(|mut file| file.read_exact(&mut header).is_ok())
+        && header == HEADER
 }
 
 /// Copies a database as it is between two transactions, and checks the copy.
 fn copy_database(from: &Path, to: &Path) -> Result<(), String> {
-    let said = |error: rusqlite::Error| error.to_string();
+    let to_message = |error: rusqlite::Error| error.to_string();
     // Reads the file into the page cache, which makes the copy faster: meanwhile, the application may have to wait
     // with its writes.
     let read = File::open(from).and_then(|mut file| io::copy(&mut file, &mut io::sink()));
     read.map_err(|error| error.to_string())?;
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let source = Connection::open_with_flags(from, flags).map_err(said)?;
-    source.busy_timeout(PATIENCE).map_err(said)?;
-    let mut copy = Connection::open(to).map_err(said)?;
+    let source = Connection::open_with_flags(from, flags).map_err(to_message)?;
+    source.busy_timeout(TIMEOUT).map_err(to_message)?;
+    let mut copy = Connection::open(to).map_err(to_message)?;
     // After a power cut, the copy is useless anyway.
     copy.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = OFF;")
-        .map_err(said)?;
+        .map_err(to_message)?;
     // In a single step, because a copy in several steps would start again at each write.
     let step = Backup::new(&source, &mut copy).and_then(|backup| backup.step(-1));
-    match step.map_err(said)? {
+    match step.map_err(to_message)? {
         StepResult::Done => {}
         _ => return Err("the application has locked it for a minute".to_owned()),
     }
@@ -163,7 +163,7 @@ fn check(path: &Path) -> Result<(), String> {
     }
 }
 
-fn take_attributes(from: &Path, to: &Path) -> io::Result<()> {
+fn copy_attributes(from: &Path, to: &Path) -> io::Result<()> {
     let metadata = fs::metadata(from)?;
     chown(to, Some(metadata.uid()), Some(metadata.gid()))?;
     let times = FileTimes::new().set_modified(metadata.modified()?);

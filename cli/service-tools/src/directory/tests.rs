@@ -49,8 +49,8 @@ fn never(_: &Path) -> Result<(), ToolError> {
 
 #[test]
 fn replaced_files_are_kept_and_come_back() {
-    let place = tempfile::tempdir().unwrap();
-    let live = place.path().join("uploads");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let live = temp_dir.path().join("uploads");
     write(&live, &["both", "old/file"]);
     fs::set_permissions(&live, Permissions::from_mode(0o750)).unwrap();
     let files = KeptFiles::open(&live).unwrap();
@@ -64,7 +64,7 @@ fn replaced_files_are_kept_and_come_back() {
     files.restore(7, never).unwrap();
 
     assert_eq!(names(&live), ["both", "new"]);
-    assert_eq!(names(&files.kept(7)), ["both", "old"]);
+    assert_eq!(names(&files.replaced_path(7)), ["both", "old"]);
     assert_eq!(fs::metadata(&live).unwrap().mode() & 0o7777, 0o2775);
 
     files.swap(7, 8).unwrap();
@@ -72,10 +72,10 @@ fn replaced_files_are_kept_and_come_back() {
 
     assert_eq!(names(&live), ["both", "old"]);
     assert_eq!(fs::metadata(&live).unwrap().mode() & 0o7777, 0o750);
-    assert_eq!(names(files.kept(8).parent().unwrap()), ["8"]);
+    assert_eq!(names(files.replaced_path(8).parent().unwrap()), ["8"]);
     files.discard(8).unwrap();
     files.discard(8).unwrap();
-    assert_eq!(names(files.kept(8).parent().unwrap()), [""; 0]);
+    assert_eq!(names(files.replaced_path(8).parent().unwrap()), [""; 0]);
 }
 
 #[test]
@@ -83,11 +83,11 @@ fn restore_that_was_killed_after_any_step_can_be_completed_or_undone() {
     let (old, new) = (["a", "b", "c"], ["b", "c", "d"]);
     for steps in 0..=6 {
         for is_completed in [true, false] {
-            let place = tempfile::tempdir().unwrap();
-            let live = place.path().join("uploads");
+            let temp_dir = tempfile::tempdir().unwrap();
+            let live = temp_dir.path().join("uploads");
             write(&live, &old);
             let files = KeptFiles::open(&live).unwrap();
-            let state = |name: &str| files.kept(9).with_file_name(name);
+            let state = |name: &str| files.replaced_path(9).with_file_name(name);
             let [incoming, outgoing] = ["9.new", "9.old"].map(state);
             write(&incoming, &new);
             fs::create_dir(&outgoing).unwrap();
@@ -101,17 +101,17 @@ fn restore_that_was_killed_after_any_step_can_be_completed_or_undone() {
                 fs::rename(state("9.entering").join(name), live.join(name)).unwrap();
             }
 
-            let left: &[&str] = if is_completed {
+            let remaining: &[&str] = if is_completed {
                 files.restore(9, never).unwrap();
                 assert_eq!(names(&live), new, "after {steps} steps");
-                assert_eq!(names(&files.kept(9)), old);
+                assert_eq!(names(&files.replaced_path(9)), old);
                 &["9"]
             } else {
                 files.discard(9).unwrap();
                 assert_eq!(names(&live), old, "after {steps} steps");
                 &[]
             };
-            assert_eq!(names(files.kept(9).parent().unwrap()), left);
+            assert_eq!(names(files.replaced_path(9).parent().unwrap()), remaining);
         }
     }
 }
@@ -120,11 +120,11 @@ fn restore_that_was_killed_after_any_step_can_be_completed_or_undone() {
 fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
     require(&[need::ROOT]);
     const NOBODY: u32 = 65_534;
-    let place = tempfile::tempdir().unwrap();
-    fs::set_permissions(place.path(), Permissions::from_mode(0o777)).unwrap();
-    let live = place.path().join("uploads");
+    let temp_dir = tempfile::tempdir().unwrap();
+    fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o777)).unwrap();
+    let live = temp_dir.path().join("uploads");
     // Root may rename everything. This changes the user of this thread only.
-    let working = std::thread::spawn(move || {
+    let worker = std::thread::spawn(move || {
         nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
         write(&live, &["cache/module/file", "other"]);
         fs::set_permissions(live.join("cache"), Permissions::from_mode(0o500)).unwrap();
@@ -136,12 +136,12 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
         };
         files.restore(1, fill).unwrap();
         assert_eq!(names(&live), ["new"]);
-        for folder in [live.join("new"), files.kept(1).join("cache")] {
+        for folder in [live.join("new"), files.replaced_path(1).join("cache")] {
             assert_eq!(fs::metadata(folder).unwrap().mode() & 0o777, 0o500);
         }
         (live, files)
     });
-    let (live, files) = working.join().unwrap();
+    let (live, files) = worker.join().unwrap();
 
     write(&live, &["of-root/file"]);
     let failing = std::thread::spawn(move || {
@@ -156,13 +156,13 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
 
     assert!(failed.unwrap_err().reason.contains("Permission denied"));
     assert_eq!(names(&live), ["new", "of-root"]);
-    assert_eq!(names(files.kept(2).parent().unwrap()), ["1"]);
+    assert_eq!(names(files.replaced_path(2).parent().unwrap()), ["1"]);
 }
 
 #[test]
 fn archive_keeps_modes_times_links_and_holes_and_is_refused_wherever_it_is_cut_off() {
-    let place = tempfile::tempdir().unwrap();
-    let [old, new] = ["old", "new"].map(|name| place.path().join(name));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| temp_dir.path().join(name));
     write(&old, &["shared/file", "program", "closed/deep/file"]);
     fs::hard_link(old.join("program"), old.join("shared/same")).unwrap();
     symlink("/nowhere", old.join("link")).unwrap();
@@ -185,7 +185,7 @@ fn archive_keeps_modes_times_links_and_holes_and_is_refused_wherever_it_is_cut_o
     archive::unpack(&archive[..], &new).unwrap();
 
     for name in ["shared", "program", "closed/deep", "closed", "", "sparse"] {
-        let [old, new] = [&old, &new].map(|place| fs::metadata(place.join(name)).unwrap());
+        let [old, new] = [&old, &new].map(|temp_dir| fs::metadata(temp_dir.join(name)).unwrap());
         assert_eq!(
             (old.mode(), old.mtime()),
             (new.mode(), new.mtime()),
@@ -217,8 +217,8 @@ fn archive_keeps_modes_times_links_and_holes_and_is_refused_wherever_it_is_cut_o
 
 #[test]
 fn import_changes_only_what_the_archive_names() {
-    let place = tempfile::tempdir().unwrap();
-    let [live, new, aside] = ["live", "new", "aside"].map(|name| place.path().join(name));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let [live, new, aside] = ["live", "new", "aside"].map(|name| temp_dir.path().join(name));
     fs::create_dir(&aside).unwrap();
     write(
         &live,
@@ -275,8 +275,8 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
         return count(Path::new(&directory));
     }
     for mode in ["DELETE", "WAL"] {
-        let place = tempfile::tempdir().unwrap();
-        let live = place.path().join("live");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let live = temp_dir.path().join("live");
         fs::create_dir_all(live.join("db")).unwrap();
         let database = Connection::open(live.join("db/counts")).unwrap();
         let table = format!("PRAGMA journal_mode = {mode}; CREATE TABLE counts (number, text);");
@@ -302,7 +302,7 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
                 std::thread::yield_now();
             };
             let archive = pack(&live);
-            let new = place.path().join(round.to_string());
+            let new = temp_dir.path().join(round.to_string());
             fs::create_dir(&new).unwrap();
             archive::unpack(&archive[..], &new).unwrap();
 
@@ -320,8 +320,8 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
 
 #[test]
 fn damaged_database_is_named() {
-    let place = tempfile::tempdir().unwrap();
-    let path = place.path().join("site.db");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let path = temp_dir.path().join("site.db");
     let database = Connection::open(&path).unwrap();
     let fill = "CREATE TABLE t (a); INSERT INTO t SELECT randomblob(900) FROM (VALUES (1), (2), (3), (4), (5), (6), (7), (8));";
     database.execute_batch(fill).unwrap();
@@ -332,7 +332,7 @@ fn damaged_database_is_named() {
 
     let failures = Copies::new()
         .unwrap()
-        .add_databases_of(&Part::all_of(place.path()));
+        .add_databases_of(&Part::all_of(temp_dir.path()));
 
     assert_eq!(failures[0].0, Path::new("./site.db"));
     assert!(failures[0].1.contains("damaged"), "{failures:?}");

@@ -28,17 +28,17 @@ pub(super) struct Completeness {
 
 impl Completeness {
     /// Sees a comment, or the beginning of a statement.
-    pub(super) fn see(&mut self, text: &str) {
+    pub(super) fn observe(&mut self, text: &str) {
         if let Some(last) = self.missing.iter().rposition(|end| text.starts_with(end)) {
             self.missing.remove(last);
             return;
         }
-        let is_begin = |begin: &str| match begin.ends_with(' ') {
-            true => text.starts_with(begin),
-            false => text.trim_end() == begin,
+        let is_header = |header: &str| match header.ends_with(' ') {
+            true => text.starts_with(header),
+            false => text.trim_end() == header,
         };
-        let begun = DUMPS.iter().find(|(begin, _)| is_begin(begin));
-        self.missing.extend(begun.map(|(_, end)| *end));
+        let matched = DUMPS.iter().find(|(header, _)| is_header(header));
+        self.missing.extend(matched.map(|(_, end)| *end));
     }
 
     /// The missing last line, if any.

@@ -27,17 +27,17 @@ impl Extensions {
     }
 
     /// Sees the beginning of a statement.
-    pub(super) fn see(&mut self, head: &str) {
+    pub(super) fn observe(&mut self, head: &str) {
         let Some(rest) = head.strip_prefix("CREATE EXTENSION ") else {
             return;
         };
         let rest = rest.trim_start_matches("IF NOT EXISTS ").replace('"', "");
         let rest = rest.to_ascii_lowercase();
-        let mut words = rest.split(' ');
-        let Some(name) = words.next().filter(|name| EXTENSIONS.contains(name)) else {
+        let mut tokens = rest.split(' ');
+        let Some(name) = tokens.next().filter(|name| EXTENSIONS.contains(name)) else {
             return;
         };
-        let wanted = words.skip_while(|word| *word != "schema").nth(1);
+        let wanted = tokens.skip_while(|word| *word != "schema").nth(1);
         match (self.usable.get(name), wanted) {
             (None, _) => self.advice.push(format!(
                 "the dump has the extension `{name}`, which the database lacks: add `extensions: [{name}]` to the \
@@ -69,7 +69,7 @@ mod tests {
             "CREATE EXTENSION IF NOT EXISTS POSTGIS WITH SCHEMA HEROKU_EXT ",
             "CREATE EXTENSION VECTOR ",
         ] {
-            extensions.see(head);
+            extensions.observe(head);
         }
 
         let [elsewhere, missing] = &extensions.advice[..] else {

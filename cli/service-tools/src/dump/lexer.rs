@@ -4,7 +4,7 @@
 /// `$function$`.
 pub(super) const LOOKAHEAD_BYTES: usize = 80;
 /// Dumps of MariaDB begin with a command for its own client, in a comment for a version that no server has.
-const FOR_NO_SERVER: [&[u8]; 2] = [b"/*!999999", b"/*M!999999"];
+const CLIENT_ONLY_COMMENTS: [&[u8]; 2] = [b"/*!999999", b"/*M!999999"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
@@ -69,7 +69,7 @@ impl Lexer {
     }
 
     /// Starts a new statement with the same rules.
-    pub(super) fn anew(&self) -> Self {
+    pub(super) fn for_next_statement(&self) -> Self {
         Self {
             open: OpenToken::Nothing,
             is_conditional: false,
@@ -78,7 +78,7 @@ impl Lexer {
     }
 
     /// True in the middle of a string, a name or a comment.
-    pub(super) fn is_inside(&self) -> bool {
+    pub(super) fn is_mid_token(&self) -> bool {
         !matches!(
             self.open,
             OpenToken::Nothing | OpenToken::Word | OpenToken::Line
@@ -101,10 +101,10 @@ impl Lexer {
                 return None;
             }
             let (kind, length) = self.begin(text);
-            let (_, more) = self.go_on(&text[length..], is_end);
+            let (_, more) = self.resume(&text[length..], is_end);
             return Some((kind, length + more));
         }
-        let (kind, length) = self.go_on(text, is_end);
+        let (kind, length) = self.resume(text, is_end);
         (length > 0).then_some((kind, length))
     }
 
@@ -178,22 +178,24 @@ impl Lexer {
     }
 
     fn begin_comment(&mut self, text: &[u8]) -> (TokenKind, usize) {
-        let mark = [&b"/*!"[..], b"/*M!"]
+        let prefix = [&b"/*!"[..], b"/*M!"]
             .into_iter()
-            .find(|mark| text.starts_with(mark));
-        let is_code = !FOR_NO_SERVER.iter().any(|begin| text.starts_with(begin));
-        match mark {
-            Some(mark) if self.dialect == Dialect::Mysql && is_code => {
+            .find(|prefix| text.starts_with(prefix));
+        let is_code = !CLIENT_ONLY_COMMENTS
+            .iter()
+            .any(|begin| text.starts_with(begin));
+        match prefix {
+            Some(prefix) if self.dialect == Dialect::Mysql && is_code => {
                 self.is_conditional = true;
-                let digits = count(&text[mark.len()..], |byte| byte.is_ascii_digit());
-                (TokenKind::Condition, mark.len() + digits)
+                let digits = count(&text[prefix.len()..], |byte| byte.is_ascii_digit());
+                (TokenKind::Condition, prefix.len() + digits)
             }
             _ => self.comment(OpenToken::Comment { depth: 1 }, 2),
         }
     }
 
     /// The length of the rest of the open token. Zero if the last bytes may be half of its end.
-    fn go_on(&mut self, text: &[u8], is_end: bool) -> (TokenKind, usize) {
+    fn resume(&mut self, text: &[u8], is_end: bool) -> (TokenKind, usize) {
         let is_nested = self.dialect == Dialect::Postgres;
         let (kind, (length, is_closed)) = match &mut self.open {
             OpenToken::Nothing => (TokenKind::Space, (0, false)),
@@ -277,8 +279,8 @@ fn comment(text: &[u8], depth: &mut u32, is_nested: bool, is_end: bool) -> (usiz
     }
 }
 
-fn count(text: &[u8], is_it: impl Fn(u8) -> bool) -> usize {
-    let other = text.iter().position(|byte| !is_it(*byte));
+fn count(text: &[u8], predicate: impl Fn(u8) -> bool) -> usize {
+    let other = text.iter().position(|byte| !predicate(*byte));
     other.unwrap_or(text.len())
 }
 

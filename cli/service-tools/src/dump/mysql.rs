@@ -10,10 +10,10 @@ use super::statement::{HEAD_TOKENS, Statement, Token};
 use super::{Decision, Rules};
 
 /// A query for the version, and for the collations that the server knows.
-pub(crate) const FACTS: &str = "SELECT VERSION(); SHOW COLLATION";
+pub(crate) const INFO_QUERY: &str = "SELECT VERSION(); SHOW COLLATION";
 
 /// Statements about accounts, replication and the other server.
-const LEFT_OUT: &[&str] = &[
+const SKIPPED: &[&str] = &[
     "ALTER USER ",
     "CHANGE MASTER ",
     "CHANGE REPLICATION ",
@@ -35,9 +35,9 @@ const LEFT_OUT: &[&str] = &[
     "STOP SLAVE ",
 ];
 /// The server's message about a string that is not valid in its character set.
-pub(crate) const FOREIGN_STRING: &str = "Incorrect string value";
+pub(crate) const BAD_STRING_ERROR: &str = "Incorrect string value";
 /// What follows the definer in a definition.
-const DEFINED: [&str; 5] = ["EVENT", "FUNCTION", "PROCEDURE", "TRIGGER", "VIEW"];
+const OBJECT_KINDS: [&str; 5] = ["EVENT", "FUNCTION", "PROCEDURE", "TRIGGER", "VIEW"];
 /// MySQL 8 refuses this mode, which has no effect on dumps.
 const OLD_MODE: &str = "NO_AUTO_CREATE_USER";
 /// Character sets in which a letter may contain the byte of `\`. Only the server recognizes that.
@@ -74,51 +74,51 @@ const CHARACTER_SET: &str = "utf8mb4_";
 pub(crate) struct Mysql {
     is_mysql_8: bool,
     collations: HashSet<String>,
-    notes: BTreeSet<String>,
+    notices: BTreeSet<String>,
     /// The first line with a string that is not UTF-8.
-    foreign_line: Option<u64>,
+    non_utf8_line: Option<u64>,
 }
 
 impl Mysql {
-    /// The rules for a server with this result of [`FACTS`].
-    pub(crate) fn new(facts: &str) -> Self {
-        let mut facts = facts.lines();
-        let version = facts.next().unwrap_or_default();
+    /// The rules for a server with this result of [`INFO_QUERY`].
+    pub(crate) fn new(info: &str) -> Self {
+        let mut info = info.lines();
+        let version = info.next().unwrap_or_default();
         let major = version
             .split('.')
             .next()
             .and_then(|major| major.parse::<u32>().ok());
-        let names = facts.filter_map(|fact| fact.split('\t').next());
+        let names = info.filter_map(|fact| fact.split('\t').next());
         Self {
             is_mysql_8: !version.contains("MariaDB") && major >= Some(8),
             collations: names.map(str::to_owned).collect(),
-            notes: BTreeSet::new(),
-            foreign_line: None,
+            notices: BTreeSet::new(),
+            non_utf8_line: None,
         }
     }
 
     /// MariaDB lists some collations without their character set.
-    fn has_collation(&self, ending: &str) -> bool {
-        let name = format!("{CHARACTER_SET}{ending}");
-        self.collations.contains(&name) || self.collations.contains(ending)
+    fn has_collation(&self, suffix: &str) -> bool {
+        let name = format!("{CHARACTER_SET}{suffix}");
+        self.collations.contains(&name) || self.collations.contains(suffix)
     }
 
     /// The most similar collation, if the server does not have this one.
-    fn other_collation(&mut self, name: &str) -> Option<String> {
-        let ending = name.strip_prefix(CHARACTER_SET)?;
-        if self.has_collation(ending) {
+    fn similar_collation(&mut self, name: &str) -> Option<String> {
+        let suffix = name.strip_prefix(CHARACTER_SET)?;
+        if self.has_collation(suffix) {
             return None;
         }
-        let (_, similar) = COLLATIONS.iter().find(|(end, _)| ending.ends_with(end))?;
-        let other = similar.iter().find(|ending| self.has_collation(ending))?;
+        let (_, similar) = COLLATIONS.iter().find(|(end, _)| suffix.ends_with(end))?;
+        let other = similar.iter().find(|suffix| self.has_collation(suffix))?;
         let other = format!("{CHARACTER_SET}{other}");
-        let note = format!("the server has no collation `{name}`: used `{other}` instead");
-        self.notes.insert(note);
+        let notice = format!("the server has no collation `{name}`: used `{other}` instead");
+        self.notices.insert(notice);
         Some(other)
     }
 
     /// The names and modes in a statement that this server does not know, and what to write instead.
-    fn unknown_words(
+    fn replacements(
         &mut self,
         statement: &Statement<'_>,
         head: &str,
@@ -126,21 +126,21 @@ impl Mysql {
         let is_setting = head.starts_with("SET ");
         let mut found = Vec::new();
         for token in statement.tokens() {
-            let word = String::from_utf8_lossy(&statement.text[token.place.clone()]);
+            let word = String::from_utf8_lossy(&statement.text[token.range.clone()]);
             let other = match token.kind {
-                TokenKind::Word => self.other_collation(&word.to_ascii_lowercase()),
+                TokenKind::Word => self.similar_collation(&word.to_ascii_lowercase()),
                 TokenKind::String if is_setting && self.is_mysql_8 && word.contains(OLD_MODE) => {
                     let modes = word.trim_matches('\'').split(',');
                     let modes: Vec<&str> = modes.filter(|mode| *mode != OLD_MODE).collect();
                     Some(format!("'{}'", modes.join(",")))
                 }
                 TokenKind::String if is_setting => {
-                    let other = self.other_collation(word.trim_matches('\''));
+                    let other = self.similar_collation(word.trim_matches('\''));
                     other.map(|other| format!("'{other}'"))
                 }
                 _ => None,
             };
-            found.extend(other.map(|other| (token.place, other)));
+            found.extend(other.map(|other| (token.range, other)));
         }
         found
     }
@@ -149,8 +149,8 @@ impl Mysql {
 impl Rules for Mysql {
     const DIALECT: Dialect = Dialect::Mysql;
 
-    fn judge(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
-        if LEFT_OUT.iter().any(|begin| head.starts_with(begin)) {
+    fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
+        if SKIPPED.iter().any(|begin| head.starts_with(begin)) {
             return Ok(Decision::LeaveOut);
         }
         if head.starts_with("USE ") {
@@ -166,69 +166,73 @@ impl Rules for Mysql {
                 "the dump is in {character_set}: make it again with `mysqldump --default-character-set=utf8mb4`"
             ));
         }
-        let mut changes = self.unknown_words(statement, head);
-        changes.extend(foreign_name(statement).map(|place| (place, String::new())));
+        let mut changes = self.replacements(statement, head);
+        changes.extend(definer_or_database(statement).map(|range| (range, String::new())));
         if changes.is_empty() {
             return Ok(Decision::Keep);
         }
-        changes.sort_by_key(|(place, _)| place.start);
+        changes.sort_by_key(|(range, _)| range.start);
         Ok(Decision::Replace(statement.replace(&changes)))
     }
 
-    fn see_data(&mut self, statement: &Statement<'_>) {
-        if self.foreign_line.is_none() && str::from_utf8(statement.text).is_err() {
-            self.foreign_line = foreign_line(statement);
+    fn observe_data(&mut self, statement: &Statement<'_>) {
+        if self.non_utf8_line.is_none() && str::from_utf8(statement.text).is_err() {
+            self.non_utf8_line = non_utf8_line(statement);
         }
     }
 
-    fn judge_command(&self, line: &str) -> Result<Decision, String> {
+    fn decide_command(&self, line: &str) -> Result<Decision, String> {
         Ok(Decision::Replace(format!("{line}\n").into_bytes()))
     }
 
     fn explain(&self, reason: &str) -> Option<String> {
         let line = self
-            .foreign_line
-            .filter(|_| reason.contains(FOREIGN_STRING))?;
+            .non_utf8_line
+            .filter(|_| reason.contains(BAD_STRING_ERROR))?;
         Some(format!(
             "the dump is not in the character set that it names: line {line} has the first string that is not UTF-8"
         ))
     }
 
-    fn notes(&self) -> Vec<String> {
-        self.notes.iter().cloned().collect()
+    fn notices(&self) -> Vec<String> {
+        self.notices.iter().cloned().collect()
     }
 }
 
 /// Where a definition names the account that created it, or a statement names its database.
-fn foreign_name(statement: &Statement<'_>) -> Option<Range<usize>> {
+fn definer_or_database(statement: &Statement<'_>) -> Option<Range<usize>> {
     let tokens: Vec<Token> = statement.tokens().take(HEAD_TOKENS).collect();
-    let words: Vec<String> = tokens.iter().map(|token| statement.word(token)).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    if let ["ALTER", "DATABASE", name, ..] = words[..]
+    let keywords: Vec<String> = tokens.iter().map(|token| statement.word(token)).collect();
+    let keywords: Vec<&str> = keywords.iter().map(String::as_str).collect();
+    if let ["ALTER", "DATABASE", name, ..] = keywords[..]
         && name.starts_with('`')
     {
-        return Some(tokens[2].place.clone());
+        return Some(tokens[2].range.clone());
     }
-    let is_definition = matches!(words.first(), Some(&("ALTER" | "CREATE")));
-    let definer = words.windows(2).position(|pair| pair == ["DEFINER", "="])?;
-    let is_before = !words[..definer].iter().any(|word| DEFINED.contains(word));
-    let last = match words.get(definer + 3) {
+    let is_definition = matches!(keywords.first(), Some(&("ALTER" | "CREATE")));
+    let definer = keywords
+        .windows(2)
+        .position(|pair| pair == ["DEFINER", "="])?;
+    let is_before = !keywords[..definer]
+        .iter()
+        .any(|word| OBJECT_KINDS.contains(word));
+    let last = match keywords.get(definer + 3) {
         Some(&"@") => definer + 4,
         _ => definer + 2,
     };
-    let place = tokens[definer].place.start..tokens.get(last)?.place.end;
-    (is_definition && is_before).then_some(place)
+    let range = tokens[definer].range.start..tokens.get(last)?.range.end;
+    (is_definition && is_before).then_some(range)
 }
 
 /// The line of the first string that is not UTF-8 and does not have to be.
-fn foreign_line(statement: &Statement<'_>) -> Option<u64> {
+fn non_utf8_line(statement: &Statement<'_>) -> Option<u64> {
     let mut is_binary = false;
     let found = statement.tokens().find(|token| {
-        let text = &statement.text[token.place.clone()];
-        let is_foreign =
+        let text = &statement.text[token.range.clone()];
+        let is_invalid =
             !is_binary && token.kind == TokenKind::String && str::from_utf8(text).is_err();
         is_binary = text.eq_ignore_ascii_case(b"_binary");
-        is_foreign
+        is_invalid
     })?;
-    Some(statement.line + count_lines(&statement.text[..found.place.start]) as u64)
+    Some(statement.line + count_lines(&statement.text[..found.range.start]) as u64)
 }

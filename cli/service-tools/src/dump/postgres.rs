@@ -11,7 +11,7 @@ use super::{BEGIN, Decision, Rules};
 
 /// A query for the settings that the server knows, for the extensions that are installed or that the application may
 /// create, and for the tables of extensions that it may not write to.
-pub(crate) const FACTS: &str = "SELECT 'setting ' || lower(name) FROM pg_settings UNION ALL \
+pub(crate) const INFO_QUERY: &str = "SELECT 'setting ' || lower(name) FROM pg_settings UNION ALL \
     SELECT 'extension ' || name || ' ' || coalesce(extnamespace::regnamespace::text, '') \
     FROM pg_available_extension_versions v LEFT JOIN pg_extension ON extname = name \
     WHERE extname IS NOT NULL OR NOT superuser OR to_jsonb(v) ->> 'trusted' = 'true' UNION ALL \
@@ -47,7 +47,7 @@ const ACCOUNTS: &[&str] = &[
 /// Statements about the other server, the database as a whole, or the session. Functions in indexes and constraints
 /// may need the search path that `pg_dump` empties; the dump itself does not, because all its names include the
 /// schema.
-const ELSEWHERE: &[&str] = &[
+const SKIPPED: &[&str] = &[
     "ALTER DATABASE ",
     "ALTER TABLESPACE ",
     "COMMENT ON DATABASE ",
@@ -116,24 +116,24 @@ pub(crate) struct Postgres {
 }
 
 impl Postgres {
-    /// The rules for a server with this result of [`FACTS`].
-    pub(crate) fn new(facts: &str) -> Self {
+    /// The rules for a server with this result of [`INFO_QUERY`].
+    pub(crate) fn new(info: &str) -> Self {
         let of = |kind: &str| {
-            let facts = facts.lines().filter_map(|fact| fact.strip_prefix(kind));
-            facts.map(str::to_owned).collect()
+            let info = info.lines().filter_map(|fact| fact.strip_prefix(kind));
+            info.map(str::to_owned).collect()
         };
         Self {
             settings: of("setting "),
             read_only: of("table "),
             accounts: 0,
-            extensions: Extensions::new(facts),
+            extensions: Extensions::new(info),
         }
     }
 
     /// False for `SET transaction_timeout = 0` if the server is too old for that.
     fn has_setting(&self, head: &str) -> bool {
-        let words: Vec<&str> = head.split(' ').collect();
-        match words[..] {
+        let keywords: Vec<&str> = head.split(' ').collect();
+        match keywords[..] {
             ["SET", name, "=" | "TO", ..] => self.settings.contains(&name.to_ascii_lowercase()),
             _ => true,
         }
@@ -149,11 +149,11 @@ impl Postgres {
 impl Rules for Postgres {
     const DIALECT: Dialect = Dialect::Postgres;
 
-    fn judge(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
-        let is_one_of = |list: &[&str]| list.iter().any(|begin| head.starts_with(begin));
+    fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
+        let is_one_of = |list: &[&str]| list.iter().any(|prefix| head.starts_with(prefix));
         if is_one_of(OPTIONAL) {
-            self.extensions.see(head);
-            return Ok(if_possible(statement));
+            self.extensions.observe(head);
+            return Ok(best_effort(statement));
         }
         if is_one_of(ACCOUNTS) || head.starts_with("ALTER ") && changes_owner(statement) {
             self.accounts += 1;
@@ -163,7 +163,7 @@ impl Rules for Postgres {
             return Err("an import is one transaction, of which no part can be undone".to_owned());
         }
         let is_transaction = is_one_of(&BEGIN) || is_one_of(&["COMMIT ", "END "]);
-        if is_transaction || is_one_of(ELSEWHERE) || !self.has_setting(head) {
+        if is_transaction || is_one_of(SKIPPED) || !self.has_setting(head) {
             return Ok(Decision::LeaveOut);
         }
         if head.starts_with("COPY ") && self.is_read_only(&statement.name(1)) {
@@ -173,15 +173,17 @@ impl Rules for Postgres {
             return Ok(Decision::Replace(statement.insert(1, " IF NOT EXISTS")));
         }
         let mut replacing = REPLACING.iter();
-        let replacing = replacing.find(|(begin, _)| head.starts_with(begin));
+        let replacing = replacing.find(|(prefix, _)| head.starts_with(prefix));
         Ok(match replacing {
-            Some((begin, _)) if head[begin.len()..].starts_with("IF NOT EXISTS ") => Decision::Keep,
-            Some((begin, function)) => replace(statement, begin, function),
+            Some((prefix, _)) if head[prefix.len()..].starts_with("IF NOT EXISTS ") => {
+                Decision::Keep
+            }
+            Some((prefix, function)) => replace(statement, prefix, function),
             None => Decision::Keep,
         })
     }
 
-    fn judge_command(&self, line: &str) -> Result<Decision, String> {
+    fn decide_command(&self, line: &str) -> Result<Decision, String> {
         if COMMANDS.iter().any(|command| line.starts_with(command)) {
             return Ok(Decision::LeaveOut);
         }
@@ -218,45 +220,45 @@ impl Rules for Postgres {
         })
     }
 
-    fn notes(&self) -> Vec<String> {
-        let mut notes = self.extensions.advice.clone();
+    fn notices(&self) -> Vec<String> {
+        let mut notices = self.extensions.advice.clone();
         let accounts = match self.accounts {
-            0 => return notes,
+            0 => return notices,
             1 => "1 statement".to_owned(),
             several => format!("{several} statements"),
         };
-        notes.push(format!(
+        notices.push(format!(
             "left out {accounts} about owners and rights: everything belongs to the application"
         ));
-        notes
+        notices
     }
 }
 
 /// True for `ALTER … OWNER TO …`.
 fn changes_owner(statement: &Statement<'_>) -> bool {
-    let words: Vec<String> = statement
+    let keywords: Vec<String> = statement
         .tokens()
         .map(|token| statement.word(&token))
         .collect();
-    matches!(&words[..], [.., owner, to, _] if owner == "OWNER" && to == "TO")
+    matches!(&keywords[..], [.., owner, to, _] if owner == "OWNER" && to == "TO")
 }
 
 /// If the statement fails, the import continues with a warning.
-fn if_possible(statement: &Statement<'_>) -> Decision {
+fn best_effort(statement: &Statement<'_>) -> Decision {
     let has_tag = statement.text.windows(TAG.len()).any(|text| text == TAG);
     if statement.end == StatementEnd::Later || has_tag {
         return Decision::Keep;
     }
     let text = statement.text.strip_suffix(b";");
     let text = text.unwrap_or(statement.text);
-    let otherwise = b"; EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_file OR undefined_object \
+    let handler = b"; EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_file OR undefined_object \
         OR duplicate_object OR dependent_objects_still_exist THEN RAISE WARNING 'left out: %', SQLERRM; END ";
-    Decision::Replace([b"DO ", TAG, b" BEGIN ", text, otherwise, TAG, b";"].concat())
+    Decision::Replace([b"DO ", TAG, b" BEGIN ", text, handler, TAG, b";"].concat())
 }
 
 /// Makes room for the object that the statement creates.
-fn replace(statement: &Statement<'_>, begin: &str, function: &str) -> Decision {
-    let name = statement.name(begin.split_whitespace().count());
+fn replace(statement: &Statement<'_>, prefix: &str, function: &str) -> Decision {
+    let name = statement.name(prefix.split_whitespace().count());
     let name = name.split(|byte| *byte == b'\'').collect::<Vec<_>>();
     let call = [
         b"SELECT pg_temp.",

@@ -18,7 +18,7 @@ const LAST_ROW: [&[u8]; 2] = [b"\\.\n", b"\\.\r\n"];
 const OLD_STRINGS: &[u8] = b"SET standard_conforming_strings = off;";
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Piece<'a> {
+pub(super) enum Fragment<'a> {
     /// White space between statements.
     Space(&'a [u8]),
     /// A comment between statements.
@@ -30,7 +30,7 @@ pub(super) enum Piece<'a> {
     Command(&'a [u8], u64),
 }
 
-impl<'a> Piece<'a> {
+impl<'a> Fragment<'a> {
     pub(super) fn text(&self) -> &'a [u8] {
         match self {
             Self::Space(text) | Self::Comment(text) | Self::More(text) | Self::Command(text, _) => {
@@ -71,7 +71,7 @@ enum ScriptState {
 }
 
 /// The kind of the next piece.
-enum PieceKind {
+enum FragmentKind {
     Space,
     Comment,
     Statement(StatementEnd),
@@ -86,7 +86,7 @@ pub(super) struct Script<R> {
     lexer: Lexer,
     buffer: Vec<u8>,
     /// The next piece, as far as it was read.
-    piece: Range<usize>,
+    fragment: Range<usize>,
     is_read: bool,
     state: ScriptState,
     shape: StatementShape,
@@ -103,7 +103,7 @@ impl<R: Read> Script<R> {
             input,
             lexer: Lexer::new(dialect),
             buffer: Vec::new(),
-            piece: 0..0,
+            fragment: 0..0,
             is_read: false,
             state: ScriptState::Between,
             shape: StatementShape::default(),
@@ -114,23 +114,23 @@ impl<R: Read> Script<R> {
     }
 
     /// Returns the next piece; `None` at the end.
-    pub(super) fn next(&mut self) -> Result<Option<Piece<'_>>, ScriptError> {
+    pub(super) fn next(&mut self) -> Result<Option<Fragment<'_>>, ScriptError> {
         self.line += self.lines as u64;
-        self.piece.start = self.piece.end;
+        self.fragment.start = self.fragment.end;
         let found = loop {
             if let Some(found) = self.step()? {
                 break found;
             }
         };
-        let text = &self.buffer[self.piece.clone()];
+        let text = &self.buffer[self.fragment.clone()];
         self.lines = count_lines(text);
         Ok(Some(match found {
-            PieceKind::Nothing => return Ok(None),
-            PieceKind::Space => Piece::Space(text),
-            PieceKind::Comment => Piece::Comment(text),
-            PieceKind::More => Piece::More(text),
-            PieceKind::Command => Piece::Command(text, self.line),
-            PieceKind::Statement(end) => Piece::Statement(Statement {
+            FragmentKind::Nothing => return Ok(None),
+            FragmentKind::Space => Fragment::Space(text),
+            FragmentKind::Comment => Fragment::Comment(text),
+            FragmentKind::More => Fragment::More(text),
+            FragmentKind::Command => Fragment::Command(text, self.line),
+            FragmentKind::Statement(end) => Fragment::Statement(Statement {
                 text,
                 end,
                 line: self.line,
@@ -140,11 +140,11 @@ impl<R: Read> Script<R> {
     }
 
     /// Adds a token to the piece. Returns the kind of the piece if it is complete.
-    fn step(&mut self) -> Result<Option<PieceKind>, ScriptError> {
+    fn step(&mut self) -> Result<Option<FragmentKind>, ScriptError> {
         if let ScriptState::Rows { is_line_start } = self.state {
             return self.add_row(is_line_start);
         }
-        let rest = &self.buffer[self.piece.end..];
+        let rest = &self.buffer[self.fragment.end..];
         let Some((kind, length)) = self.lexer.next(rest, self.is_read) else {
             return match self.is_read {
                 true => self.finish().map(Some),
@@ -154,13 +154,13 @@ impl<R: Read> Script<R> {
         if self.is_command(kind, &rest[..length]) {
             return self.add_command();
         }
-        let text = self.piece.end..self.piece.end + length;
-        self.piece.end = text.end;
+        let text = self.fragment.end..self.fragment.end + length;
+        self.fragment.end = text.end;
         match (self.state, kind) {
             (ScriptState::Between, TokenKind::Space | TokenKind::Delimiter) => {
-                return Ok(Some(PieceKind::Space));
+                return Ok(Some(FragmentKind::Space));
             }
-            (ScriptState::Between, TokenKind::Comment) => return Ok(Some(PieceKind::Comment)),
+            (ScriptState::Between, TokenKind::Comment) => return Ok(Some(FragmentKind::Comment)),
             (ScriptState::Between, _) => {
                 self.state = ScriptState::Statement;
                 self.statement_line = self.line;
@@ -168,13 +168,13 @@ impl<R: Read> Script<R> {
             _ => {}
         }
         if self.lexer.dialect == Dialect::Postgres {
-            self.shape.see(kind, &self.buffer[text]);
+            self.shape.observe(kind, &self.buffer[text]);
         }
         Ok(match kind {
             TokenKind::Delimiter if self.shape.is_closed() => {
                 Some(self.end_statement(StatementEnd::AtDelimiter))
             }
-            _ if self.piece.len() >= STATEMENT_MAX_BYTES => {
+            _ if self.fragment.len() >= STATEMENT_MAX_BYTES => {
                 Some(self.end_statement(StatementEnd::Later))
             }
             _ => None,
@@ -182,16 +182,16 @@ impl<R: Read> Script<R> {
     }
 
     /// Reads more input, unless the piece is part of something long and can be passed on first.
-    fn read(&mut self) -> Result<Option<PieceKind>, ScriptError> {
+    fn read(&mut self) -> Result<Option<FragmentKind>, ScriptError> {
         let is_long = matches!(
             self.state,
             ScriptState::LongStatement | ScriptState::Rows { .. }
         );
-        if is_long && !self.piece.is_empty() {
-            return Ok(Some(PieceKind::More));
+        if is_long && !self.fragment.is_empty() {
+            return Ok(Some(FragmentKind::More));
         }
-        self.buffer.drain(..self.piece.start);
-        self.piece = 0..self.piece.len();
+        self.buffer.drain(..self.fragment.start);
+        self.fragment = 0..self.fragment.len();
         let mut chunk = self.input.by_ref().take(CHUNK_BYTES as u64);
         let count = chunk.read_to_end(&mut self.buffer);
         self.is_read = count.map_err(ScriptError::Input)? < CHUNK_BYTES;
@@ -199,9 +199,9 @@ impl<R: Read> Script<R> {
     }
 
     /// The piece is a statement, or the last of several pieces of one.
-    fn end_statement(&mut self, end: StatementEnd) -> PieceKind {
-        let is_begun = self.state == ScriptState::LongStatement;
-        if self.buffer[self.piece.clone()].eq_ignore_ascii_case(OLD_STRINGS) {
+    fn end_statement(&mut self, end: StatementEnd) -> FragmentKind {
+        let is_continued = self.state == ScriptState::LongStatement;
+        if self.buffer[self.fragment.clone()].eq_ignore_ascii_case(OLD_STRINGS) {
             self.lexer.has_escapes = true;
         }
         self.state = match end {
@@ -211,9 +211,9 @@ impl<R: Read> Script<R> {
             },
             _ => ScriptState::Between,
         };
-        match is_begun {
-            true => PieceKind::More,
-            false => PieceKind::Statement(end),
+        match is_continued {
+            true => FragmentKind::More,
+            false => FragmentKind::Statement(end),
         }
     }
 
@@ -228,14 +228,14 @@ impl<R: Read> Script<R> {
     }
 
     /// Adds the rest of the line, which ends what precedes it.
-    fn add_command(&mut self) -> Result<Option<PieceKind>, ScriptError> {
-        let rest = &self.buffer[self.piece.end..];
+    fn add_command(&mut self) -> Result<Option<FragmentKind>, ScriptError> {
+        let rest = &self.buffer[self.fragment.end..];
         let end = rest.iter().position(|byte| *byte == b'\n');
         if end.is_none() && !self.is_read && rest.len() < CHUNK_BYTES {
             return self.read();
         }
         let line = &rest[..end.map_or(rest.len(), |end| end + 1)];
-        self.piece.end += line.len();
+        self.fragment.end += line.len();
         let mut words = line
             .split(u8::is_ascii_whitespace)
             .filter(|word| !word.is_empty());
@@ -244,11 +244,11 @@ impl<R: Read> Script<R> {
         }
         self.state = ScriptState::Between;
         self.shape = StatementShape::default();
-        Ok(Some(PieceKind::Command))
+        Ok(Some(FragmentKind::Command))
     }
 
-    fn add_row(&mut self, is_line_start: bool) -> Result<Option<PieceKind>, ScriptError> {
-        let rest = &self.buffer[self.piece.end..];
+    fn add_row(&mut self, is_line_start: bool) -> Result<Option<FragmentKind>, ScriptError> {
+        let rest = &self.buffer[self.fragment.end..];
         // The last line may be cut off.
         if rest.len() < LAST_ROW[1].len() && !self.is_read {
             return self.read();
@@ -263,12 +263,12 @@ impl<R: Read> Script<R> {
         let last = last.map(|row| row.len());
         let last = last.or_else(|| (rest == b"\\.").then_some(rest.len()));
         if let Some(length) = last.filter(|_| is_line_start) {
-            self.piece.end += length;
+            self.fragment.end += length;
             self.state = ScriptState::Between;
-            return Ok(Some(PieceKind::More));
+            return Ok(Some(FragmentKind::More));
         }
         let end = rest.iter().position(|byte| *byte == b'\n');
-        self.piece.end += end.map_or(rest.len(), |end| end + 1);
+        self.fragment.end += end.map_or(rest.len(), |end| end + 1);
         self.state = ScriptState::Rows {
             is_line_start: end.is_some(),
         };
@@ -276,10 +276,10 @@ impl<R: Read> Script<R> {
     }
 
     /// The last piece, at the end of the input.
-    fn finish(&mut self) -> Result<PieceKind, ScriptError> {
+    fn finish(&mut self) -> Result<FragmentKind, ScriptError> {
         let what = match self.state {
-            _ if self.lexer.is_inside() => "a string or comment",
-            ScriptState::Between => return Ok(PieceKind::Nothing),
+            _ if self.lexer.is_mid_token() => "a string or comment",
+            ScriptState::Between => return Ok(FragmentKind::Nothing),
             ScriptState::Statement => return Ok(self.end_statement(StatementEnd::AtEndOfScript)),
             ScriptState::LongStatement | ScriptState::Rows { .. } => "a statement",
         };
@@ -318,16 +318,16 @@ impl StatementShape {
         self.parentheses == 0 && self.blocks == 0
     }
 
-    fn see(&mut self, kind: TokenKind, text: &[u8]) {
+    fn observe(&mut self, kind: TokenKind, text: &[u8]) {
         match (kind, text) {
             (TokenKind::Symbol, b"(") => self.parentheses += 1,
             (TokenKind::Symbol, b")") => self.parentheses = self.parentheses.saturating_sub(1),
-            (TokenKind::Word, _) if self.parentheses == 0 => self.see_word(text),
+            (TokenKind::Word, _) if self.parentheses == 0 => self.observe_word(text),
             _ => {}
         }
     }
 
-    fn see_word(&mut self, word: &[u8]) {
+    fn observe_word(&mut self, word: &[u8]) {
         let is = |other: &str| word.eq_ignore_ascii_case(other.as_bytes());
         match self.verb {
             Verb::Unknown if is("CREATE") => self.verb = Verb::Create,
@@ -364,22 +364,22 @@ mod tests {
     }
 
     /// Statements, rows and commands, each as text.
-    fn pieces(dialect: Dialect, text: &str) -> Vec<String> {
+    fn fragments(dialect: Dialect, text: &str) -> Vec<String> {
         let mut script = Script::new(dialect, SlowReader(text.as_bytes(), 7));
-        let mut pieces = Vec::new();
-        let mut whole = String::new();
-        while let Some(piece) = script.next().unwrap() {
-            let text = String::from_utf8(piece.text().to_vec()).unwrap();
-            whole.push_str(&text);
-            if !matches!(piece, Piece::Space(_) | Piece::Comment(_)) {
-                pieces.push(text);
+        let mut fragments = Vec::new();
+        let mut joined = String::new();
+        while let Some(fragment) = script.next().unwrap() {
+            let text = String::from_utf8(fragment.text().to_vec()).unwrap();
+            joined.push_str(&text);
+            if !matches!(fragment, Fragment::Space(_) | Fragment::Comment(_)) {
+                fragments.push(text);
             }
         }
-        assert_eq!(whole, text, "nothing is lost");
-        pieces
+        assert_eq!(joined, text, "nothing is lost");
+        fragments
     }
 
-    fn broken(dialect: Dialect, text: &str) -> String {
+    fn parse_error(dialect: Dialect, text: &str) -> String {
         let mut script = Script::new(dialect, text.as_bytes());
         loop {
             match script.next() {
@@ -403,7 +403,7 @@ mod tests {
         ];
         let script = statements.join("\n");
 
-        let found = pieces(Dialect::Postgres, &script);
+        let found = fragments(Dialect::Postgres, &script);
 
         let expected =
             statements.map(|statement| statement.trim().replace("/* a /* b; */ c; */ ", ""));
@@ -418,7 +418,7 @@ mod tests {
             "SELECT 'it\\'s;';",
             "SELECT 2;",
         ];
-        assert_eq!(pieces(Dialect::Postgres, script), expected);
+        assert_eq!(fragments(Dialect::Postgres, script), expected);
     }
 
     #[test]
@@ -436,7 +436,7 @@ mod tests {
                 &command,
                 "SELECT 2;",
             ];
-            assert_eq!(pieces(Dialect::Postgres, &script), expected);
+            assert_eq!(fragments(Dialect::Postgres, &script), expected);
         }
     }
 
@@ -456,7 +456,7 @@ mod tests {
             "/*M!999999\\- enable the sandbox mode */\n-- it's\n{}",
             expected.join(" ")
         );
-        assert_eq!(pieces(Dialect::Mysql, &script), expected);
+        assert_eq!(fragments(Dialect::Mysql, &script), expected);
     }
 
     #[test]
@@ -469,7 +469,7 @@ mod tests {
         );
         let script = format!("{insert}{rows}SELECT 1;");
 
-        let found = pieces(Dialect::Postgres, &script);
+        let found = fragments(Dialect::Postgres, &script);
 
         let longest = found.iter().map(String::len).max().unwrap();
         assert!(longest < 2 * STATEMENT_MAX_BYTES, "{longest}");
@@ -479,7 +479,7 @@ mod tests {
 
     #[test]
     fn a_script_that_is_cut_off_is_recognized() {
-        let postgres = |text: &str| broken(Dialect::Postgres, text);
+        let postgres = |text: &str| parse_error(Dialect::Postgres, text);
         assert_eq!(
             postgres("SELECT 1;\nSELECT 'a;\n"),
             "a string or comment, line 2"
@@ -492,9 +492,9 @@ mod tests {
         );
         assert_eq!(postgres("COPY t FROM stdin;\n\\."), "complete");
         assert_eq!(
-            broken(Dialect::Mysql, "SELECT `a;"),
+            parse_error(Dialect::Mysql, "SELECT `a;"),
             "a string or comment, line 1"
         );
-        assert_eq!(broken(Dialect::Mysql, "SELECT 1; -- it's"), "complete");
+        assert_eq!(parse_error(Dialect::Mysql, "SELECT 1; -- it's"), "complete");
     }
 }

@@ -23,25 +23,25 @@ pub(crate) struct Statement<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Token {
     pub(super) kind: TokenKind,
-    pub(super) place: Range<usize>,
+    pub(super) range: Range<usize>,
 }
 
 impl<'a> Statement<'a> {
     /// All tokens except white space, comments and delimiters.
     pub(super) fn tokens(&self) -> impl Iterator<Item = Token> + 'a {
         let text = self.text;
-        let mut lexer = self.lexer.anew();
+        let mut lexer = self.lexer.for_next_statement();
         let mut at = 0;
         std::iter::from_fn(move || {
             loop {
-                let begin = at;
+                let start = at;
                 let (kind, length) = lexer.next(&text[at..], true)?;
                 at += length;
                 if let TokenKind::Word | TokenKind::Name | TokenKind::String | TokenKind::Symbol =
                     kind
                 {
-                    let place = begin..at;
-                    return Some(Token { kind, place });
+                    let range = start..at;
+                    return Some(Token { kind, range });
                 }
             }
         })
@@ -55,7 +55,7 @@ impl<'a> Statement<'a> {
 
     /// A token as text, with a word in capitals.
     pub(super) fn word(&self, token: &Token) -> String {
-        let text = String::from_utf8_lossy(&self.text[token.place.clone()]);
+        let text = String::from_utf8_lossy(&self.text[token.range.clone()]);
         match token.kind {
             TokenKind::Word => text.to_ascii_uppercase(),
             _ => text.into_owned(),
@@ -64,15 +64,15 @@ impl<'a> Statement<'a> {
 
     /// True if the text begins with this, which is a quick check.
     pub(super) fn is(&self, verb: &str) -> bool {
-        let begin = self.text.get(..verb.len());
-        begin.is_some_and(|begin| begin.eq_ignore_ascii_case(verb.as_bytes()))
+        let start = self.text.get(..verb.len());
+        start.is_some_and(|start| start.eq_ignore_ascii_case(verb.as_bytes()))
     }
 
     /// The name that begins with this token, with its schema: `public.orders`.
     pub(super) fn name(&self, index: usize) -> Vec<u8> {
         let mut name = Vec::new();
         for token in self.tokens().skip(index) {
-            let part = &self.text[token.place];
+            let part = &self.text[token.range];
             if part != b"." && !name.is_empty() && !name.ends_with(b".") {
                 break;
             }
@@ -82,20 +82,20 @@ impl<'a> Statement<'a> {
     }
 
     /// The text with more words after this token.
-    pub(super) fn insert(&self, index: usize, words: &str) -> Vec<u8> {
+    pub(super) fn insert(&self, index: usize, addition: &str) -> Vec<u8> {
         let token = self.tokens().nth(index);
-        let place = token.map_or(0, |token| token.place.end);
-        self.replace(&[(place..place, words.to_owned())])
+        let offset = token.map_or(0, |token| token.range.end);
+        self.replace(&[(offset..offset, addition.to_owned())])
     }
 
     /// The text with other words in these places, which are in order.
-    pub(super) fn replace(&self, places: &[(Range<usize>, String)]) -> Vec<u8> {
+    pub(super) fn replace(&self, edits: &[(Range<usize>, String)]) -> Vec<u8> {
         let mut text = Vec::with_capacity(self.text.len());
         let mut at = 0;
-        for (place, word) in places {
-            text.extend_from_slice(&self.text[at..place.start]);
+        for (range, word) in edits {
+            text.extend_from_slice(&self.text[at..range.start]);
             text.extend_from_slice(word.as_bytes());
-            at = place.end;
+            at = range.end;
         }
         text.extend_from_slice(&self.text[at..]);
         text

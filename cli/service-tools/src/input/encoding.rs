@@ -4,16 +4,16 @@ use std::io::{self, Cursor, Read};
 
 /// The most that is decoded at once; an even number.
 const CHUNK_BYTES: u64 = 64 * 1024;
-const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 /// How SQL may begin if lines end with `\r` only.
 const COMMENTS: [&[u8]; 3] = [b"--", b"/*", b"#"];
 
 /// Returns a decoder for a file with this beginning.
 pub(super) fn decode(
-    beginning: &[u8],
+    head: &[u8],
     mut file: Box<dyn Read + Send>,
 ) -> io::Result<Box<dyn Read + Send>> {
-    let is_big_endian = match beginning {
+    let is_big_endian = match head {
         [0xfe, 0xff, ..] => Some(true),
         [0xff, 0xfe, ..] => Some(false),
         // Without a byte order mark: SQL begins with an ASCII character.
@@ -25,13 +25,13 @@ pub(super) fn decode(
         return Ok(Box::new(Utf16 {
             file,
             is_big_endian,
-            half: None,
+            surrogate: None,
             text: Cursor::default(),
         }));
     }
-    let mut text = beginning;
-    if let Some(rest) = text.strip_prefix(UTF_8_MARK) {
-        file.read_exact(&mut [0; UTF_8_MARK.len()])?;
+    let mut text = head;
+    if let Some(rest) = text.strip_prefix(UTF_8_BOM) {
+        file.read_exact(&mut [0; UTF_8_BOM.len()])?;
         text = rest;
     }
     let begins_with_comment = COMMENTS.iter().any(|begin| text.starts_with(begin));
@@ -58,7 +58,7 @@ struct Utf16<R> {
     file: R,
     is_big_endian: bool,
     /// The first half of a character whose second half comes with the next chunk.
-    half: Option<u16>,
+    surrogate: Option<u16>,
     text: Cursor<Vec<u8>>,
 }
 
@@ -76,10 +76,10 @@ impl<R: Read> Utf16<R> {
             // A single byte at the end is invalid, like this value.
             _ => 0xdc00,
         });
-        let mut units: Vec<u16> = self.half.take().into_iter().chain(units).collect();
-        let is_half = |unit: &u16| (0xd800..0xdc00).contains(unit);
-        if !bytes.is_empty() && units.last().is_some_and(is_half) {
-            self.half = units.pop();
+        let mut units: Vec<u16> = self.surrogate.take().into_iter().chain(units).collect();
+        let is_high_surrogate = |unit: &u16| (0xd800..0xdc00).contains(unit);
+        if !bytes.is_empty() && units.last().is_some_and(is_high_surrogate) {
+            self.surrogate = units.pop();
         }
         let text = String::from_utf16(&units);
         let text = text.map_err(|_| io::Error::other("it begins like UTF-16, but is not"))?;

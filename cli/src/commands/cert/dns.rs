@@ -61,14 +61,14 @@ pub(super) async fn run(
             .map(|one| vec![one.zone.clone(), one.provider.clone()]);
         return output.result(&zones, |_| table(&["ZONE", "PROVIDER"], rows));
     };
-    let (doing, key) = (
+    let (action, key) = (
         format!("set the DNS provider of `{zone}`"),
         idempotency_key()?,
     );
-    let done = match provider(arguments, &doing)? {
+    let done = match provider(arguments, &action)? {
         Some(provider) => {
             let request = DnsZoneRequest {
-                secret: Secrets::new(&doing)
+                secret: Secrets::new(&action)
                     .ask(&format!("Token or key for {}", provider.name()))?,
                 provider,
                 endpoint: arguments.endpoint.clone(),
@@ -83,14 +83,14 @@ pub(super) async fn run(
             removed.map(|()| format!("Removed the DNS provider of `{zone}`."))
         }
     };
-    let text = done.map_err(connection.failed(doing))?;
+    let text = done.map_err(connection.failed(action))?;
     output.result(&json!({ "zone": zone }), |_| text)
 }
 
-fn provider(arguments: &DnsArguments, doing: &str) -> Result<Option<DnsProvider>, CommandError> {
+fn provider(arguments: &DnsArguments, action: &str) -> Result<Option<DnsProvider>, CommandError> {
     let required = |value: &Option<String>, flag: &str| {
         let missing =
-            || CommandError::new(code::USAGE, doing, format!("this provider needs {flag}"));
+            || CommandError::new(code::USAGE, action, format!("this provider needs {flag}"));
         value.clone().ok_or_else(missing)
     };
     Ok(Some(match arguments.provider {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, ValueHint};
 use common::api::cluster_backups::{
-    ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST, ORDER,
+    CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
 };
 use common::size::ByteSize;
 use common::time::Span;
@@ -53,7 +53,7 @@ pub(crate) struct BackupArguments {
     skip_services: bool,
 }
 
-const DOING: &str = "back up the cluster";
+const ACTION: &str = "back up the cluster";
 /// The interval that means no schedule.
 const OFF: Span = Span(0);
 /// The time between two questions about a backup in progress.
@@ -85,16 +85,16 @@ pub(super) async fn run(
             return download(connection, arguments, file).await;
         }
         Some(_) if io::stdout().is_terminal() => {
-            let why = "the data would fill the terminal: redirect it to a file with `>`";
-            return Err(CommandError::new(code::USAGE, DOING, why));
+            let reason = "the data would fill the terminal: redirect it to a file with `>`";
+            return Err(CommandError::new(code::USAGE, ACTION, reason));
         }
         Some(_) => {
             services::prepare(connection, arguments).await?;
             let content = client.stream(&DOWNLOAD, (), None).await;
             return write_out(
                 connection,
-                content.map_err(connection.failed(DOING))?,
-                DOING,
+                content.map_err(connection.failed(ACTION))?,
+                ACTION,
             )
             .await;
         }
@@ -104,9 +104,9 @@ pub(super) async fn run(
                 .change(&END_SCHEDULE, (), &(), END_SCHEDULE.action)
                 .await?;
         }
-        None => order(connection, arguments).await?,
+        None => back_up_to_bucket(connection, arguments).await?,
     }
-    connection.output.result(&view(connection).await?, in_words)
+    connection.output.result(&view(connection).await?, describe)
 }
 
 /// Replaces a file only with a backup that is complete and checked.
@@ -115,32 +115,32 @@ async fn download(
     arguments: &BackupArguments,
     path: &Path,
 ) -> Result<(), CommandError> {
-    let doing = format!("back up the cluster to {}", path.display());
-    let failed = |error: io::Error| CommandError::file(&doing, &error);
+    let action = format!("back up the cluster to {}", path.display());
+    let failed = |error: io::Error| CommandError::file(&action, &error);
     let directory = path.parent().filter(|parent| *parent != Path::new(""));
     let directory = directory.unwrap_or_else(|| Path::new("."));
     if path.exists() && !path.is_file() {
         return Err(CommandError::new(
             code::FILE,
-            doing,
+            action,
             "it is not a regular file",
         ));
     }
     let mut partial = tempfile::NamedTempFile::new_in(directory).map_err(failed)?;
-    let lacks = services::prepare(connection, arguments).await?;
-    let pieces = connection.client.stream(&DOWNLOAD, (), None).await;
-    let mut pieces = pin!(pieces.map_err(connection.failed(&doing))?);
-    while let Some(piece) = pieces.next().await {
+    let omissions = services::prepare(connection, arguments).await?;
+    let chunks = connection.client.stream(&DOWNLOAD, (), None).await;
+    let mut chunks = pin!(chunks.map_err(connection.failed(&action))?);
+    while let Some(chunk) = chunks.next().await {
         partial
-            .write_all(&piece.map_err(connection.failed(&doing))?)
+            .write_all(&chunk.map_err(connection.failed(&action))?)
             .map_err(failed)?;
     }
-    let backup = read(partial.path(), &doing)?;
+    let backup = read(partial.path(), &action)?;
     let size = partial.as_file().metadata().map_err(failed)?.len();
     partial.as_file().sync_all().map_err(failed)?;
     partial.persist(path).map_err(|error| failed(error.error))?;
     host::sync_directory(directory).map_err(failed)?;
-    let result = json!({ "file": path, "size": size, "lacks": lacks, "missing_packages": backup.missing_packages() });
+    let result = json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": backup.missing_packages() });
     connection.output.result(&result, |_| {
         format!(
             "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
@@ -152,10 +152,10 @@ async fn download(
 }
 
 /// Reads and checks a backup.
-pub(crate) fn read(path: &Path, doing: &str) -> Result<ClusterBackup, CommandError> {
-    let file = File::open(path).map_err(|error| CommandError::file(doing, &error))?;
+pub(crate) fn read(path: &Path, action: &str) -> Result<ClusterBackup, CommandError> {
+    let file = File::open(path).map_err(|error| CommandError::file(action, &error))?;
     let backup = ClusterBackup::read(BufReader::new(file), None);
-    backup.map_err(|error| CommandError::new(code::FILE, doing, host::error_chain(&error)))
+    backup.map_err(|error| CommandError::new(code::FILE, action, host::error_chain(&error)))
 }
 
 /// A notice about the packages that a backup lacks.
@@ -167,18 +167,21 @@ pub(crate) fn missing_packages(backup: &ClusterBackup) -> Option<String> {
 }
 
 /// Orders a backup into the bucket, and waits for it.
-async fn order(connection: &Connection, arguments: &BackupArguments) -> Result<(), CommandError> {
-    let is_asked = arguments.new_passphrase || !view(connection).await?.has_passphrase;
-    let ask = || {
+async fn back_up_to_bucket(
+    connection: &Connection,
+    arguments: &BackupArguments,
+) -> Result<(), CommandError> {
+    let should_prompt = arguments.new_passphrase || !view(connection).await?.has_passphrase;
+    let prompt = || {
         connection.progress.line("Choose a passphrase, and keep it outside the cluster: a restore is impossible without it.");
-        Secrets::new(DOING).choose("Passphrase")
+        Secrets::new(ACTION).ask_new("Passphrase")
     };
     let request = ClusterBackupRequest {
-        passphrase: is_asked.then(ask).transpose()?,
+        passphrase: should_prompt.then(prompt).transpose()?,
         every: arguments.every,
     };
     services::prepare(connection, arguments).await?;
-    connection.change(&ORDER, (), &request, DOING).await?;
+    connection.change(&CREATE, (), &request, ACTION).await?;
     connection.progress.spin("uploading the backup …");
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     loop {
@@ -186,8 +189,8 @@ async fn order(connection: &Connection, arguments: &BackupArguments) -> Result<(
         let view = view(connection).await?;
         if !view.is_ordered {
             connection.progress.clear();
-            return view.failure.map_or(Ok(()), |why| {
-                Err(CommandError::new(code::FAILED, DOING, why))
+            return view.failure.map_or(Ok(()), |reason| {
+                Err(CommandError::new(code::FAILED, ACTION, reason))
             });
         }
     }
@@ -197,7 +200,7 @@ async fn view(connection: &Connection) -> Result<ClusterBackupsView, CommandErro
     connection.get(&LIST, (), LIST.action).await
 }
 
-fn in_words(view: &ClusterBackupsView) -> String {
+fn describe(view: &ClusterBackupsView) -> String {
     let rows = view
         .backups
         .iter()
@@ -209,7 +212,7 @@ fn in_words(view: &ClusterBackupsView) -> String {
     let failure = view
         .failure
         .as_ref()
-        .map(|why| format!(" The last one failed: {why}"));
+        .map(|reason| format!(" The last one failed: {reason}"));
     format!(
         "{}{schedule}{}",
         table(&["MADE", "SIZE", "OBJECT"], rows),

@@ -14,12 +14,12 @@ data, and `pm app delete` for an application. On a disk that is over 80 % full, 
 pub(super) async fn run(connection: &Connection) -> Result<(), CommandError> {
     let disks = connection.get(&USAGE, (), USAGE.action).await?;
     connection.output.result(&disks, |disks| {
-        let nodes: Vec<String> = disks.iter().map(of_node).collect();
+        let nodes: Vec<String> = disks.iter().map(format_node).collect();
         format!("{}\n{ADVICE}", nodes.join("\n"))
     })
 }
 
-fn of_node(disk: &NodeDisk) -> String {
+fn format_node(disk: &NodeDisk) -> String {
     let name = format!("node {} ({})", disk.node, disk.name);
     if let Some(failure) = &disk.failure {
         return format!("{name}: not measured, because {failure}\n");

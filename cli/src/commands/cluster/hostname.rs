@@ -31,13 +31,13 @@ pub(super) async fn run(
     if let Some(hostname) = &arguments.hostname {
         set(connection, hostname).await?;
     }
-    if let Some(former) = &arguments.forget {
+    if let Some(previous) = &arguments.forget {
         connection
             .change(
                 &FORGET_HOSTNAME,
-                former.clone(),
+                previous.clone(),
                 &(),
-                &format!("forget the hostname `{former}`"),
+                &format!("forget the hostname `{previous}`"),
             )
             .await?;
     }
@@ -49,12 +49,12 @@ pub(super) async fn run(
     } = view.map_err(connection.failed("read the cluster's hostname"))?;
     let result = json!({ "hostname": hostname, "former_hostnames": former_hostnames });
     connection.output.result(&result, |_| {
-        let former = former_hostnames.iter().map(|former| {
+        let previous = former_hostnames.iter().map(|previous| {
             format!(
-                "Names under {former} still work, until `pm cluster hostname --forget {former}`.\n"
+                "Names under {previous} still work, until `pm cluster hostname --forget {previous}`.\n"
             )
         });
-        format!("{hostname}\n{}", former.collect::<String>())
+        format!("{hostname}\n{}", previous.collect::<String>())
     })
 }
 

@@ -66,9 +66,9 @@ pub(crate) struct InitArguments {
     no_login: bool,
 }
 
-const DOING: &str = "create a cluster";
+const ACTION: &str = "create a cluster";
 /// The number of the first node.
-const FOUNDER: NodeId = NodeId(1);
+const FIRST_NODE: NodeId = NodeId(1);
 /// The length of a cluster's ID: 128 bits in hexadecimal.
 const CLUSTER_ID_CHARACTERS: usize = 32;
 
@@ -91,31 +91,33 @@ struct InitOutput {
 }
 
 pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), CommandError> {
-    let (made, directory) = create(arguments, NodeSettings::from(arguments.settings.clone()))?;
-    output.result(&made, |made| human(made, &directory, arguments.no_login))
+    let (created, directory) = create(arguments, NodeSettings::from(arguments.settings.clone()))?;
+    output.result(&created, |created| {
+        human(created, &directory, arguments.no_login)
+    })
 }
 
 /// Creates a cluster with the default flags, and neither logs in nor prints anything.
 pub(crate) fn create_with_defaults(
     hostname: &str,
-    given: NodeSettings,
+    overrides: NodeSettings,
 ) -> Result<(), CommandError> {
     let arguments = InitArguments::augment_args(clap::Command::new("init"))
         .try_get_matches_from(["init", "--no-login", "--hostname", hostname])
         .and_then(|matches| InitArguments::from_arg_matches(&matches))
-        .map_err(|error| CommandError::new(code::USAGE, DOING, error.to_string()))?;
-    create(&arguments, given).map(drop)
+        .map_err(|error| CommandError::new(code::USAGE, ACTION, error.to_string()))?;
+    create(&arguments, overrides).map(drop)
 }
 
 fn create(
     arguments: &InitArguments,
-    given: NodeSettings,
+    overrides: NodeSettings,
 ) -> Result<(InitOutput, NodeDirectory), CommandError> {
     let hostname = checked_hostname(&arguments.hostname)?;
-    refuse_a_short_ttl(arguments.node_ttl.0)?;
-    let settings = configuration::settings(&arguments.configuration, given.clone())?;
+    check_ttl(arguments.node_ttl.0)?;
+    let settings = configuration::settings(&arguments.configuration, overrides.clone())?;
     let directory = NodeDirectory::lock(&configuration::data_directory(&settings))?;
-    refuse_a_node(&directory)?;
+    check_not_a_node(&directory)?;
     let plan = first_plan(settings)?;
     let cluster: String = random_text()?.chars().take(CLUSTER_ID_CHARACTERS).collect();
     let authority = Authority::create(&cluster, now()).map_err(failed)?;
@@ -124,37 +126,37 @@ fn create(
         fingerprint: authority.fingerprint().map_err(failed)?,
         secret: random_text()?,
     };
-    let founding = founding(arguments, hostname, &token)?;
+    let initial = initial_settings(arguments, hostname, &token)?;
     // The certificate grants every role; the machine's settings choose among them.
     let subject = Subject {
         cluster: cluster.clone(),
-        node: FOUNDER,
+        node: FIRST_NODE,
         roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]),
     };
     let identity = authority
         .issue(&subject, now(), arguments.certificate_ttl.0)
         .map_err(failed)?;
     let mut record = directory.record()?;
-    record.node = Some(FOUNDER);
-    record.remember(given, &plan);
-    directory.keep_record(&record)?;
-    directory.keep_pacemakers(&[plan.api()])?;
-    directory.keep_founding(&founding)?;
-    let administrator_token = founding.administrator_token;
+    record.node = Some(FIRST_NODE);
+    record.remember(overrides, &plan);
+    directory.save_record(&record)?;
+    directory.save_pacemakers(&[plan.api()])?;
+    directory.save_initial_settings(&initial)?;
+    let administrator_token = initial.administrator_token;
     if !arguments.no_login {
         log_in(&plan.api(), &administrator_token, &identity.authority)?;
     }
-    directory.keep_identity(&identity, Some(&authority.key_pem()))?;
+    directory.save_identity(&identity, Some(&authority.key_pem()))?;
     let expires = now().after(arguments.token_ttl.0);
-    let made = InitOutput {
+    let created = InitOutput {
         cluster,
-        node: FOUNDER,
+        node: FIRST_NODE,
         api: plan.api(),
         fingerprint: token.fingerprint.clone(),
         administrator_token,
         join: JoinCommand::new(token.to_string(), expires, &arguments.token_roles),
     };
-    Ok((made, directory))
+    Ok((created, directory))
 }
 
 /// The plan of the first machine, which is a pacemaker.
@@ -165,14 +167,14 @@ fn first_plan(settings: NodeSettings) -> Result<NodePlan, CommandError> {
     }
     Err(CommandError::new(
         code::CONFIGURATION_INVALID,
-        DOING,
+        ACTION,
         "its first node must be a pacemaker, which `roles` leaves out",
     )
     .next("add the role, or create the cluster on another machine"))
 }
 
 /// The state that the cluster begins with.
-fn founding(
+fn initial_settings(
     arguments: &InitArguments,
     hostname: String,
     token: &JoinToken,
@@ -194,14 +196,14 @@ fn founding(
     })
 }
 
-fn human(made: &InitOutput, directory: &NodeDirectory, no_login: bool) -> String {
+fn human(created: &InitOutput, directory: &NodeDirectory, no_login: bool) -> String {
     let mut text = format!(
         "Created cluster {}, with this machine as node 1 ({}).\n\nStart it, as a service or like this:\n\n    pm agent --data-dir {}\n\nThen run this on the next machine. The token works once, and {}:\n\n    {}\n\n`pm cluster token` creates more tokens. ",
-        made.cluster,
-        made.api,
+        created.cluster,
+        created.api,
         directory.path().display(),
-        in_future(made.join.expires),
-        made.join.join_command,
+        in_future(created.join.expires),
+        created.join.join_command,
     );
     if no_login {
         text.push_str(
@@ -215,16 +217,16 @@ fn human(made: &InitOutput, directory: &NodeDirectory, no_login: bool) -> String
 
 #[expect(clippy::needless_pass_by_value, reason = "used with map_err")]
 fn failed(error: AuthorityError) -> CommandError {
-    CommandError::new(code::FAILED, DOING, host::error_chain(&error))
+    CommandError::new(code::FAILED, ACTION, host::error_chain(&error))
 }
 
-fn refuse_a_node(directory: &NodeDirectory) -> Result<(), CommandError> {
+fn check_not_a_node(directory: &NodeDirectory) -> Result<(), CommandError> {
     if directory.identity()?.is_none() {
         return Ok(());
     }
     Err(CommandError::new(
         code::IN_USE,
-        DOING,
+        ACTION,
         format!(
             "the data directory {} already belongs to a node",
             directory.path().display()
@@ -235,14 +237,14 @@ fn refuse_a_node(directory: &NodeDirectory) -> Result<(), CommandError> {
 
 /// Hearts stop exclusive instances after a limit of their own. It must have passed before the cluster starts them
 /// elsewhere.
-fn refuse_a_short_ttl(ttl: Span) -> Result<(), CommandError> {
+fn check_ttl(ttl: Span) -> Result<(), CommandError> {
     let shortest = heart::config::DEFAULT_NODE_TTL;
     if ttl >= shortest {
         return Ok(());
     }
     Err(CommandError::new(
         code::CONFIGURATION_INVALID,
-        DOING,
+        ACTION,
         format!(
             "--node-ttl must be at least {shortest}, not {ttl}: that is when a silent node stops its exclusive instances"
         ),
@@ -256,7 +258,7 @@ fn checked_hostname(hostname: &str) -> Result<String, CommandError> {
     }
     Err(CommandError::new(
         code::CONFIGURATION_INVALID,
-        DOING,
+        ACTION,
         format!("`{hostname}` is not a hostname"),
     )
     .next("--hostname is the domain that generated hostnames end with, such as apps.example.com"))

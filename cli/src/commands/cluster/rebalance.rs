@@ -12,10 +12,10 @@ use crate::error::CommandError;
 use crate::terminal::output::table;
 
 /// The time between two looks at a move in progress.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The timeout for one move: longer than the usual `start_timeout`.
-const MOVE_PATIENCE: Duration = Duration::from_secs(10 * 60);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// Arguments of `pm cluster rebalance`.
 #[derive(Debug, Args)]
@@ -37,13 +37,13 @@ pub(super) async fn run(
             let Some(one) = plan().await?.into_iter().next() else {
                 break;
             };
-            let what = format!(
+            let label = format!(
                 "instance {} of `{}` from node {} to node {}",
                 one.instance, one.name, one.from, one.to
             );
-            connection.progress.spin(&format!("Moving {what}"));
-            carry_out(connection, &one, &format!("move {what}")).await?;
-            connection.progress.line(&format!("Moved {what}."));
+            connection.progress.spin(&format!("Moving {label}"));
+            execute_move(connection, &one, &format!("move {label}")).await?;
+            connection.progress.line(&format!("Moved {label}."));
             moves.push(one);
         }
         connection.progress.clear();
@@ -60,21 +60,21 @@ pub(super) async fn run(
 }
 
 /// Starts a move, and waits until the instance is gone.
-async fn carry_out(
+async fn execute_move(
     connection: &Connection,
     one: &InstanceMove,
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     let request = InstanceMoveRequest {
         instance: one.instance,
         to: one.to,
     };
-    connection.change(&START, (), &request, doing).await?;
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let until = Instant::now() + MOVE_PATIENCE;
-    while looks.tick().await < until {
-        let view = connection.get(&VIEW, one.application, doing).await?;
+    connection.change(&START, (), &request, action).await?;
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let until = Instant::now() + MOVE_TIMEOUT;
+    while ticker.tick().await < until {
+        let view = connection.get(&VIEW, one.application, action).await?;
         let types = view
             .versions
             .iter()
@@ -86,7 +86,7 @@ async fn carry_out(
             Some(_) => {
                 let error = CommandError::new(
                     "move_failed",
-                    doing,
+                    action,
                     "its replacement did not start, so it stays",
                 );
                 return Err(error.next(format!(
@@ -98,7 +98,7 @@ async fn carry_out(
     }
     let error = CommandError::new(
         "move_failed",
-        doing,
+        action,
         "it has not finished in ten minutes, and continues in the cluster",
     );
     Err(error.next(format!(

@@ -35,9 +35,9 @@ pub(crate) struct RecoverArguments {
     yes: bool,
 }
 
-const DOING: &str = "let this pacemaker continue alone";
+const ACTION: &str = "let this pacemaker continue alone";
 /// How long to wait for a connection to another pacemaker.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result that is printed.
 #[derive(Serialize)]
@@ -74,17 +74,17 @@ impl From<LostMember> for LostPacemaker {
 
 /// Checks that the others are lost, asks for confirmation, and recovers.
 pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<(), CommandError> {
-    let given = NodeSettings {
+    let overrides = NodeSettings {
         data_dir: arguments.data_dir.clone(),
         ..NodeSettings::default()
     };
-    let settings = configuration::settings(&arguments.configuration, given)?;
+    let settings = configuration::settings(&arguments.configuration, overrides)?;
     // Stays locked to the end. Fails if an agent is running, because that holds the lock.
     let directory = NodeDirectory::lock_existing(&configuration::data_directory(&settings))?;
     let node = directory.record()?.node.ok_or_else(|| {
         CommandError::new(
             code::NOT_JOINED,
-            DOING,
+            ACTION,
             "this machine has not joined a cluster",
         )
     })?;
@@ -103,33 +103,33 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<
             .map(LostPacemaker::from)
             .collect(),
     };
-    refuse_while_another_lives(&recovered.lost).await?;
+    check_others_down(&recovered.lost).await?;
     if !arguments.yes {
-        let happens = described(&recovered, "would be removed from the group");
+        let warning = summary(&recovered, "would be removed from the group");
         // Agents with other directories may run on this machine.
         let path = directory.path().display();
-        let sure = format!("pm cluster recover --yes --data-dir {path}");
-        confirm::ask(&happens, "alone", DOING, &sure)?;
+        let yes_command = format!("pm cluster recover --yes --data-dir {path}");
+        confirm::ask(&warning, "alone", ACTION, &yes_command)?;
     }
     survivor
-        .go_on_alone(now())
+        .continue_alone(now())
         .await
         .map_err(|error| failed(&error))?;
     output.result(&recovered, |recovered| {
         format!(
             "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, and add new ones with `pm cluster token --roles pacemaker,heart,router`. `pm cluster bucket` lists backups in a bucket that were made later.",
-            described(recovered, "are removed from the group")
+            summary(recovered, "are removed from the group")
         )
     })
 }
 
 /// Two groups at once would be worse than none.
-async fn refuse_while_another_lives(lost: &[LostPacemaker]) -> Result<(), CommandError> {
+async fn check_others_down(lost: &[LostPacemaker]) -> Result<(), CommandError> {
     for LostPacemaker { node, address } in lost {
         let connecting = TcpStream::connect(address);
-        if let Ok(Ok(_)) = tokio::time::timeout(ANSWER_PATIENCE, connecting).await {
-            let why = format!("the machine of pacemaker {node} answers at {address}");
-            return Err(CommandError::new(code::IN_USE, DOING, why).next(
+        if let Ok(Ok(_)) = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await {
+            let reason = format!("the machine of pacemaker {node} answers at {address}");
+            return Err(CommandError::new(code::IN_USE, ACTION, reason).next(
                 "start this agent again, and run `pm cluster status`. If the majority does not come back, stop the agents of all pacemakers, and run this command on the one with the newest entry",
             ));
         }
@@ -137,7 +137,7 @@ async fn refuse_while_another_lives(lost: &[LostPacemaker]) -> Result<(), Comman
     Ok(())
 }
 
-fn described(recovered: &RecoverOutput, are_out: &str) -> String {
+fn summary(recovered: &RecoverOutput, removal_text: &str) -> String {
     let RecoverOutput {
         node,
         as_of,
@@ -157,9 +157,9 @@ fn described(recovered: &RecoverOutput, are_out: &str) -> String {
         .map(|lost| format!("node {} ({})", lost.node, lost.address))
         .collect();
     let lost = lost.join(", ");
-    format!("{has} These pacemakers {are_out}: {lost}.")
+    format!("{has} These pacemakers {removal_text}: {lost}.")
 }
 
 fn failed(error: &dyn std::error::Error) -> CommandError {
-    CommandError::new(code::FAILED, DOING, host::error_chain(error))
+    CommandError::new(code::FAILED, ACTION, host::error_chain(error))
 }

@@ -6,7 +6,7 @@ use common::size::ByteSize;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
-use crate::terminal::output::{in_future, table, word};
+use crate::terminal::output::{in_future, table, variant_name};
 
 /// Shows the status. Problems have their own exit code, so that scripts can tell them from a failed request.
 pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
@@ -19,7 +19,7 @@ pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
     if status.problems.is_empty() {
         Ok(())
     } else {
-        Err(CommandError::bad_news())
+        Err(CommandError::problems_found())
     }
 }
 
@@ -65,23 +65,23 @@ fn human(status: &ClusterStatus) -> String {
 
 /// The protocol version in use, and what a later one waits for.
 fn release(status: &ClusterStatus) -> String {
-    let in_force = status.protocol;
+    let active = status.protocol;
     let known = status.members.iter().map(|member| member.known_release);
-    let Some(newest) = known.flatten().max().filter(|newest| *newest > in_force) else {
-        return in_force.to_string();
+    let Some(newest) = known.flatten().max().filter(|newest| *newest > active) else {
+        return active.to_string();
     };
-    let lacking = status
+    let blockers = status
         .members
         .iter()
         .filter(|member| member.known_release < Some(newest) || !member.is_reachable)
         .map(|member| format!("node {}", member.node));
-    let lacking: Vec<String> = lacking.collect();
-    if lacking.is_empty() {
-        return format!("{in_force}, soon {newest}");
+    let blockers: Vec<String> = blockers.collect();
+    if blockers.is_empty() {
+        return format!("{active}, soon {newest}");
     }
     format!(
-        "{in_force}, until every pacemaker supports {newest}: waiting for {}",
-        lacking.join(", ")
+        "{active}, until every pacemaker supports {newest}: waiting for {}",
+        blockers.join(", ")
     )
 }
 
@@ -95,9 +95,12 @@ fn row(member: &MemberView) -> Vec<String> {
     vec![
         member.node.to_string(),
         member.name.clone(),
-        word(&member.part),
+        variant_name(&member.part),
         state.to_owned(),
-        member.cannot_reach.as_deref().map_or_else(unknown, reaches),
+        member
+            .cannot_reach
+            .as_deref()
+            .map_or_else(unknown, reachable_nodes),
         member.lag.map_or_else(unknown, |lag| lag.to_string()),
         member
             .disk_available
@@ -109,7 +112,7 @@ fn row(member: &MemberView) -> Vec<String> {
 }
 
 /// The nodes that a member reaches, given those that it does not.
-fn reaches(except: &[NodeId]) -> String {
+fn reachable_nodes(except: &[NodeId]) -> String {
     if except.is_empty() {
         return "all".to_owned();
     }

@@ -52,8 +52,8 @@ pub(super) async fn add(
         timezone: arguments.timezone.clone(),
         timeout: arguments.timeout.clone(),
     };
-    let doing = format!("add cron `{name}` to `{application}`");
-    connection.change(&ADD, view.id, &request, &doing).await?;
+    let action = format!("add cron `{name}` to `{application}`");
+    connection.change(&ADD, view.id, &request, &action).await?;
     let result = serde_json::json!({ "cron": name, "added": true });
     connection.output.result(&result, |_| {
         format!(
@@ -69,9 +69,9 @@ pub(super) async fn remove(
 ) -> Result<(), CommandError> {
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
-    let doing = format!("remove cron `{name}` of `{application}`");
+    let action = format!("remove cron `{name}` of `{application}`");
     connection
-        .change(&REMOVE, view.id, &request, &doing)
+        .change(&REMOVE, view.id, &request, &action)
         .await?;
     let result = serde_json::json!({ "cron": name, "removed": true });
     let text = format!("Removed cron `{name}` of `{application}`.");

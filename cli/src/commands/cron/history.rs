@@ -6,11 +6,11 @@ use common::id::{ApplicationName, RunId};
 use common::time::Span;
 use host::printable;
 
-use super::point_to_list;
+use super::suggest_list;
 use crate::commands::status::optional;
 use crate::connection::Connection;
 use crate::error::CommandError;
-use crate::terminal::output::{table, word};
+use crate::terminal::output::{table, variant_name};
 use crate::terminal::value;
 
 /// Arguments of `pm cron history`.
@@ -44,7 +44,7 @@ async fn fetch(
     arguments: &HistoryArguments,
 ) -> Result<Vec<CronRunView>, CommandError> {
     let HistoryArguments { name, limit, .. } = arguments;
-    let doing = match name {
+    let action = match name {
         Some(name) => format!("show the runs of cron `{name}` of `{}`", view.name),
         None => format!("show the runs of the crons of `{}`", view.name),
     };
@@ -59,8 +59,8 @@ async fn fetch(
             .client
             .cron_runs(view.id, name.as_deref(), before, missing.min(PAGE))
             .await
-            .map_err(connection.failed(doing.clone()))
-            .map_err(|error| point_to_list(error, view))?;
+            .map_err(connection.failed(action.clone()))
+            .map_err(|error| suggest_list(error, view))?;
         if page.is_empty() {
             return Ok(runs);
         }
@@ -94,8 +94,8 @@ fn row(run: &CronRunView) -> Vec<String> {
         run.id.to_string(),
         printable(&run.cron),
         scheduled(run),
-        word(&run.state),
-        late(run).map_or_else(|| "-".to_owned(), Span::rounded),
+        variant_name(&run.state),
+        lateness(run).map_or_else(|| "-".to_owned(), Span::rounded),
         run.duration.map_or_else(|| "-".to_owned(), Span::rounded),
         run.attempts.to_string(),
         optional(run.version.as_ref()),
@@ -116,7 +116,7 @@ fn scheduled(run: &CronRunView) -> String {
 }
 
 /// How long after its scheduled time a run began. Manual runs have no such time.
-fn late(run: &CronRunView) -> Option<Span> {
+fn lateness(run: &CronRunView) -> Option<Span> {
     match run.trigger {
         CronTrigger::Schedule => run.started.map(|started| started.since(run.scheduled)),
         CronTrigger::Manual => None,

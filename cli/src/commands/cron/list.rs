@@ -7,7 +7,7 @@ use host::printable;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
-use crate::terminal::output::{ago, table, until, word};
+use crate::terminal::output::{ago, table, until, variant_name};
 use crate::terminal::suggestion::typed_application;
 
 pub(super) async fn run(
@@ -85,7 +85,7 @@ fn next(cron: &CronView) -> String {
         _ if cron.suspended => "suspended".to_owned(),
         Some(next) => {
             let time = match Zone::parse(&cron.timezone) {
-                Ok(zone) => zone.in_words(next),
+                Ok(zone) => zone.describe(next),
                 // A newer release may know more time zones.
                 Err(_) => next.to_string(),
             };
@@ -98,7 +98,7 @@ fn next(cron: &CronView) -> String {
 fn outcome(cron: &CronView, last: &CronRunView) -> String {
     let mut text = match last.state {
         CronRunState::Succeeded | CronRunState::Waiting | CronRunState::Running => {
-            word(&last.state)
+            variant_name(&last.state)
         }
         CronRunState::Backoff
         | CronRunState::Failed
@@ -106,7 +106,7 @@ fn outcome(cron: &CronView, last: &CronRunView) -> String {
         | CronRunState::Lost
         | CronRunState::Replaced
         | CronRunState::Skipped
-        | CronRunState::Missed => format!("{}: {}", word(&last.state), last.outcome),
+        | CronRunState::Missed => format!("{}: {}", variant_name(&last.state), last.outcome),
     };
     if cron.failures >= CRON_FAILURES_SHOWN {
         text.push_str(&format!(" ({} failures in a row)", cron.failures));

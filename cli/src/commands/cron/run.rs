@@ -9,7 +9,7 @@ use common::api::{CronRunState, CronRunView};
 use host::printable;
 use tokio::time::Instant;
 
-use super::{CronTarget, point_to_list, read_log};
+use super::{CronTarget, read_log, suggest_list};
 use crate::connection::follow::INTERRUPTED;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
@@ -28,7 +28,7 @@ pub(crate) struct RunArguments {
 }
 
 /// The time between two requests for the state of the run, which cannot be watched.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 /// The lines of the response that are shown with the outcome; `pm cron log` shows all of it.
@@ -41,15 +41,15 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let target = &arguments.target;
     let application = connection.application(&target.application).await?;
-    let doing = format!("run cron `{}` of `{}`", target.name, target.application);
+    let action = format!("run cron `{}` of `{}`", target.name, target.application);
     let typed_name = typed_application(&application);
     let started = connection
         .client
         .start_cron_run(application.id, &target.name, &idempotency_key()?)
         .await
-        .map_err(connection.failed(doing.clone()))
-        .map_err(|error| point_to_list(error, &application))
-        .map_err(|error| say_what_to_do(error, arguments, &typed_name))?;
+        .map_err(connection.failed(action.clone()))
+        .map_err(|error| suggest_list(error, &application))
+        .map_err(|error| add_hint(error, arguments, &typed_name))?;
     if arguments.detach {
         return connection.output.result(&started, |started| {
             format!(
@@ -61,22 +61,22 @@ pub(super) async fn run(
             )
         });
     }
-    connection.progress.spin(&doing);
+    connection.progress.spin(&action);
     let ended = tokio::select! {
-        ended = wait(connection, started, &doing) => ended?,
+        ended = wait(connection, started, &action) => ended?,
         interrupted = tokio::signal::ctrl_c() => {
             connection.progress.clear();
             return Err(match interrupted {
-                Ok(()) => interruption(arguments, &doing, &typed_name),
+                Ok(()) => interruption(arguments, &action, &typed_name),
                 Err(error) => CommandError::file("wait for signals", &error),
             });
         }
     };
-    let answer = answer(connection, &ended).await;
+    let answer = response_excerpt(connection, &ended).await;
     connection.progress.clear();
     if ended.state != CronRunState::Succeeded {
         let application = typed_application(&application);
-        return Err(failure(&ended, answer, &doing, &application));
+        return Err(failure(&ended, answer, &action, &application));
     }
     connection
         .output
@@ -87,10 +87,10 @@ pub(super) async fn run(
 async fn wait(
     connection: &Connection,
     mut run: CronRunView,
-    doing: &str,
+    action: &str,
 ) -> Result<CronRunView, CommandError> {
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
-    let mut answered = Instant::now();
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
+    let mut last_contact = Instant::now();
     let mut attempts = 0;
     while !run.state.is_final() {
         if run.state == CronRunState::Backoff && run.attempts > attempts {
@@ -103,19 +103,19 @@ async fn wait(
         interval.tick().await;
         match connection.client.cron_run(run.id).await {
             Ok(newer) => {
-                answered = Instant::now();
+                last_contact = Instant::now();
                 run = newer;
             }
             // Another pacemaker will soon take over.
-            Err(error) if error.is_unreachable() && answered.elapsed() < UNREACHABLE_LIMIT => {}
-            Err(error) => return Err(connection.failed(doing)(error)),
+            Err(error) if error.is_unreachable() && last_contact.elapsed() < UNREACHABLE_LIMIT => {}
+            Err(error) => return Err(connection.failed(action)(error)),
         }
     }
     Ok(run)
 }
 
 /// The first lines of the application's response; empty if it cannot be read now.
-async fn answer(connection: &Connection, run: &CronRunView) -> String {
+async fn response_excerpt(connection: &Connection, run: &CronRunView) -> String {
     match read_log(connection, run.id).await {
         Ok(log) => first_lines(&String::from_utf8_lossy(&log.bytes), run),
         Err(_) => String::new(),
@@ -150,15 +150,15 @@ fn human(run: &CronRunView, answer: &str) -> String {
 }
 
 /// `application` is written as it would be typed.
-fn failure(run: &CronRunView, answer: String, doing: &str, application: &str) -> CommandError {
+fn failure(run: &CronRunView, answer: String, action: &str, application: &str) -> CommandError {
     let tries = match run.attempts {
         0 | 1 => String::new(),
         tries => format!(" after {tries} attempts"),
     };
     let mut error = CommandError::new(
         code::CRON_FAILED,
-        doing,
-        format!("run {} {}{tries}: {}", run.id, fate(run.state), run.outcome),
+        action,
+        format!("run {} {}{tries}: {}", run.id, describe_failure(run.state), run.outcome),
     )
     .next(format!(
         "`pm cron log {}` shows the whole response, and `pm logs {application}` the application's output",
@@ -169,7 +169,7 @@ fn failure(run: &CronRunView, answer: String, doing: &str, application: &str) ->
 }
 
 /// The end of a run that did not succeed.
-fn fate(state: CronRunState) -> &'static str {
+fn describe_failure(state: CronRunState) -> &'static str {
     match state {
         CronRunState::TimedOut => "took too long",
         CronRunState::Lost => "was lost",
@@ -184,10 +184,10 @@ fn fate(state: CronRunState) -> &'static str {
 }
 
 /// `application` is written as it would be typed.
-fn interruption(arguments: &RunArguments, doing: &str, application: &str) -> CommandError {
+fn interruption(arguments: &RunArguments, action: &str, application: &str) -> CommandError {
     CommandError::new(
         "interrupted",
-        format!("wait to {doing}"),
+        format!("wait to {action}"),
         "it was interrupted; the run continues in the cluster",
     )
     .next(format!(
@@ -198,11 +198,7 @@ fn interruption(arguments: &RunArguments, doing: &str, application: &str) -> Com
 }
 
 /// `application` is written as it would be typed.
-fn say_what_to_do(
-    error: CommandError,
-    arguments: &RunArguments,
-    application: &str,
-) -> CommandError {
+fn add_hint(error: CommandError, arguments: &RunArguments, application: &str) -> CommandError {
     if error.next.is_some() {
         return error;
     }

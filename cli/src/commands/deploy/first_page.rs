@@ -9,14 +9,14 @@ use reqwest::{Client, StatusCode, Url};
 use super::DeployOutput;
 use crate::connection::Connection;
 use crate::error::CommandError;
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 
 /// The longest wait for the page. A slower one is not necessarily broken.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Adds the usual remedy if the program that `pm` chose for a new application does not start.
 pub(super) fn suggest_procfile(error: CommandError) -> CommandError {
-    if !error.why.starts_with("step `healthy`") {
+    if !error.reason.starts_with("step `healthy`") {
         return error;
     }
     let rest = error
@@ -41,7 +41,7 @@ pub(super) async fn warn_of_errors(connection: &Connection, deployed: &DeployOut
     let is_failure =
         |status: &StatusCode| status.is_server_error() || *status == StatusCode::BAD_REQUEST;
     if let Some(status) = status_of(url).await.filter(is_failure) {
-        let application = typed_in(deployed.application.as_str(), &connection.workspace);
+        let application = with_workspace(deployed.application.as_str(), &connection.workspace);
         connection.progress.line(&format!(
             "warning: {url} responds with {status}: `pm logs {application}` should say why"
         ));
@@ -51,7 +51,7 @@ pub(super) async fn warn_of_errors(connection: &Connection, deployed: &DeployOut
 /// The status of a page; none if this machine cannot reach it.
 async fn status_of(url: &str) -> Option<StatusCode> {
     let url = Url::parse(url).ok()?;
-    let mut client = Client::builder().timeout(PATIENCE).redirect(Policy::none());
+    let mut client = Client::builder().timeout(TIMEOUT).redirect(Policy::none());
     if let Some(host) = url.host_str().filter(|host| host.ends_with(".localhost")) {
         client = client
             .no_proxy()

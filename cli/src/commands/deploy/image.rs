@@ -2,7 +2,7 @@
 
 use common::application::image::is_reference;
 use common::id::ApplicationName;
-use project::of_image;
+use project::from_image;
 
 use super::{DeployArguments, deploy, find, human};
 use crate::connection::Connection;
@@ -14,7 +14,7 @@ use crate::terminal::confirm;
 
 /// The image that the arguments name, if they name one. It needs a tag, a digest or a registry, so that a mistyped
 /// directory never runs a stranger's image.
-pub(super) fn named(arguments: &DeployArguments) -> Result<Option<&str>, CommandError> {
+pub(super) fn from_arguments(arguments: &DeployArguments) -> Result<Option<&str>, CommandError> {
     let is_image = |text: &&str| {
         let has_registry = text
             .split_once('/')
@@ -23,8 +23,8 @@ pub(super) fn named(arguments: &DeployArguments) -> Result<Option<&str>, Command
     };
     let reference = arguments.directory.to_str().filter(is_image);
     if reference.is_none() && (arguments.port.is_some() || arguments.auto_update.is_some()) {
-        let why = "--port and --auto-update are for an image with its tag, such as nginx:1";
-        return Err(CommandError::new(code::USAGE, "deploy", why)
+        let reason = "--port and --auto-update are for an image with its tag, such as nginx:1";
+        return Err(CommandError::new(code::USAGE, "deploy", reason)
             .next("for a project, write `port` or `auto_update` in its manifest"));
     }
     Ok(reference)
@@ -35,17 +35,18 @@ pub(super) async fn run(
     arguments: &DeployArguments,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!("deploy {reference}");
+    let action = format!("deploy {reference}");
     let connection = Connection::to_workspace(global).await?;
-    let own = repository(reference)
+    let image_name = repository(reference)
         .rsplit('/')
         .next()
         .unwrap_or_default()
         .replace('_', "-");
     let name = match &arguments.name {
         Some(name) => name.clone(),
-        None => ApplicationName::parse(&own).map_err(|error| {
-            CommandError::new(code::USAGE, &doing, error.to_string()).next("choose one with --name")
+        None => ApplicationName::parse(&image_name).map_err(|error| {
+            CommandError::new(code::USAGE, &action, error.to_string())
+                .next("choose one with --name")
         })?,
     };
     let before = find(&connection, &name).await?;
@@ -54,7 +55,7 @@ pub(super) async fn run(
         .flat_map(|view| &view.versions)
         .find(|version| version.is_current);
     let types = current.map(|version| version.instance_types.as_slice());
-    let same = match types {
+    let matching = match types {
         Some([only]) => Some(only).filter(|only| {
             only.image
                 .as_deref()
@@ -62,27 +63,27 @@ pub(super) async fn run(
         }),
         _ => None,
     };
-    if types.is_some() && same.is_none() && arguments.name.is_none() {
-        let happens =
+    if types.is_some() && matching.is_none() && arguments.name.is_none() {
+        let warning =
             format!("`{name}` runs something else than this image, and would be replaced.");
         let next = format!(
             "choose another name with --name, or replace the application with `--name {name}`"
         );
-        confirm::ask(&happens, name.as_str(), &doing, &next)?;
+        confirm::ask(&warning, name.as_str(), &action, &next)?;
     }
-    let port = arguments.port.or_else(|| same?.port);
-    let mut manifest = of_image(name.as_str(), reference, port).manifest;
+    let port = arguments.port.or_else(|| matching?.port);
+    let mut manifest = from_image(name.as_str(), reference, port).manifest;
     if arguments
         .auto_update
-        .unwrap_or_else(|| same.is_some_and(|same| same.auto_update))
+        .unwrap_or_else(|| matching.is_some_and(|matching| matching.auto_update))
     {
         manifest.push_str("        auto_update: true\n");
     }
-    let failed = |error: std::io::Error| CommandError::file(&doing, &error);
-    let place = TemporaryDirectory::new().map_err(failed)?;
-    std::fs::write(place.path().join(MANIFEST_FILE), manifest).map_err(failed)?;
+    let failed = |error: std::io::Error| CommandError::file(&action, &error);
+    let temp_dir = TemporaryDirectory::new().map_err(failed)?;
+    std::fs::write(temp_dir.path().join(MANIFEST_FILE), manifest).map_err(failed)?;
     let arguments = DeployArguments {
-        directory: place.path().to_owned(),
+        directory: temp_dir.path().to_owned(),
         image: Some(reference.to_owned()),
         ..arguments.clone()
     };

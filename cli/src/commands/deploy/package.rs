@@ -8,8 +8,8 @@ use common::application::{Program, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::ApplicationName;
 use common::size::ByteSize;
-use package::{Contents, GitIgnored, LeftOut, PMIGNORE, PackError};
-use static_site::unclear_access;
+use package::{Contents, GitIgnored, PMIGNORE, PackError, SkippedFile};
+use static_site::unsupported_rules;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
@@ -18,13 +18,13 @@ use crate::projects::revision;
 use crate::projects::temporary::TemporaryFile;
 
 /// Packages up to this size are uploaded whole, without looking for the changes first.
-const SENT_WHOLE_BYTES: u64 = 128 * 1024;
+const FULL_UPLOAD_BYTES: u64 = 128 * 1024;
 
 /// The largest notices about files that git ignores; smaller ones do not matter.
-const GIT_IGNORED_NAMED: usize = 3;
+const GIT_IGNORED_LISTED: usize = 3;
 
 /// The most notices about rules of a site; the site's log has all of them.
-const FORBIDDEN_NAMED: usize = 10;
+const FORBIDDEN_LISTED: usize = 10;
 
 /// How nodes of the first release refuse packages that this release supports.
 const REFUSALS_OF_FIRST_RELEASE: [&str; 4] = [
@@ -43,20 +43,20 @@ pub(super) struct Package {
 
 impl Package {
     /// Packs a directory, and prints notices about missing files and probable mistakes.
-    pub(super) async fn of(
+    pub(super) async fn pack(
         connection: &Connection,
         directory: &Path,
         manifest: &Manifest,
-        doing: &str,
+        action: &str,
     ) -> Result<Self, CommandError> {
         let progress = &connection.progress;
         progress.spin("packing");
         let source = directory.to_owned();
         let has_manifest = manifest.reasons.is_empty();
-        let (contents, git_ignored) = blocking(doing, move || {
+        let (contents, git_ignored) = blocking(action, move || {
             let contents = match has_manifest {
-                true => Contents::of_source(&source)?,
-                false => Contents::of_project(
+                true => Contents::from_source(&source)?,
+                false => Contents::from_project(
                     &source,
                     &revision::listed_files(&source, &["--recurse-submodules"]),
                 )?,
@@ -66,16 +66,21 @@ impl Package {
         })
         .await?;
         let file = TemporaryFile::new().map_err(|error| {
-            CommandError::file(format!("{doing}: make a temporary file"), &error)
+            CommandError::file(format!("{action}: make a temporary file"), &error)
         })?;
         progress.begin_bytes("packing", contents.bytes());
         let (target, position) = (file.path(), progress.position());
-        let packed = blocking(doing, move || contents.pack(&target, &position)).await?;
+        let packed = blocking(action, move || contents.pack(&target, &position)).await?;
         progress.clear();
 
-        let mut notices: Vec<String> = LeftOut::notice(&packed.left_out).into_iter().collect();
-        notices.extend(forbidden(directory, &manifest.checked.spec));
-        notices.extend(git_ignored.iter().take(GIT_IGNORED_NAMED).map(sent_anyway));
+        let mut notices: Vec<String> = SkippedFile::notice(&packed.left_out).into_iter().collect();
+        notices.extend(forbidden_notices(directory, &manifest.checked.spec));
+        notices.extend(
+            git_ignored
+                .iter()
+                .take(GIT_IGNORED_LISTED)
+                .map(ignored_notice),
+        );
         if !has_manifest {
             let changed = revision::listed_files(
                 directory,
@@ -84,7 +89,7 @@ impl Package {
             let changed = changed
                 .iter()
                 .filter(|path| directory.join(path).exists())
-                .take(GIT_IGNORED_NAMED);
+                .take(GIT_IGNORED_LISTED);
             notices.extend(changed.map(|path| {
                 format!("{} is deployed with your changes, because git tracks it although .gitignore lists it", path.display())
             }));
@@ -104,10 +109,10 @@ impl Package {
         &self,
         connection: &Connection,
         application: &ApplicationName,
-        doing: &str,
+        action: &str,
     ) -> Result<(), CommandError> {
         let progress = &connection.progress;
-        if self.reference.size > SENT_WHOLE_BYTES
+        if self.reference.size > FULL_UPLOAD_BYTES
             && self.upload_changes(connection, application).await
         {
             return Ok(());
@@ -117,7 +122,7 @@ impl Package {
             .client
             .upload_package(&self.reference, &self.file.path(), &progress.position())
             .await
-            .map_err(connection.failed(doing))?;
+            .map_err(connection.failed(action))?;
         progress.clear();
         Ok(())
     }
@@ -135,14 +140,14 @@ impl Package {
         connection.progress.spin("comparing");
         let file = self.file.path();
         let uploading = client.upload_changes(application.id, &self.reference, &file);
-        let is_enough = uploading.await.unwrap_or(false);
+        let is_uploaded = uploading.await.unwrap_or(false);
         connection.progress.clear();
-        is_enough
+        is_uploaded
     }
 }
 
 /// Notices about paths that sites forbid to everyone, because their rules cannot be evaluated.
-fn forbidden(directory: &Path, spec: &VersionSpec) -> Vec<String> {
+fn forbidden_notices(directory: &Path, spec: &VersionSpec) -> Vec<String> {
     let types = spec.instance_types.iter();
     let roots: BTreeSet<&str> = types
         .filter_map(|one| match &one.runtime.program {
@@ -153,11 +158,11 @@ fn forbidden(directory: &Path, spec: &VersionSpec) -> Vec<String> {
     let roots = roots.into_iter().map(|root| directory.join(root));
     // Without the dot of `document_root: .`.
     let roots = roots.map(|root| root.components().collect::<PathBuf>());
-    let notices = roots.flat_map(|root| unclear_access(&root));
-    notices.take(FORBIDDEN_NAMED).collect()
+    let notices = roots.flat_map(|root| unsupported_rules(&root));
+    notices.take(FORBIDDEN_LISTED).collect()
 }
 
-fn sent_anyway(ignored: &GitIgnored) -> String {
+fn ignored_notice(ignored: &GitIgnored) -> String {
     let files = match ignored.files {
         1 => String::new(),
         files => format!(", {files} files"),
@@ -171,17 +176,17 @@ fn sent_anyway(ignored: &GitIgnored) -> String {
 }
 
 async fn blocking<Done: Send + 'static>(
-    doing: &str,
+    action: &str,
     work: impl FnOnce() -> Result<Done, PackError> + Send + 'static,
 ) -> Result<Done, CommandError> {
     match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done.map_err(|error| not_packed(doing, &error)),
-        Err(error) => Err(CommandError::new(code::FAILED, doing, error.to_string())),
+        Ok(done) => done.map_err(|error| pack_error(action, &error)),
+        Err(error) => Err(CommandError::new(code::FAILED, action, error.to_string())),
     }
 }
 
-fn not_packed(doing: &str, error: &PackError) -> CommandError {
-    let failure = CommandError::new(code::FILE, doing, host::error_chain(error));
+fn pack_error(action: &str, error: &PackError) -> CommandError {
+    let failure = CommandError::new(code::FILE, action, host::error_chain(error));
     match error {
         PackError::Read { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
             failure.next(format!(
@@ -189,15 +194,15 @@ fn not_packed(doing: &str, error: &PackError) -> CommandError {
             ))
         }
         PackError::Write { source, .. } => {
-            let place = std::env::temp_dir();
-            let why = format!(
+            let temp_dir = std::env::temp_dir();
+            let reason = format!(
                 "could not write the package to {}: {source}",
-                place.display()
+                temp_dir.display()
             );
-            CommandError::new(code::FILE, doing, why)
+            CommandError::new(code::FILE, action, reason)
                 .next("free some space there, or set TMPDIR to a directory with enough space")
         }
-        _ if error.is_too_much() => failure.next(format!(
+        _ if error.exceeds_limit() => failure.next(format!(
             "list what the application does not need in {PMIGNORE}, one pattern per line"
         )),
         _ => failure,
@@ -205,9 +210,9 @@ fn not_packed(doing: &str, error: &PackError) -> CommandError {
 }
 
 /// Explains the refusal of a package that this release supports: some nodes have not been upgraded yet.
-pub(super) fn blame_older_release(error: CommandError) -> CommandError {
+pub(super) fn hint_at_old_cluster(error: CommandError) -> CommandError {
     let mut refusals = REFUSALS_OF_FIRST_RELEASE.iter();
-    if !refusals.any(|words| error.why.contains(words)) {
+    if !refusals.any(|words| error.reason.contains(words)) {
         return error;
     }
     error.next(format!(
@@ -221,9 +226,10 @@ mod tests {
 
     #[test]
     fn a_refusal_of_a_node_that_is_not_upgraded_names_that() {
-        let next = |why: &str| {
-            let error = CommandError::new(code::JOB_FAILED, "deploy `shop`", why).next("`pm why`");
-            blame_older_release(error).next.clone().unwrap()
+        let next = |reason: &str| {
+            let error =
+                CommandError::new(code::JOB_FAILED, "deploy `shop`", reason).next("`pm why`");
+            hint_at_old_cluster(error).next.clone().unwrap()
         };
 
         let refused = "step `register` failed (package_refused): the package is refused: \

@@ -3,10 +3,12 @@
 use common::api::applications::{REBUILD, RebuildRequest};
 use common::id::ApplicationName;
 
-use super::{DeployArguments, StartedDeployment, deploying, human, read_manifest, see_through};
+use super::{
+    DeployArguments, StartedDeployment, await_deployment, deploy_action, human, read_manifest,
+};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
-use crate::connection::queue::in_turn;
+use crate::connection::queue::when_idle;
 use crate::error::{CommandError, code};
 
 pub(super) async fn run(
@@ -15,7 +17,7 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let name = application(arguments)?;
     let connection = &Connection::to_workspace(global).await?;
-    let doing = format!("build `{name}` again");
+    let action = format!("build `{name}` again");
     let before = connection.application(&name).await?;
     let request = RebuildRequest {
         clean: arguments.clean,
@@ -24,10 +26,10 @@ pub(super) async fn run(
     };
     let send = async || {
         connection
-            .change(&REBUILD, before.id, &request, &doing)
+            .change(&REBUILD, before.id, &request, &action)
             .await
     };
-    let started = in_turn(connection, &name, send).await;
+    let started = when_idle(connection, &name, send).await;
     let started = match (started, before.current) {
         (Err(error), Some(version)) if error.code == code::UNCHANGED => {
             let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
@@ -40,7 +42,7 @@ pub(super) async fn run(
     connection
         .progress
         .line("building the source of the current release again; no files are sent");
-    let deployed = see_through(
+    let deployed = await_deployment(
         connection,
         arguments,
         StartedDeployment {
@@ -48,7 +50,7 @@ pub(super) async fn run(
             started: &started,
             before: Some(&before),
         },
-        &doing,
+        &action,
     )
     .await?;
     connection.output.result(&deployed, human)
@@ -56,16 +58,18 @@ pub(super) async fn run(
 
 /// The application that the arguments name. A word without a slash is its name, even if a directory has it too.
 fn application(arguments: &DeployArguments) -> Result<ApplicationName, CommandError> {
-    let word = arguments
+    let argument = arguments
         .directory
         .to_str()
-        .filter(|word| !word.starts_with('.'));
-    let named = word.and_then(|word| ApplicationName::parse(word).ok());
+        .filter(|argument| !argument.starts_with('.'));
+    let named = argument.and_then(|argument| ApplicationName::parse(argument).ok());
     match arguments.name.clone().or(named) {
         Some(name) => Ok(name),
-        None => Ok(read_manifest(arguments, &deploying(&arguments.directory))?
-            .checked
-            .spec
-            .application),
+        None => Ok(
+            read_manifest(arguments, &deploy_action(&arguments.directory))?
+                .checked
+                .spec
+                .application,
+        ),
     }
 }

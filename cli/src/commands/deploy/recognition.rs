@@ -4,26 +4,26 @@
 use common::api::{ApplicationView, runtimes};
 use project::Approach;
 
-use super::{DeployArguments, deploying, find};
+use super::{DeployArguments, deploy_action, find};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::projects::manifest::{self, Manifest, RecognitionOptions};
 
 pub(super) fn read_manifest(
     arguments: &DeployArguments,
-    doing: &str,
+    action: &str,
 ) -> Result<Manifest, CommandError> {
     let directory = &arguments.directory;
     if directory.is_file() {
-        let why = format!("{} is a file", directory.display());
-        return Err(CommandError::new(code::FILE, doing, why)
+        let reason = format!("{} is a file", directory.display());
+        return Err(CommandError::new(code::FILE, action, reason)
             .next("name its directory, and use --manifest for a manifest with another name"));
     }
     let path = arguments.manifest.as_ref().unwrap_or(directory);
     if let Some(alias) = &arguments.alias
-        && (arguments.manifest.is_some() || manifest::find(doing, directory)?.is_some())
+        && (arguments.manifest.is_some() || manifest::find(action, directory)?.is_some())
     {
-        return manifest::read(doing, path, None)?.renamed(alias, doing);
+        return manifest::read(action, path, None)?.renamed(alias, action);
     }
     match arguments.approach.chosen() {
         Some(_)
@@ -31,12 +31,12 @@ pub(super) fn read_manifest(
         {
             Err(CommandError::new(
                 code::USAGE,
-                doing,
+                action,
                 "--compose and --dockerfile are for projects without a manifest",
             ))
         }
-        Some(approach) => manifest::take(
-            doing,
+        Some(approach) => manifest::detect(
+            action,
             directory,
             arguments.name.as_ref(),
             RecognitionOptions {
@@ -44,14 +44,15 @@ pub(super) fn read_manifest(
                 approach,
             },
         ),
-        None => manifest::read(doing, path, arguments.name.as_ref()).or_else(|error| {
+        None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
             // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
-            if arguments.manifest.is_some() || !matches!(manifest::find(doing, directory), Ok(None))
+            if arguments.manifest.is_some()
+                || !matches!(manifest::find(action, directory), Ok(None))
             {
                 return Err(error);
             }
-            manifest::take(
-                doing,
+            manifest::detect(
+                action,
                 directory,
                 arguments.name.as_ref(),
                 RecognitionOptions {
@@ -73,15 +74,15 @@ pub(super) async fn fit_runtimes(
     if manifest.reasons.is_empty() {
         return Ok(manifest);
     }
-    let doing = deploying(&arguments.directory);
-    let runtimes = connection.get(&runtimes::LIST, (), &doing).await?;
+    let action = deploy_action(&arguments.directory);
+    let runtimes = connection.get(&runtimes::LIST, (), &action).await?;
     let before = find(connection, &manifest.checked.spec.application).await?;
     let approach = arguments
         .approach
         .chosen()
         .unwrap_or_else(|| approach_of(before.as_ref()));
-    manifest::take(
-        &doing,
+    manifest::detect(
+        &action,
         &manifest.path,
         arguments.name.as_ref(),
         RecognitionOptions {
@@ -113,7 +114,7 @@ fn approach_of(application: Option<&ApplicationView>) -> Approach {
 }
 
 /// Prints what was concluded from the project's files, and the notices about the manifest.
-pub(super) fn tell_conclusions(connection: &Connection, manifest: &Manifest) {
+pub(super) fn print_detected(connection: &Connection, manifest: &Manifest) {
     if !manifest.reasons.is_empty() {
         let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
         connection.progress.line(line);

@@ -16,12 +16,12 @@ const BUSY_REQUESTS: u64 = 10;
 /// … which are so many.
 const SECONDS_BEFORE: u64 = 5;
 /// The longest delay of a deployment that has finished, and the time between two questions.
-const PATIENCE: Duration = Duration::from_secs(3);
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Prints the figures, if the application is busy and all routers have answered. A script that asks for JSON does not
 /// wait for them.
-pub(super) async fn tell_requests(
+pub(super) async fn report_requests(
     connection: &Connection,
     job: &Job,
     before: Option<&ApplicationView>,
@@ -29,7 +29,7 @@ pub(super) async fn tell_requests(
     if connection.output.is_json() || before.is_none_or(|before| before.current.is_none()) {
         return;
     }
-    if let Ok(Some((requests, errors))) = timeout(PATIENCE, count(connection, job)).await {
+    if let Ok(Some((requests, errors))) = timeout(TIMEOUT, count(connection, job)).await {
         let noun = if requests == 1 { "request" } else { "requests" };
         let (requests, errors) = (with_commas(requests), with_commas(errors));
         connection.progress.line(&format!(
@@ -39,7 +39,7 @@ pub(super) async fn tell_requests(
 }
 
 async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
-    let began = job
+    let started = job
         .steps
         .iter()
         .find(|step| step.name == StepName::Route)?
@@ -47,14 +47,14 @@ async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
     let ended = job.finished?;
     let query = StatisticsQuery {
         application: Some(job.application),
-        last: Some(ended.since(began).0 / 1000 + SECONDS_BEFORE),
+        last: Some(ended.since(started).0 / 1000 + SECONDS_BEFORE),
         step: Some(1),
         by: None,
     };
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
+        ticker.tick().await;
         let statistics = connection
             .client
             .get(&APPLICATIONS, (), &query)
@@ -66,7 +66,7 @@ async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
         }
         let steps = u64::try_from(statistics.series.first()?.points.len()).ok()?;
         if statistics.from.after(Span(statistics.step.0 * steps)) > ended {
-            return Some(sum(&statistics, began, ended));
+            return Some(sum(&statistics, started, ended));
         }
     }
 }
@@ -77,11 +77,11 @@ fn sum(statistics: &Statistics, from: Timestamp, until: Timestamp) -> (u64, u64)
         .series
         .iter()
         .flat_map(|series| (0..).zip(&series.points));
-    let during = points.filter(|(number, _)| {
-        let begin = statistics.from.after(Span(statistics.step.0 * number));
-        begin <= until && begin.after(statistics.step) > from
+    let in_range = points.filter(|(number, _)| {
+        let start = statistics.from.after(Span(statistics.step.0 * number));
+        start <= until && start.after(statistics.step) > from
     });
-    during.fold((0, 0), |(requests, errors), (_, point)| {
+    in_range.fold((0, 0), |(requests, errors), (_, point)| {
         (requests + point.requests, errors + point.errors)
     })
 }

@@ -10,14 +10,14 @@ use project::ComposeSettings;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::projects::manifest::Manifest;
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 
 /// Imports the values that a new application lacks, and names the variables that still have none.
 pub(super) async fn import(
     connection: &Connection,
     manifest: &Manifest,
     before: Option<&ApplicationView>,
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     let (name, wanted) = (&manifest.checked.spec.application, &manifest.settings);
     if *wanted == ComposeSettings::default() {
@@ -32,10 +32,10 @@ pub(super) async fn import(
         }
         None => Ok(Vec::new()),
     };
-    let known = known.map_err(connection.failed(doing))?;
+    let known = known.map_err(connection.failed(action))?;
     let is_new = |name: &&String| known.iter().all(|setting| setting.name.as_str() != *name);
-    let typed = typed_in(name.as_str(), &connection.workspace);
-    check_required(wanted.required.iter().filter(is_new), &typed, doing)?;
+    let typed = with_workspace(name.as_str(), &connection.workspace);
+    check_required(wanted.required.iter().filter(is_new), &typed, action)?;
     let values = wanted.values.iter().filter(|((_, name), _)| is_new(&name));
     let mut missing: Vec<&str> = wanted
         .missing
@@ -71,7 +71,7 @@ pub(super) async fn import(
             application: name.clone(),
             changes,
         };
-        connection.change(&CHANGE, (), &request, doing).await?;
+        connection.change(&CHANGE, (), &request, action).await?;
     }
     Ok(())
 }
@@ -80,13 +80,13 @@ pub(super) async fn import(
 fn check_required<'a>(
     names: impl Iterator<Item = &'a String>,
     typed: &str,
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     let names: Vec<&str> = names.map(String::as_str).collect();
     if names.is_empty() {
         return Ok(());
     }
-    let why = format!("the compose file requires a value for {}", names.join(", "));
-    Err(CommandError::new(code::FILE, doing, why)
+    let reason = format!("the compose file requires a value for {}", names.join(", "));
+    Err(CommandError::new(code::FILE, action, reason)
         .next(format!("run `pm env set {typed} {}`", names.join(" "))))
 }

@@ -5,7 +5,7 @@ use common::id::ApplicationName;
 
 use super::package::Package;
 use super::{DeployArguments, Skip};
-use crate::connection::queue::in_turn;
+use crate::connection::queue::when_idle;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 
@@ -15,20 +15,20 @@ pub(super) struct Start<'a> {
     pub(super) arguments: &'a DeployArguments,
     pub(super) package: &'a Package,
     pub(super) application: &'a ApplicationName,
-    pub(super) doing: &'a str,
+    pub(super) action: &'a str,
 }
 
 impl Start<'_> {
     /// Starts the deployment, and uploads the package first if the cluster does not have it.
     ///
     /// Trying this before the upload saves a request: after a mistake elsewhere, the package is usually known.
-    pub(super) async fn ask(&self, request: &DeployRequest) -> Result<JobStarted, CommandError> {
-        let answer = self.ask_once(request).await?;
-        let is_third = request.origin.is_some()
+    pub(super) async fn send(&self, request: &DeployRequest) -> Result<JobStarted, CommandError> {
+        let answer = self.send_once(request).await?;
+        let needs_v3 = request.origin.is_some()
             || !request.suggested_keep.is_empty()
             || !request.suggested_services.is_empty()
             || request.unless_unchanged;
-        let is_new = is_third || request.revision.is_some();
+        let is_new = needs_v3 || request.revision.is_some();
         if is_new && answer.as_ref().is_err_and(is_unknown_key) {
             for service in &request.suggested_services {
                 self.connection.progress.line(&format!(
@@ -42,30 +42,30 @@ impl Start<'_> {
                 suggested_services: Vec::new(),
                 unless_unchanged: false,
                 // The second release already supports revisions.
-                revision: request.revision.clone().filter(|_| is_third),
+                revision: request.revision.clone().filter(|_| needs_v3),
                 ..request.clone()
             };
-            return Box::pin(self.ask(&older)).await;
+            return Box::pin(self.send(&older)).await;
         }
-        let failed = self.connection.failed(self.doing);
+        let failed = self.connection.failed(self.action);
         match answer {
             Err(error) if is_unknown_package(&error) => {
                 let uploading = self
                     .package
-                    .upload(self.connection, self.application, self.doing);
+                    .upload(self.connection, self.application, self.action);
                 uploading.await?;
-                self.ask_once(request).await?.map_err(failed)
+                self.send_once(request).await?.map_err(failed)
             }
             answer => answer.map_err(failed),
         }
     }
 
     /// Sends the request when it is this deployment's turn.
-    async fn ask_once(
+    async fn send_once(
         &self,
         request: &DeployRequest,
     ) -> Result<Result<JobStarted, pacemaker_client::Error>, CommandError> {
-        let once = async || {
+        let attempt = async || {
             self.check_current(request).await?;
             let key = idempotency_key()?;
             match self.connection.client.deploy(request, &key).await {
@@ -73,10 +73,10 @@ impl Start<'_> {
                 Err(error) if is_unknown_key(&error) || is_unknown_package(&error) => {
                     Ok(Err(error))
                 }
-                result => result.map(Ok).map_err(self.connection.failed(self.doing)),
+                result => result.map(Ok).map_err(self.connection.failed(self.action)),
             }
         };
-        in_turn(self.connection, self.application, once).await
+        when_idle(self.connection, self.application, attempt).await
     }
 
     /// Refuses a deployment if the commit that it follows is no longer current, or if its own commit already is.
@@ -89,18 +89,18 @@ impl Start<'_> {
         let (client, workspace) = (&self.connection.client, &self.connection.workspace);
         let name = Some(self.application.as_str());
         let known = client.applications(Some(workspace), name).await;
-        let known = known.map_err(self.connection.failed(self.doing))?;
+        let known = known.map_err(self.connection.failed(self.action))?;
         let mut versions = known.into_iter().flat_map(|one| one.versions);
         let current = versions.find(|version| version.is_current);
         let Some(revision) = current.and_then(|version| version.revision) else {
             return Ok(());
         };
         if skips_current && request.revision.as_ref() == Some(&revision) {
-            let why = "the commit is already current";
-            return Err(CommandError::new(code::UNCHANGED, self.doing, why));
+            let reason = "the commit is already current";
+            return Err(CommandError::new(code::UNCHANGED, self.action, reason));
         }
         match follows {
-            Some(expected) if revision.commit != *expected => Err(overtaken(self.doing)),
+            Some(expected) if revision.commit != *expected => Err(superseded_error(self.action)),
             Some(_) | None => Ok(()),
         }
     }
@@ -119,7 +119,7 @@ fn is_unknown_package(error: &pacemaker_client::Error) -> bool {
 }
 
 /// The error if another deployment was faster.
-pub(crate) fn overtaken(doing: &str) -> CommandError {
-    let why = "another commit was deployed during this push";
-    CommandError::new(code::FILE, doing, why).next("fetch it, and push again")
+pub(crate) fn superseded_error(action: &str) -> CommandError {
+    let reason = "another commit was deployed during this push";
+    CommandError::new(code::FILE, action, reason).next("fetch it, and push again")
 }

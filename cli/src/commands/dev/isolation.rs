@@ -7,24 +7,24 @@ use common::assignment::{Files, Isolation};
 use crate::connection::Connection;
 
 /// The longest wait for the heart's first report, and the time between two looks.
-const PATIENCE: Duration = Duration::from_secs(2);
-const LOOK_INTERVAL: Duration = Duration::from_millis(25);
+const TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Prints one sentence about what is missing. `pm node show` has the details.
 pub(super) async fn warn_without_sandboxes(connection: &Connection) {
-    if let Ok(Some(isolation)) = tokio::time::timeout(PATIENCE, reported(connection)).await
+    if let Ok(Some(isolation)) = tokio::time::timeout(TIMEOUT, poll_isolation(connection)).await
         && isolation.files == Files::Shared
-        && let Some(lack) = isolation.lacks.last()
+        && let Some(missing) = isolation.lacks.last()
     {
-        connection.progress.line(&format!("notice: {lack}"));
+        connection.progress.line(&format!("notice: {missing}"));
     }
 }
 
-async fn reported(connection: &Connection) -> Option<Isolation> {
+async fn poll_isolation(connection: &Connection) -> Option<Isolation> {
     let node = connection.client.nodes().await.ok()?.first()?.id;
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
     loop {
-        looks.tick().await;
+        ticker.tick().await;
         if let Some(isolation) = connection.client.node(node).await.ok()?.isolation {
             return Some(isolation);
         }

@@ -15,9 +15,10 @@ const HEAD_MAX_BYTES: usize = 64 * 1024;
 /// Requests `url` from the router, and returns the application's status.
 ///
 /// Does not resolve the name: `*.localhost` works in browsers, but not on every machine.
-pub(crate) async fn ask(router: &str, url: &str) -> Result<u16, CommandError> {
-    let failed =
-        |why: String| CommandError::new(code::FAILED, format!("get a response from {url}"), why);
+pub(crate) async fn get_status(router: &str, url: &str) -> Result<u16, CommandError> {
+    let failed = |reason: String| {
+        CommandError::new(code::FAILED, format!("get a response from {url}"), reason)
+    };
     let head = match tokio::time::timeout(ANSWER_LIMIT, exchange(router, url)).await {
         Ok(Ok(head)) => head,
         Ok(Err(error)) => return Err(failed(error.to_string())),

@@ -13,7 +13,7 @@ use crate::error::CommandError;
 pub(super) const FILE: &str = "root.pem";
 
 /// Makes the cluster sign certificates, unless another authority is configured, and writes the root certificate.
-pub(super) async fn certify(node: &RunningNode, data: &Path) -> Result<(), CommandError> {
+pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> Result<(), CommandError> {
     let url = &node.addresses.api;
     let failed =
         |error: pacemaker_client::Error| CommandError::api("sign certificates", url, &error);

@@ -25,8 +25,8 @@ pub(super) fn read(
         true => "standard input".to_owned(),
         false => path.display().to_string(),
     };
-    let doing = format!("read the variables of {name}");
-    let failed = |why: String| CommandError::new(code::FILE, &doing, why);
+    let action = format!("read the variables of {name}");
+    let failed = |reason: String| CommandError::new(code::FILE, &action, reason);
     let mut bytes = Vec::new();
     let read = match is_input {
         true => std::io::stdin()
@@ -36,7 +36,7 @@ pub(super) fn read(
         false => std::fs::File::open(path)
             .and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)),
     };
-    read.map_err(|error| CommandError::file(&doing, &error))?;
+    read.map_err(|error| CommandError::file(&action, &error))?;
     if bytes.len() as u64 > MAX_BYTES {
         return Err(failed("it is larger than 1 MiB".to_owned()));
     }
@@ -49,11 +49,12 @@ pub(super) fn read(
         found.variables.retain(|known, _| known.as_str() != name);
         if found.variables.len() == before && found.reserved.remove(name).is_none() {
             let known = found.variables.keys().map(|known| known.as_str());
-            let meant = nearest(name, known);
-            let meant =
-                meant.map_or_else(String::new, |meant| format!("; did you mean `{meant}`?"));
-            let why = format!("--except names `{name}`, which it does not have{meant}");
-            return Err(CommandError::new(code::USAGE, doing, why));
+            let suggestion = nearest(name, known);
+            let suggestion = suggestion.map_or_else(String::new, |suggestion| {
+                format!("; did you mean `{suggestion}`?")
+            });
+            let reason = format!("--except names `{name}`, which it does not have{suggestion}");
+            return Err(CommandError::new(code::USAGE, action, reason));
         }
     }
     for name in found.reserved.keys() {

@@ -21,13 +21,13 @@ use crate::error::{CommandError, code};
 use crate::terminal::value;
 
 /// The first line of the file. Only a file that starts with it is replaced.
-const HEAD: &str = "# Written by `pm env pull`, which replaces it. It contains secrets: do not commit or deploy it.\n";
+const HEADER: &str = "# Written by `pm env pull`, which replaces it. It contains secrets: do not commit or deploy it.\n";
 
 /// The variable with the credentials of all services.
 const SERVICES: &str = "PM_SERVICES";
 
 /// The variables that describe the node or the sandbox, and would be wrong on this machine.
-const OF_NODE: &str = "HOME HOSTNAME LANG NODE_EXTRA_CA_CERTS PATH PM_INSTANCE PM_RUN PWD SSL_CERT_FILE TMPDIR VIRTUAL_ENV";
+const NODE_VARIABLES: &str = "HOME HOSTNAME LANG NODE_EXTRA_CA_CERTS PATH PM_INSTANCE PM_RUN PWD SSL_CERT_FILE TMPDIR VIRTUAL_ENV";
 
 /// Arguments of `pm env pull`.
 #[derive(Debug, Args)]
@@ -50,12 +50,12 @@ pub(super) async fn run(
         instance_type,
     }: &PullArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!(
+    let action = format!(
         "write the variables of `{application}` to {}",
         file.display()
     );
-    let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
-    if file.exists() && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEAD.as_bytes())) {
+    let failed = |reason: String| CommandError::new(code::FAILED, &action, reason);
+    if file.exists() && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEADER.as_bytes())) {
         return Err(
             failed("the file exists, and this command has not written it".to_owned()).next(
                 format!("name another one: `pm env pull {application} .env.cluster`"),
@@ -75,8 +75,9 @@ pub(super) async fn run(
         .await
         .map_err(failed)?;
     let pairs = printed.split('\0').filter_map(|pair| pair.split_once('='));
-    let own = pairs.filter(|(name, _)| !OF_NODE.split(' ').any(|other| other == *name));
-    let mut variables: BTreeMap<String, String> = own
+    let app_variables =
+        pairs.filter(|(name, _)| !NODE_VARIABLES.split(' ').any(|other| other == *name));
+    let mut variables: BTreeMap<String, String> = app_variables
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
     let mut services: BTreeMap<ServiceName, Map<String, Value>> =
@@ -92,7 +93,7 @@ pub(super) async fn run(
         tunnels.push(tunnel);
     }
     variables.insert(SERVICES.to_owned(), json!(services).to_string());
-    let text = HEAD.to_owned()
+    let text = HEADER.to_owned()
         + &dotenv::write(
             variables
                 .iter()
@@ -100,7 +101,7 @@ pub(super) async fn run(
         );
     let written =
         std::path::absolute(file).and_then(|file| host::write_private(&file, text.as_bytes()));
-    written.map_err(|error| CommandError::file(&doing, &error))?;
+    written.map_err(|error| CommandError::file(&action, &error))?;
     connection.output.result(&json!({ "path": file }), |_| {
         format!("Wrote {}, with secrets.", file.display())
     })?;
@@ -110,13 +111,13 @@ pub(super) async fn run(
     connection
         .progress
         .line("Its addresses lead to the application's real databases until you press Ctrl-C.");
-    let (why, ..) = select_all(
+    let (reason, ..) = select_all(
         tunnels
             .iter()
             .map(|tunnel| Box::pin(tunnel.serve(&connection.client, id))),
     )
     .await;
-    Err(failed(why))
+    Err(failed(reason))
 }
 
 fn is_database(credentials: &Map<String, Value>) -> bool {

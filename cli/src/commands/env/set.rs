@@ -4,14 +4,14 @@ use agent::random_text;
 use clap::Args;
 use common::api::settings::SettingChange;
 use common::id::ApplicationName;
-use common::secret::{Secret, names_a_secret};
+use common::secret::{Secret, is_secret_name};
 use common::settings::VariableName;
 
 use super::{SettingTarget, change};
 use crate::commands::login::Secrets;
 use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, code};
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 
 /// Arguments of `pm env set`.
 #[derive(Debug, Args)]
@@ -62,21 +62,21 @@ pub(super) async fn run(
     connection: &Connection,
     arguments: &SetArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!("set variables of `{}`", arguments.application);
-    let mut secrets = Secrets::new(&doing);
+    let action = format!("set variables of `{}`", arguments.application);
+    let mut secrets = Secrets::new(&action);
     let mut changes = Vec::new();
-    let given = arguments.settings.iter().find(|one| one.value.is_some());
-    if let Some(given) = given.filter(|_| arguments.generate) {
-        let why = format!(
+    let with_value = arguments.settings.iter().find(|one| one.value.is_some());
+    if let Some(with_value) = with_value.filter(|_| arguments.generate) {
+        let reason = format!(
             "--generate creates the values, but `{}` already has one",
-            given.name
+            with_value.name
         );
-        return Err(CommandError::new(code::USAGE, doing, why));
+        return Err(CommandError::new(code::USAGE, action, reason));
     }
     // Comes first, so that users do not type a secret for the wrong application.
-    new_application::mention(connection, &arguments.application).await;
-    let asked = arguments.settings.iter();
-    let asked = asked.filter(|setting| setting.value.is_none()).count();
+    new_application::warn_if_new(connection, &arguments.application).await;
+    let to_prompt = arguments.settings.iter();
+    let to_prompt = to_prompt.filter(|setting| setting.value.is_none()).count();
     if let [
         Assignment { name, value: None },
         Assignment {
@@ -96,16 +96,16 @@ pub(super) async fn run(
         let name = &setting.name;
         let value = match &setting.value {
             Some(value) => {
-                if names_a_secret(name.as_str()) && !value.is_empty() {
+                if is_secret_name(name.as_str()) && !value.is_empty() {
                     connection.progress.line(&format!(
                         "`{name}` looks like a secret, but everybody who may see the settings can read it; to keep it secret, use `pm env set {} {name}`, which asks for the value",
-                        typed_in(arguments.application.as_str(), &connection.workspace)
+                        with_workspace(arguments.application.as_str(), &connection.workspace)
                     ));
                 }
                 Secret::new(value.clone())
             }
             None if arguments.generate => Secret::new(random_text()?),
-            None if asked == 1 => secrets.whole(name.as_str())?,
+            None if to_prompt == 1 => secrets.read_multiline(name.as_str())?,
             None => secrets.ask(name.as_str())?,
         };
         changes.push(SettingChange {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use common::forge::{Progress, Status, path_of};
 use common::id::ApplicationName;
-use common::repository::{FetchOrder, Fetched};
+use common::repository::{FetchTask, Fetched};
 use common::revision::Revision;
 
 use super::failed;
@@ -17,45 +17,46 @@ use crate::terminal::output::Output;
 use crate::terminal::progress::write_stderr;
 
 /// The variable that says what to fetch.
-const ORDER: &str = "PM_FETCH";
+const REQUEST_VARIABLE: &str = "PM_FETCH";
 /// How long to wait for the forge; the deployment does not depend on it.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(
     application: &ApplicationName,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!("fetch the repository of `{application}`");
-    let order = std::env::var(ORDER).ok();
-    let order = order.and_then(|text| serde_json::from_str::<FetchOrder>(&text).ok());
-    let order = order.ok_or_else(|| failed(&doing, &"this command is only for the cluster"))?;
+    let action = format!("fetch the repository of `{application}`");
+    let request = std::env::var(REQUEST_VARIABLE).ok();
+    let request = request.and_then(|text| serde_json::from_str::<FetchTask>(&text).ok());
+    let request =
+        request.ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
     let wanted = RemoteRevision {
-        address: &order.url,
-        branch: order.branch.as_deref(),
+        address: &request.url,
+        branch: request.branch.as_deref(),
         commit: None,
-        credentials: &Credentials::of(&order.keys, &order.url)?,
+        credentials: &Credentials::from_keys(&request.keys, &request.url)?,
     };
     let mut source = wanted.fetch().map_err(needs_password)?;
-    let revision = revision::of(&source.directory);
+    let revision = revision::detect(&source.directory);
     let reporter = Reporter {
-        order: &order,
+        request: &request,
         revision: revision.as_ref(),
-        place: format!("{application} in {}", global.workspace),
+        context: format!("{application} in {}", global.workspace),
     };
     reporter
-        .tell(Progress::Begun, "It is being deployed.", None)
+        .report(Progress::Begun, "It is being deployed.", None)
         .await;
-    let deployed = match DeployArguments::of_folder(application, &mut source, &order.folder) {
+    let deployed = match DeployArguments::for_folder(application, &mut source, &request.folder) {
         Ok(arguments) => deploy::deploy_source(&source, &arguments, global).await,
         Err(error) => Err(error),
     };
     match &deployed {
         Ok(DeployOutput { version, urls, .. }) => {
-            let words = format!("It is release {version}.");
+            let message = format!("It is release {version}.");
             let url = urls.first().map(String::as_str);
-            reporter.tell(Progress::Deployed, &words, url).await;
+            reporter.report(Progress::Deployed, &message, url).await;
         }
-        Err(error) => reporter.tell(Progress::Failed, &error.why, None).await,
+        Err(error) => reporter.report(Progress::Failed, &error.reason, None).await,
     }
     let (version, url) = match &deployed {
         Ok(DeployOutput { version, urls, .. }) => (Some(*version), urls.first().cloned()),
@@ -66,15 +67,15 @@ pub(super) async fn run(
         version,
         url,
     };
-    let text = serde_json::to_string(&fetched).map_err(|error| failed(&doing, &error))?;
+    let text = serde_json::to_string(&fetched).map_err(|error| failed(&action, &error))?;
     Output::new(global.format).bytes(text.as_bytes())?;
     deployed.map(drop)
 }
 
 /// Suggests credentials if the repository refuses access.
 fn needs_password(error: CommandError) -> CommandError {
-    let signs = ["could not read Username", "Authentication failed"];
-    if !signs.iter().any(|sign| error.why.contains(sign)) {
+    let patterns = ["could not read Username", "Authentication failed"];
+    if !patterns.iter().any(|sign| error.reason.contains(sign)) {
         return error;
     }
     // A preview is in another workspace than the application that must be connected.
@@ -83,21 +84,21 @@ fn needs_password(error: CommandError) -> CommandError {
 
 /// Reports the status of a commit to a forge.
 struct Reporter<'a> {
-    order: &'a FetchOrder,
+    request: &'a FetchTask,
     revision: Option<&'a Revision>,
     /// The application and its workspace.
-    place: String,
+    context: String,
 }
 
 impl Reporter<'_> {
     /// If the forge refuses the status, this only prints a notice.
-    async fn tell(&self, progress: Progress, description: &str, url: Option<&str>) {
-        let FetchOrder {
+    async fn report(&self, progress: Progress, description: &str, url: Option<&str>) {
+        let FetchTask {
             url: repository,
             keys,
             forge,
             ..
-        } = self.order;
+        } = self.request;
         let (Some(forge), Some(token), Some(revision)) = (forge, &keys.password, self.revision)
         else {
             return;
@@ -107,14 +108,14 @@ impl Reporter<'_> {
             progress,
             description,
             url,
-            place: &self.place,
+            context: &self.context,
         };
         let Some(request) = forge.status(repository, &status) else {
             return;
         };
         let (header, scheme) = request.authorization;
         let sending = async {
-            let client = reqwest::Client::builder().timeout(PATIENCE).build()?;
+            let client = reqwest::Client::builder().timeout(TIMEOUT).build()?;
             let answer = client
                 .post(&request.url)
                 .header(header, format!("{scheme}{}", token.reveal()))

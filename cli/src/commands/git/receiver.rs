@@ -17,7 +17,7 @@ use common::repository::ProjectFolder;
 use common::revision::Revision;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{BRANCHES, failed, git, told};
+use super::{BRANCHES, capture_stdout, failed, git};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::error::CommandError;
@@ -62,7 +62,7 @@ pub(super) const BRANCH: &str = "PM_GIT_BRANCH";
 pub(super) const CURRENT: &str = "PM_GIT_CURRENT";
 /// The current commit, if this repository did not have it before the push; and the same as text for people.
 pub(super) const UNKNOWN: &str = "PM_GIT_UNKNOWN";
-pub(super) const UNKNOWN_IN_WORDS: &str = "PM_GIT_UNKNOWN_IN_WORDS";
+pub(super) const UNKNOWN_DESCRIPTION: &str = "PM_GIT_UNKNOWN_IN_WORDS";
 /// The application's folder, as JSON.
 pub(super) const FOLDER: &str = "PM_GIT_FOLDER";
 
@@ -110,12 +110,13 @@ pub(super) async fn serve(
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
     let application = &arguments.application;
-    let doing = format!("receive a push for `{application}`");
+    let action = format!("receive a push for `{application}`");
     if arguments.service != RECEIVE_PACK {
-        let why = "this remote only accepts pushes: fetch from the repository that you pushed from";
-        return Err(failed(&doing, &why));
+        let reason =
+            "this remote only accepts pushes: fetch from the repository that you pushed from";
+        return Err(failed(&action, &reason));
     }
-    let known = ExistingObjects::All(pushing_repository(&doing)?);
+    let known = ExistingObjects::All(pushing_repository(&action)?);
     let push = Push {
         application,
         branch: arguments.branch.as_deref(),
@@ -123,16 +124,16 @@ pub(super) async fn serve(
         known,
         options: &[],
     };
-    push.take(global, &doing).await
+    push.receive(global, &action).await
 }
 
 /// Receives a push that arrived at the cluster. Each request of git's HTTP protocol is a process of its own.
-pub(super) async fn answer(
+pub(super) async fn handle_push(
     arguments: &AnswerArguments,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
     let application = &arguments.application;
-    let doing = format!("receive a push for `{application}`");
+    let action = format!("receive a push for `{application}`");
     let cache = std::env::var_os(CACHE).map(|cache| PathBuf::from(cache).join("push/objects"));
     let options: &[&str] = match arguments {
         AnswerArguments { stateful: true, .. } => &[],
@@ -148,20 +149,20 @@ pub(super) async fn answer(
         known: cache.map_or(ExistingObjects::Nothing, ExistingObjects::Earlier),
         options,
     };
-    push.take(global, &doing).await
+    push.receive(global, &action).await
 }
 
 /// The directory with the objects of the pushing repository.
-fn pushing_repository(doing: &str) -> Result<PathBuf, CommandError> {
+fn pushing_repository(action: &str) -> Result<PathBuf, CommandError> {
     // Git runs this in the pushing repository, or sets GIT_DIR to it.
     let pushing = std::env::var_os("GIT_DIR").map_or_else(|| PathBuf::from("."), PathBuf::from);
     let pushing = pushing
         .canonicalize()
-        .map_err(|error| failed(doing, &error))?;
+        .map_err(|error| failed(action, &error))?;
     let pushing_text = pushing.to_string_lossy();
     let common = git(&["-C", &pushing_text, "rev-parse", "--git-common-dir"]);
-    let common = pushing.join(told(common, doing)?).canonicalize();
-    common.map_err(|error| failed(doing, &error))
+    let common = pushing.join(capture_stdout(common, action)?).canonicalize();
+    common.map_err(|error| failed(action, &error))
 }
 
 /// A push to receive.
@@ -177,29 +178,29 @@ struct Push<'a> {
 }
 
 impl Push<'_> {
-    async fn take(&self, global: &GlobalArguments, doing: &str) -> Result<(), CommandError> {
+    async fn receive(&self, global: &GlobalArguments, action: &str) -> Result<(), CommandError> {
         // Ctrl-C stops git and its children. This process must survive it to remove the directory.
         let _interrupted =
-            signal(SignalKind::interrupt()).map_err(|error| failed(doing, &error))?;
-        let place = TemporaryDirectory::new().map_err(|error| failed(doing, &error))?;
-        let repository = place.path().join("push.git");
+            signal(SignalKind::interrupt()).map_err(|error| failed(action, &error))?;
+        let temp_dir = TemporaryDirectory::new().map_err(|error| failed(action, &error))?;
+        let repository = temp_dir.path().join("push.git");
         let path = repository.to_string_lossy().into_owned();
-        told(git(&["init", "--quiet", "--bare", &path]), doing)?;
+        capture_stdout(git(&["init", "--quiet", "--bare", &path]), action)?;
         let prepared = self.known.show(&repository);
         prepared
             .and_then(|()| add_hooks(&repository))
-            .map_err(|error| failed(doing, &error))?;
+            .map_err(|error| failed(action, &error))?;
         let hooks = repository.join("hooks").to_string_lossy().into_owned();
         // Overrides the user's global hooks.
         let own_hooks = ("core.hooksPath", hooks.as_str());
         for (key, value) in SETTINGS.into_iter().chain([own_hooks]) {
-            told(git(&["--git-dir", &path, "config", key, value]), doing)?;
+            capture_stdout(git(&["--git-dir", &path, "config", key, value]), action)?;
         }
         let mut receiver = git(&["receive-pack"]);
         receiver.args(self.options).arg(&path);
         let (version, connected) = current(self.application, global).await?;
         let folder = serde_json::to_string(&self.folder.clone().or(connected));
-        receiver.env(FOLDER, folder.map_err(|error| failed(doing, &error))?);
+        receiver.env(FOLDER, folder.map_err(|error| failed(action, &error))?);
         let revision = version.and_then(|version| version.revision);
         if let Some(revision) = revision.filter(|revision| !revision.is_changed) {
             let Revision { author, commit, .. } = &revision;
@@ -207,7 +208,7 @@ impl Push<'_> {
             if !advertise(&revision, &path, self.branch) {
                 // Git compares only commits that it has, so the hook compares this one.
                 receiver.env(UNKNOWN, commit);
-                receiver.env(UNKNOWN_IN_WORDS, format!("{revision} (by {author})"));
+                receiver.env(UNKNOWN_DESCRIPTION, format!("{revision} (by {author})"));
             }
         }
         receiver.env(
@@ -228,10 +229,10 @@ impl Push<'_> {
         if let Some(branch) = self.branch {
             receiver.env(BRANCH, branch);
         }
-        let status = receiver.status().map_err(|error| failed(doing, &error))?;
+        let status = receiver.status().map_err(|error| failed(action, &error))?;
         match status.success() {
             true => Ok(()),
-            false => Err(failed(doing, &format!("git ended with {status}"))),
+            false => Err(failed(action, &format!("git ended with {status}"))),
         }
     }
 }
@@ -289,7 +290,7 @@ fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> boo
             &reference,
             &revision.commit,
         ];
-        told(git(&update), "compare the commits").is_ok()
+        capture_stdout(git(&update), "compare the commits").is_ok()
     })
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use common::id::ApplicationName;
 use reqwest::Url;
 
-use super::{BRANCHES, failed, git, told};
+use super::{BRANCHES, capture_stdout, failed, git};
 use crate::connection::access::GlobalArguments;
 use crate::error::CommandError;
 use crate::projects::source::FolderArguments;
@@ -42,35 +42,35 @@ pub(super) fn run(
         branch,
         ..
     } = arguments;
-    let doing = format!("add the remote `{name}`");
-    let address = address(arguments, global, &doing)?;
+    let action = format!("add the remote `{name}`");
+    let address = address(arguments, global, &action)?;
     let key = format!("remote.{name}.url");
-    let known = told(git(&["config", "--get", &key]), &doing).ok();
+    let known = capture_stdout(git(&["config", "--get", &key]), &action).ok();
     let known = known.filter(|known| *known != address);
     if known
         .as_ref()
         .is_some_and(|known| !known.starts_with(TRANSPORT))
     {
-        let why = "there is another remote with that name";
-        return Err(failed(&doing, &why).next("choose another name with --name"));
+        let reason = "there is another remote with that name";
+        return Err(failed(&action, &reason).next("choose another name with --name"));
     }
     // Large files are read from this repository when the commit is checked out, so git-lfs has nothing to upload.
-    let large = format!("remote.{name}.lfsurl");
-    let own = told(git(&["rev-parse", "--git-common-dir"]), &doing)?;
-    let own = Path::new(&own)
+    let lfs_key = format!("remote.{name}.lfsurl");
+    let git_dir = capture_stdout(git(&["rev-parse", "--git-common-dir"]), &action)?;
+    let git_dir = Path::new(&git_dir)
         .canonicalize()
-        .map_err(|error| failed(&doing, &error))?;
-    let own = Url::from_file_path(&own).map_or_else(|()| String::new(), String::from);
+        .map_err(|error| failed(&action, &error))?;
+    let git_dir = Url::from_file_path(&git_dir).map_or_else(|()| String::new(), String::from);
     let fetch = format!("remote.{name}.skipFetchAll");
     for (key, value) in [
         (key.as_str(), address.as_str()),
         // The remote has nothing to fetch.
         (&fetch, "true"),
-        (&large, &own),
+        (&lfs_key, &git_dir),
         // Allows only addresses that the user typed: a submodule with such an address could run anything.
         ("protocol.ext.allow", "user"),
     ] {
-        told(git(&["config", "--replace-all", key, value]), &doing)?;
+        capture_stdout(git(&["config", "--replace-all", key, value]), &action)?;
     }
     let branch = branch.as_deref().unwrap_or(BRANCHES[0]);
     let result = serde_json::json!({ "remote": name, "application": application });
@@ -92,7 +92,7 @@ pub(super) fn run(
 fn address(
     arguments: &RemoteArguments,
     global: &GlobalArguments,
-    doing: &str,
+    action: &str,
 ) -> Result<String, CommandError> {
     let RemoteArguments {
         application,
@@ -100,7 +100,7 @@ fn address(
         folder,
         ..
     } = arguments;
-    let program = std::env::current_exe().map_err(|error| failed(doing, &error))?;
+    let program = std::env::current_exe().map_err(|error| failed(action, &error))?;
     let mut words = vec![
         program.to_string_lossy().into_owned(),
         "git".to_owned(),
@@ -126,8 +126,8 @@ fn address(
         words.extend(["--url".to_owned(), url.clone()]);
     }
     if let Some(ca) = &global.ca {
-        let whole = ca.canonicalize().map_err(|error| failed(doing, &error))?;
-        words.extend(["--ca".to_owned(), whole.to_string_lossy().into_owned()]);
+        let absolute = ca.canonicalize().map_err(|error| failed(action, &error))?;
+        words.extend(["--ca".to_owned(), absolute.to_string_lossy().into_owned()]);
     }
     // Spaces separate the words of such an address, so those inside a word are escaped.
     let escaped = words.iter().map(|word| match word.as_str() {

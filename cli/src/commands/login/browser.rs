@@ -26,14 +26,14 @@ use crate::terminal::browser::open;
 /// The port for the browser's redirect. It is fixed, so that every provider can register the address.
 const PORT: u16 = 4259;
 /// How long a person may take to log in.
-const PATIENCE: Duration = Duration::from_secs(10 * 60);
+const TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// How long to wait until the browser has the last page.
-const PAGE_PATIENCE: Duration = Duration::from_secs(1);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The page that the browser shows after a login.
-const DONE: &str = "<!doctype html><meta charset=utf-8><title>Paasmaker</title>\
+const SUCCESS_PAGE: &str = "<!doctype html><meta charset=utf-8><title>Paasmaker</title>\
                     <p>You are logged in. This window can be closed.</p>";
 /// The page after a failed login.
-const NOT_DONE: &str = "<!doctype html><meta charset=utf-8><title>Paasmaker</title>\
+const FAILURE_PAGE: &str = "<!doctype html><meta charset=utf-8><title>Paasmaker</title>\
                         <p>You are not logged in. The terminal shows why.</p>";
 
 /// The machine whose browser is used.
@@ -81,27 +81,27 @@ async fn with_browser(
             "the browser must return to port {PORT}, which is not available: {error}"
         ))
     })?;
-    let asked = Login {
+    let request = Login {
         metadata,
         client,
-        back: format!("http://{address}/"),
+        redirect_uri: format!("http://{address}/"),
     };
-    let begun = asked.clone().begin(login)?;
-    say(&format!("log in with the browser: {}", begun.url))?;
-    open(&begun.url);
-    let code = tokio::time::timeout(PATIENCE, come_back(&listener, &begun.state)).await;
+    let started = request.clone().begin(login)?;
+    print_line(&format!("log in with the browser: {}", started.url))?;
+    open(&started.url);
+    let code = tokio::time::timeout(TIMEOUT, await_redirect(&listener, &started.state)).await;
     let code = code.map_err(|_| ProviderError("the login took too long".to_owned()))??;
-    asked.finish(http, code, &begun.verifier).await
+    request.finish(http, code, &started.verifier).await
 }
 
 /// Prints instructions, even with `--format json`, because the login cannot continue without them.
-fn say(text: &str) -> Result<(), ProviderError> {
-    let said = writeln!(io::stderr(), "{}", printable(text));
-    said.map_err(|error| ProviderError::of(&error))
+fn print_line(text: &str) -> Result<(), ProviderError> {
+    let written = writeln!(io::stderr(), "{}", printable(text));
+    written.map_err(|error| ProviderError::of(&error))
 }
 
 /// Waits for the browser's redirect with a code for this login.
-async fn come_back(listener: &TcpListener, state: &str) -> Result<String, ProviderError> {
+async fn await_redirect(listener: &TcpListener, state: &str) -> Result<String, ProviderError> {
     let (sender, mut answers) = mpsc::channel(1);
     // Browsers open connections that they may never use.
     let mut connections = JoinSet::new();
@@ -111,7 +111,7 @@ async fn come_back(listener: &TcpListener, state: &str) -> Result<String, Provid
             Some(answer) = answers.recv() => {
                 // Lets the browser receive its page first.
                 let last = connections.join_next();
-                tokio::time::timeout(PAGE_PATIENCE, last).await.map(drop).unwrap_or_default();
+                tokio::time::timeout(PAGE_TIMEOUT, last).await.map(drop).unwrap_or_default();
                 return answer;
             }
             accepted = listener.accept() => {
@@ -138,8 +138,8 @@ fn page(
     sender: &mpsc::Sender<Result<String, ProviderError>>,
 ) -> Response<Full<Bytes>> {
     let (status, text) = match &found {
-        Some(Ok(_)) => (200, DONE),
-        Some(Err(_)) => (400, NOT_DONE),
+        Some(Ok(_)) => (200, SUCCESS_PAGE),
+        Some(Err(_)) => (400, FAILURE_PAGE),
         // For example, browsers request an icon.
         None => (404, ""),
     };
@@ -170,10 +170,10 @@ fn code(query: &str, state: &str) -> LoginOutcome {
     if let Some(code) = value("code") {
         return Some(Ok(code));
     }
-    let why = value("error_description").or_else(|| value("error"));
-    let why = why.unwrap_or_else(|| "it gave no reason".to_owned());
+    let reason = value("error_description").or_else(|| value("error"));
+    let reason = reason.unwrap_or_else(|| "it gave no reason".to_owned());
     Some(Err(ProviderError(format!(
-        "the provider refused the login: {why}"
+        "the provider refused the login: {reason}"
     ))))
 }
 
@@ -186,8 +186,8 @@ async fn with_device(
     metadata: Metadata,
     client: ClientId,
 ) -> Result<CoreTokenResponse, ProviderError> {
-    let begins = metadata.additional_metadata();
-    let begins = begins
+    let endpoint = metadata.additional_metadata();
+    let endpoint = endpoint
         .device_authorization_endpoint
         .clone()
         .ok_or_else(|| {
@@ -198,21 +198,21 @@ async fn with_device(
         })?;
     let scopes = scopes(&metadata);
     let client = CoreClient::from_provider_metadata(metadata, client, None)
-        .set_device_authorization_url(begins);
-    let question = client.exchange_device_code().add_scopes(scopes);
-    let details: Result<CoreDeviceAuthorizationResponse, _> = question.request_async(http).await;
+        .set_device_authorization_url(endpoint);
+    let request = client.exchange_device_code().add_scopes(scopes);
+    let details: Result<CoreDeviceAuthorizationResponse, _> = request.request_async(http).await;
     let details = details.map_err(|error| ProviderError::of(&error))?;
     let url = details.verification_uri_complete().map_or_else(
         || details.verification_uri().to_string(),
         |url| url.secret().clone(),
     );
-    say(&format!(
+    print_line(&format!(
         "log in with the browser of any device: {url}\nand check that it shows this code: {}",
         details.user_code().secret()
     ))?;
-    let question = client.exchange_device_access_token(&details);
-    let question = question.map_err(|error| ProviderError::of(&error))?;
-    let answer = question.request_async(http, tokio::time::sleep, Some(PATIENCE));
+    let request = client.exchange_device_access_token(&details);
+    let request = request.map_err(|error| ProviderError::of(&error))?;
+    let answer = request.request_async(http, tokio::time::sleep, Some(TIMEOUT));
     answer.await.map_err(|error| ProviderError::of(&error))
 }
 

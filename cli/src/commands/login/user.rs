@@ -8,19 +8,19 @@ use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
 use common::api::users::PROVIDER;
 use common::api::{ClusterView, NoQuery};
 use common::digest::Digest;
-use common::user::PersonName;
+use common::user::UserName;
 
 use super::browser::{self, BrowserLocation};
 use super::secrets::Secrets;
 use super::{LoginTarget, Logins};
-use crate::commands::token::MARK;
+use crate::commands::token::PREFIX;
 use crate::error::{CommandError, code};
 
 /// How a person proves who they are.
 #[derive(Clone, Debug)]
 pub(super) enum LoginMethod {
     /// With a password, and with a new one if the flag is set.
-    Password(PersonName, bool),
+    Password(UserName, bool),
     /// With a password, after asking for the name.
     Ask,
     /// With an invitation.
@@ -32,52 +32,56 @@ pub(super) enum LoginMethod {
 }
 
 /// The default way to log in to this cluster.
-pub(super) async fn usual(
-    place: &LoginTarget<'_>,
+pub(super) async fn default_method(
+    target: &LoginTarget<'_>,
     logins: &Logins,
 ) -> Result<LoginMethod, CommandError> {
-    let asked = place.with("")?.client.get(&PROVIDER, (), &NoQuery {}).await;
-    let has_provider = match asked {
+    let response = target
+        .connect("")?
+        .client
+        .get(&PROVIDER, (), &NoQuery {})
+        .await;
+    let has_provider = match response {
         Ok(provider) => provider.issuer.is_some(),
         // Clusters of an earlier release only support tokens.
         Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => false,
-        Err(error) => return Err(place.failed()(error)),
+        Err(error) => return Err(target.failed()(error)),
     };
     match has_provider {
-        true if crate::terminal::browser::is_here() => Ok(LoginMethod::Browser),
+        true if crate::terminal::browser::is_available() => Ok(LoginMethod::Browser),
         true => Ok(LoginMethod::Device),
         false if std::io::stdin().is_terminal() => Ok(LoginMethod::Ask),
         false => {
-            let why = "there is no token for this cluster";
-            let error = CommandError::new(code::NOT_LOGGED_IN, &place.doing, why);
-            Err(error.next(logins.advice(place.url)))
+            let reason = "there is no token for this cluster";
+            let error = CommandError::new(code::NOT_LOGGED_IN, &target.action, reason);
+            Err(error.next(logins.advice(target.url)))
         }
     }
 }
 
 /// Logs in, and returns the new token.
 pub(super) async fn log_in(
-    place: &LoginTarget<'_>,
-    how: LoginMethod,
+    target: &LoginTarget<'_>,
+    method: LoginMethod,
     secrets: &mut Secrets,
 ) -> Result<(String, ClusterView), CommandError> {
-    let token = format!("{MARK}{}", random_text()?);
+    let token = format!("{PREFIX}{}", random_text()?);
     let hash = Digest::of(token.as_bytes());
-    let connection = place.with(&token)?;
-    let proof = match how {
+    let connection = target.connect(&token)?;
+    let proof = match method {
         LoginMethod::Password(name, is_new) => LogInProof::Password {
             password: secrets.ask("Password")?,
             code: None,
             new_password: match is_new {
-                true => Some(secrets.choose("New password")?),
+                true => Some(secrets.ask_new("New password")?),
                 false => None,
             },
             name,
         },
         LoginMethod::Ask => {
-            let name: Result<PersonName, _> = secrets.name("Name")?.parse();
+            let name: Result<UserName, _> = secrets.name("Name")?.parse();
             let name = name.map_err(|error| {
-                CommandError::new(code::NOT_LOGGED_IN, &place.doing, error.to_string())
+                CommandError::new(code::NOT_LOGGED_IN, &target.action, error.to_string())
             })?;
             LogInProof::Password {
                 name,
@@ -88,18 +92,18 @@ pub(super) async fn log_in(
         }
         LoginMethod::Invitation => LogInProof::Invitation {
             invitation: secrets.ask("Invitation")?,
-            new_password: secrets.choose("New password")?,
+            new_password: secrets.ask_new("New password")?,
         },
         LoginMethod::Browser | LoginMethod::Device => {
-            let asked = connection.client.get(&PROVIDER, (), &NoQuery {}).await;
-            let provider = asked.map_err(place.failed())?;
-            let where_to = match how {
+            let response = connection.client.get(&PROVIDER, (), &NoQuery {}).await;
+            let provider = response.map_err(target.failed())?;
+            let location = match method {
                 LoginMethod::Device => BrowserLocation::Elsewhere,
                 _ => BrowserLocation::Here,
             };
-            let said = browser::log_in(&provider, where_to, &hash).await;
-            said.map_err(|error| {
-                CommandError::new(code::NOT_LOGGED_IN, &place.doing, error.0)
+            let result = browser::log_in(&provider, location, &hash).await;
+            result.map_err(|error| {
+                CommandError::new(code::NOT_LOGGED_IN, &target.action, error.0)
                     .next("try again, or use the browser of another machine with --device")
             })?
         }
@@ -113,7 +117,7 @@ pub(super) async fn log_in(
         *code = Some(secrets.ask("Code from your authenticator app")?);
         session = connection.client.change(&LOG_IN, (), &request, None).await;
     }
-    session.map_err(place.failed())?;
+    session.map_err(target.failed())?;
     let cluster = connection.client.cluster().await;
-    Ok((token, cluster.map_err(place.failed())?))
+    Ok((token, cluster.map_err(target.failed())?))
 }

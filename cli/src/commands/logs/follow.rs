@@ -12,20 +12,20 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::recent::{LogReader, READ_AT_ONCE, take_oldest};
+use super::recent::{CONCURRENT_READS, LogReader, take_oldest};
 use super::screen::Screen;
 use super::{LINES_SHOWN, LogsArguments, search, sources};
 use crate::error::CommandError;
 
 /// Chunks that wait to be printed. If the terminal is slow, the readers slow down too.
-const CHUNKS_WAITING: usize = 16;
+const QUEUED_CHUNKS: usize = 16;
 /// The time between two searches for new instances.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for a slow node before the past lines of the others are shown. Its own follow later.
-const FIRST_READ_PATIENCE: Duration = Duration::from_secs(2);
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The logs that are followed.
-struct Following<'screen, 'connection> {
+struct LogFollower<'screen, 'connection> {
     screen: &'screen mut Screen<'connection>,
     readers: BTreeMap<InstanceId, LogReader>,
     /// The instances that wrote something since the last look.
@@ -43,8 +43,8 @@ pub(super) async fn run(
         return search::follow_requests(screen, arguments, &view).await;
     }
     let connection = screen.connection;
-    let past = print_past(screen, arguments, &view).await?.into_iter();
-    let mut following = Following {
+    let past = print_history(screen, arguments, &view).await?.into_iter();
+    let mut follower = LogFollower {
         screen,
         readers: past
             .map(|reader| (reader.source.instance, reader))
@@ -52,12 +52,12 @@ pub(super) async fn run(
         active: BTreeSet::new(),
         wanted: arguments.grep.as_deref().map(str::to_lowercase),
     };
-    let (sender, mut chunks) = mpsc::channel(CHUNKS_WAITING);
+    let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let (mut tasks, mut started) = (JoinSet::new(), BTreeSet::new());
     let listed = watch::Sender::new(BTreeSet::new());
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
     // This ends when stdout is closed, as by `pm logs APP --follow | head -1`.
-    while !connection.output.is_abandoned() {
+    while !connection.output.is_closed() {
         let sources = sources(&view, arguments);
         let live = sources.iter().filter(|source| !source.is_gone);
         listed.send_replace(live.map(|source| source.instance).collect());
@@ -68,7 +68,7 @@ pub(super) async fn run(
             let instance = source.instance;
             // Logs of instances that start later are read from the beginning.
             let new = || LogReader::new(source, LogPosition::After(0));
-            let position = following
+            let position = follower
                 .readers
                 .entry(instance)
                 .or_insert_with(new)
@@ -84,14 +84,14 @@ pub(super) async fn run(
                 chunks.send((instance, None)).await.unwrap_or_default();
             });
         }
-        following.screen.prefixed |= following.readers.len() > 1;
-        while !connection.output.is_abandoned() {
+        follower.screen.prefixed |= follower.readers.len() > 1;
+        while !connection.output.is_closed() {
             tokio::select! {
-                Some((instance, chunk)) = chunks.recv() => following.print(instance, chunk.as_ref())?,
+                Some((instance, chunk)) = chunks.recv() => follower.print(instance, chunk.as_ref())?,
                 _ = interval.tick() => break,
             }
         }
-        following.print_stalled()?;
+        follower.print_stalled()?;
         while tasks.try_join_next().is_some() {}
         match connection.client.application(view.id).await {
             Ok(newer) => view = newer,
@@ -104,7 +104,7 @@ pub(super) async fn run(
 }
 
 /// Prints the past lines, merged by time, and returns the readers that continue after them.
-async fn print_past(
+async fn print_history(
     screen: &mut Screen<'_>,
     arguments: &LogsArguments,
     view: &ApplicationView,
@@ -117,13 +117,13 @@ async fn print_past(
         let mut reader = LogReader::new(source, position);
         let first = client.instance_log(reader.source.instance, position, false);
         // If this fails, following the log tries again.
-        if let Ok(Ok(chunk)) = timeout(FIRST_READ_PATIENCE, first).await {
+        if let Ok(Ok(chunk)) = timeout(FIRST_READ_TIMEOUT, first).await {
             reader.push(&chunk);
         }
         reader
     };
-    let begun = stream::iter(sources(view, arguments)).map(begin);
-    let mut readers: Vec<_> = begun.buffered(READ_AT_ONCE).collect().await;
+    let started = stream::iter(sources(view, arguments)).map(begin);
+    let mut readers: Vec<_> = started.buffered(CONCURRENT_READS).collect().await;
     screen.prefixed = readers.len() > 1;
     if arguments.is_search() {
         let ends: BTreeMap<_, _> = readers
@@ -134,7 +134,7 @@ async fn print_past(
             Some(LogPosition::After(end)) => line.offset < Some(*end),
             Some(LogPosition::LastLines(_)) | None => true,
         };
-        search::print(screen, view, &search::of(arguments)?, is_past).await?;
+        search::print(screen, view, &search::build_search(arguments)?, is_past).await?;
         for reader in &mut readers {
             reader.ready.clear();
         }
@@ -146,7 +146,7 @@ async fn print_past(
     Ok(readers)
 }
 
-impl Following<'_, '_> {
+impl LogFollower<'_, '_> {
     /// Prints the complete lines of a chunk; without one, the log has ended, and the rest is printed.
     fn print(
         &mut self,
@@ -215,9 +215,9 @@ async fn read(
                     return;
                 }
             }
-            Err(error) if error.is_unreachable() => pause().await,
+            Err(error) if error.is_unreachable() => delay().await,
             // The instance is still being prepared, or its node is unreachable. The log will follow.
-            Err(_) if listed.borrow().contains(&instance) => pause().await,
+            Err(_) if listed.borrow().contains(&instance) => delay().await,
             Err(_) => return,
         }
     }
@@ -227,6 +227,6 @@ async fn read(
     clippy::disallowed_methods,
     reason = "the loop that polls an unreachable cluster: no event says when it is back"
 )]
-async fn pause() {
-    tokio::time::sleep(LOOK_INTERVAL).await;
+async fn delay() {
+    tokio::time::sleep(POLL_INTERVAL).await;
 }

@@ -111,20 +111,20 @@ fn day(text: &str, today: Date) -> Option<Date> {
     let weekday = WEEKDAYS
         .iter()
         .position(|day| name.len() >= 3 && day.starts_with(name));
-    let back = match (text, weekday) {
+    let days_back = match (text, weekday) {
         ("today", _) => 0,
         ("yesterday", _) => 1,
         (_, Some(weekday)) => {
-            let back =
+            let days_back =
                 i64::from(today.weekday().to_monday_zero_offset()) - i64::try_from(weekday).ok()?;
-            match back.rem_euclid(7) {
+            match days_back.rem_euclid(7) {
                 0 if name != text => 7,
-                back => back,
+                days_back => days_back,
             }
         }
         (_, None) => return Date::strptime("%Y-%m-%d", text).ok(),
     };
-    today.checked_sub(back.days()).ok()
+    today.checked_sub(days_back.days()).ok()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::error::CommandError;
 use crate::terminal::progress::write_stderr;
 
 /// The logs that are read at the same time.
-pub(super) const READ_AT_ONCE: usize = 32;
+pub(super) const CONCURRENT_READS: usize = 32;
 
 /// The log of one instance, as far as it has been read.
 pub(super) struct LogReader {
@@ -22,7 +22,7 @@ pub(super) struct LogReader {
     /// The lines that have not been printed.
     pub(super) ready: VecDeque<RawLine>,
     has_output: bool,
-    is_over: bool,
+    is_done: bool,
     failure: Option<Error>,
 }
 
@@ -34,7 +34,7 @@ impl LogReader {
             splitter: LineSplitter::default(),
             ready: VecDeque::new(),
             has_output: false,
-            is_over: false,
+            is_done: false,
             failure: None,
         }
     }
@@ -42,7 +42,7 @@ impl LogReader {
     pub(super) fn push(&mut self, chunk: &LogChunk) {
         self.position = LogPosition::After(chunk.next_offset);
         self.has_output |= !chunk.bytes.is_empty();
-        self.is_over = chunk.bytes.is_empty() || chunk.is_end;
+        self.is_done = chunk.bytes.is_empty() || chunk.is_end;
         let lines = self
             .splitter
             .push(&chunk.bytes, chunk.next_offset, &chunk.times);
@@ -51,15 +51,15 @@ impl LogReader {
 
     /// Reads until a line is ready, or the log is at its end.
     async fn fill(&mut self, client: &Client) {
-        while self.ready.is_empty() && !self.is_over {
+        while self.ready.is_empty() && !self.is_done {
             match client
                 .instance_log(self.source.instance, self.position, false)
                 .await
             {
                 Ok(chunk) => self.push(&chunk),
-                Err(error) => (self.failure, self.is_over) = (Some(error), true),
+                Err(error) => (self.failure, self.is_done) = (Some(error), true),
             }
-            if self.is_over {
+            if self.is_done {
                 self.ready.extend(self.splitter.take_partial());
             }
         }
@@ -85,7 +85,7 @@ pub(super) async fn print_all(
     let reader = |source| LogReader::new(source, LogPosition::LastLines(lines));
     let mut readers: Vec<_> = sources.into_iter().map(reader).collect();
     stream::iter(&mut readers)
-        .for_each_concurrent(READ_AT_ONCE, |reader| reader.fill(&connection.client))
+        .for_each_concurrent(CONCURRENT_READS, |reader| reader.fill(&connection.client))
         .await;
     while let Some((reader, line)) = take_oldest(&mut readers) {
         screen.print(&reader.source, &line)?;
@@ -103,10 +103,10 @@ pub(super) async fn print_all(
         ..
     } in readers
     {
-        let doing = format!("read the log of instance {}", source.instance);
+        let action = format!("read the log of instance {}", source.instance);
         match failure {
-            Some(error) if error.is_unreachable() => return Err(connection.failed(doing)(error)),
-            Some(error) => unreadable.push(connection.failed(doing)(error)),
+            Some(error) if error.is_unreachable() => return Err(connection.failed(action)(error)),
+            Some(error) => unreadable.push(connection.failed(action)(error)),
             None if has_output || lines == 0 => {}
             None => write_stderr(&format!(
                 "note: instance {} of `{}` has printed nothing",
@@ -120,7 +120,10 @@ pub(super) async fn print_all(
         return Err(first.clone());
     }
     for error in unreadable {
-        write_stderr(&format!("note: could not {}: {}", error.doing, error.why));
+        write_stderr(&format!(
+            "note: could not {}: {}",
+            error.action, error.reason
+        ));
     }
     Ok(())
 }

@@ -137,8 +137,8 @@ impl<'a> Screen<'a> {
         }
         self.flush()?;
         // The reader has closed stdout, as `head` does, so reading on would be wasted.
-        if self.connection.output.is_abandoned() {
-            return Err(CommandError::told(0));
+        if self.connection.output.is_closed() {
+            return Err(CommandError::silent_exit(0));
         }
         Ok(())
     }

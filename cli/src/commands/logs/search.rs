@@ -26,12 +26,12 @@ const REQUESTS_OVERLAP: Span = Span::seconds(5);
 const CLOCK_DIFFERENCE: Span = Span::seconds(60);
 
 /// The search that the arguments describe.
-pub(super) fn of(arguments: &LogsArguments) -> Result<LogSearch, CommandError> {
+pub(super) fn build_search(arguments: &LogsArguments) -> Result<LogSearch, CommandError> {
     let (since, until) = (arguments.since.as_deref(), arguments.until.as_deref());
     let (since, until) = period::parse(since, until, &Zoned::now())
-        .map_err(|why| CommandError::new(code::USAGE, "search the logs", why))?;
-    let is_narrowed = until.is_some() || arguments.grep.is_some() || arguments.request.is_some();
-    let is_whole = since.is_some() || (is_narrowed && !arguments.follow);
+        .map_err(|reason| CommandError::new(code::USAGE, "search the logs", reason))?;
+    let is_filtered = until.is_some() || arguments.grep.is_some() || arguments.request.is_some();
+    let is_unlimited = since.is_some() || (is_filtered && !arguments.follow);
     Ok(LogSearch {
         since,
         until,
@@ -40,7 +40,7 @@ pub(super) fn of(arguments: &LogsArguments) -> Result<LogSearch, CommandError> {
         instance: arguments.instance,
         tail: arguments
             .lines
-            .or_else(|| (!is_whole).then_some(LINES_SHOWN)),
+            .or_else(|| (!is_unlimited).then_some(LINES_SHOWN)),
         requests: arguments.requests,
         request: arguments.request.as_ref().map(|id| id.trim().to_owned()),
     })
@@ -52,13 +52,13 @@ pub(super) async fn print_all(
     arguments: &LogsArguments,
     view: &ApplicationView,
 ) -> Result<(), CommandError> {
-    let search = of(arguments)?;
+    let search = build_search(arguments)?;
     let mut is_empty = true;
-    let note_line = |_: &LogLine| {
+    let on_line = |_: &LogLine| {
         is_empty = false;
         true
     };
-    print(screen, view, &search, note_line).await?;
+    print(screen, view, &search, on_line).await?;
     if is_empty {
         let what = if search.requests { "requests" } else { "lines" };
         let since = search.since.map(|time| format!(" since {}", local(time)));
@@ -99,13 +99,13 @@ async fn print_once(
     warned: &mut BTreeSet<String>,
     mut is_shown: impl FnMut(&LogLine) -> bool,
 ) -> Result<(), CommandError> {
-    let (connection, doing) = (
+    let (connection, action) = (
         screen.connection,
         format!("search the logs of `{}`", view.name),
     );
     screen.prefixed = search.instance.is_none() && !search.requests;
     let entries = connection.client.search_logs(view.id, search).await;
-    let mut entries = entries.map_err(connection.failed(&doing))?;
+    let mut entries = entries.map_err(connection.failed(&action))?;
     loop {
         let entry = if let Some(entry) = entries.next().now_or_never() {
             entry
@@ -123,7 +123,7 @@ async fn print_once(
             Some(Err(_)) => {
                 let error = CommandError::new(
                     code::UNREACHABLE,
-                    doing,
+                    action,
                     "the connection to the pacemaker broke off",
                 );
                 return Err(
@@ -141,19 +141,19 @@ pub(super) async fn follow_requests(
     arguments: &LogsArguments,
     view: &ApplicationView,
 ) -> Result<(), CommandError> {
-    let mut search = of(arguments)?;
+    let mut search = build_search(arguments)?;
     let mut interval = tokio::time::interval(REQUESTS_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut shown, mut warned) = (BTreeSet::<(Timestamp, String)>::new(), BTreeSet::new());
     // Requests before this time were left out on purpose.
     let mut floor = None;
-    while !screen.connection.output.is_abandoned() {
+    while !screen.connection.output.is_closed() {
         interval.tick().await;
-        let began = wall_clock();
-        let is_cut = search.tail.is_some();
+        let started = wall_clock();
+        let has_tail = search.tail.is_some();
         let is_new = |line: &LogLine| {
             let recent = line.time.before(REQUESTS_OVERLAP).before(REQUESTS_OVERLAP);
-            if is_cut {
+            if has_tail {
                 floor.get_or_insert(line.time);
             }
             while shown.first().is_some_and(|(time, _)| *time < recent) {
@@ -176,10 +176,10 @@ pub(super) async fn follow_requests(
             printed => printed?,
         }
         if search.tail.take() == Some(0) {
-            floor = Some(began);
+            floor = Some(started);
         }
         let newest = shown.last().map(|(time, _)| *time).unwrap_or_default();
-        let newest = newest.max(began.before(CLOCK_DIFFERENCE));
+        let newest = newest.max(started.before(CLOCK_DIFFERENCE));
         search.since = search
             .since
             .max(floor)

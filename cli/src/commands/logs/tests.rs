@@ -51,7 +51,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
     }
 }
 
-fn gone(id: u64, version: u64) -> GoneInstance {
+fn gone_instance(id: u64, version: u64) -> GoneInstance {
     GoneInstance {
         id: InstanceId(id),
         instance_type: "web".parse().unwrap(),
@@ -107,7 +107,7 @@ fn current_instances_are_shown_and_their_predecessors_are_not() {
     use VersionState::{Ready, Running};
     let versions = vec![version(2, Running, &[5, 6]), version(1, Ready, &[])];
     let mut view = application(Some(2), versions);
-    view.gone = vec![gone(1, 1), gone(4, 2)];
+    view.gone = vec![gone_instance(1, 1), gone_instance(4, 2)];
 
     assert_eq!(shown(&view, None), [5, 6]);
     assert_eq!(shown(&view, Some(1)), [1], "unless it is named");
@@ -117,10 +117,16 @@ fn current_instances_are_shown_and_their_predecessors_are_not() {
 #[test]
 fn type_that_is_scaled_to_zero_shows_its_last_instances() {
     let mut view = application(Some(2), vec![version(2, VersionState::Running, &[])]);
-    view.gone = vec![gone(1, 1), gone(3, 2), gone(4, 2), gone(5, 2), gone(6, 2)];
+    view.gone = vec![
+        gone_instance(1, 1),
+        gone_instance(3, 2),
+        gone_instance(4, 2),
+        gone_instance(5, 2),
+        gone_instance(6, 2),
+    ];
 
     assert_eq!(shown(&view, None), [4, 5, 6]);
-    assert_eq!(view.last_gone(1), [&gone(6, 2)]);
+    assert_eq!(view.last_gone(1), [&gone_instance(6, 2)]);
 }
 
 #[test]
@@ -128,7 +134,7 @@ fn version_that_did_not_come_up_is_shown_beside_the_current_one() {
     use VersionState::{Prepared, Running};
     let versions = vec![version(3, Prepared, &[]), version(2, Running, &[5])];
     let mut view = application(Some(2), versions);
-    view.gone = vec![gone(4, 1), gone(6, 3)];
+    view.gone = vec![gone_instance(4, 1), gone_instance(6, 3)];
     assert_eq!(shown(&view, None), [6, 5]);
 
     // A version that was rolled back has not failed.
@@ -139,7 +145,7 @@ fn version_that_did_not_come_up_is_shown_beside_the_current_one() {
 #[test]
 fn first_deployment_that_failed_shows_what_it_said() {
     let mut view = application(None, vec![version(1, VersionState::Prepared, &[])]);
-    view.gone = vec![gone(1, 1)];
+    view.gone = vec![gone_instance(1, 1)];
 
     assert_eq!(shown(&view, None), [1]);
 }

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use super::service::run;
 
 /// The time after which a connection counts as dropped: long enough to send its first packet twice.
-const CONNECT_PATIENCE: Duration = Duration::from_millis(2500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// The firewall that is active on a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,26 +28,26 @@ pub(crate) enum Firewall {
 impl Firewall {
     /// Front ends come first, because they would overwrite rules that are added behind their backs.
     pub(super) fn find() -> Self {
-        let says = |program, arguments: &[&str]| {
+        let output_of = |program, arguments: &[&str]| {
             run(Command::new(program).args(arguments)).unwrap_or_default()
         };
-        if says("ufw", &["status"]).contains("Status: active") {
+        if output_of("ufw", &["status"]).contains("Status: active") {
             Self::Ufw
-        } else if says("firewall-cmd", &["--state"]).trim() == "running" {
+        } else if output_of("firewall-cmd", &["--state"]).trim() == "running" {
             Self::Firewalld
         } else if ["DROP", "REJECT"]
             .iter()
-            .any(|verdict| says("iptables", &["-S", "INPUT"]).contains(verdict))
+            .any(|verdict| output_of("iptables", &["-S", "INPUT"]).contains(verdict))
         {
             Self::Iptables
         } else {
-            dropping_chain(&says("nft", &["list", "ruleset"]))
+            dropping_chain(&output_of("nft", &["list", "ruleset"]))
                 .map_or(Self::Elsewhere, Self::Nftables)
         }
     }
 
     /// The commands that open a range of ports, to everyone or to one address.
-    pub(crate) fn opening(&self, (first, last): (u16, u16), from: Option<&str>) -> String {
+    pub(crate) fn how_to_open(&self, (first, last): (u16, u16), from: Option<&str>) -> String {
         let range = |dash| {
             if first == last {
                 first.to_string()
@@ -110,10 +110,10 @@ fn dropping_chain(rules: &str) -> Option<String> {
 
 /// The addresses that do not respond at all, or are administratively prohibited. A refusal comes from the machine
 /// itself, so the way there is open.
-pub(crate) async fn blocked(addresses: Vec<(String, u16)>) -> Vec<(String, u16)> {
+pub(crate) async fn find_blocked(addresses: Vec<(String, u16)>) -> Vec<(String, u16)> {
     let probes = addresses.into_iter().map(async |(host, port)| {
         let connecting =
-            tokio::time::timeout(CONNECT_PATIENCE, TcpStream::connect((host.as_str(), port)));
+            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host.as_str(), port)));
         let is_open = match connecting.await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
@@ -150,13 +150,18 @@ mod tests {
 
     #[test]
     fn ports_of_instances_are_opened_only_to_one_machine() {
-        let opening = |firewall: Firewall| firewall.opening((20000, 23999), Some("10.0.0.2"));
+        let how_to_open =
+            |firewall: Firewall| firewall.how_to_open((20000, 23999), Some("10.0.0.2"));
 
         assert_eq!(
-            opening(Firewall::Ufw),
+            how_to_open(Firewall::Ufw),
             "ufw allow proto tcp from 10.0.0.2 to any port 20000:23999"
         );
-        assert!(opening(Firewall::Iptables).contains("-s 10.0.0.2 -p tcp --dport 20000:23999 "));
-        assert!(opening(Firewall::Firewalld).contains("address=10.0.0.2 port port=20000-23999 "));
+        assert!(
+            how_to_open(Firewall::Iptables).contains("-s 10.0.0.2 -p tcp --dport 20000:23999 ")
+        );
+        assert!(
+            how_to_open(Firewall::Firewalld).contains("address=10.0.0.2 port port=20000-23999 ")
+        );
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{facts, service};
 use crate::commands::cluster::init;
-use crate::commands::token::MARK;
+use crate::commands::token::PREFIX;
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::error::{CommandError, code};
@@ -31,9 +31,9 @@ const SSH_PORTS: [u16; 2] = [2222, 4252];
 /// The file in the data directory with the token of a join that is under way.
 const JOIN_TOKEN: &str = "join-token";
 /// The longest wait for a pacemaker to show that it is alive.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(3);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest wait for a leader after a pacemaker has started.
-const LEADER_PATIENCE: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two attempts meanwhile.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -41,15 +41,18 @@ pub(super) fn create(hostname: &str) -> Result<(), CommandError> {
     init::create_with_defaults(hostname, prepare()?.0)
 }
 
-/// Restores the backup on standard input, which was `made` then.
+/// Restores the backup on standard input, which was `backup_time` then.
 pub(super) async fn restore(
-    made: Timestamp,
+    backup_time: Timestamp,
     passphrase: Option<&Secret>,
 ) -> Result<(), CommandError> {
-    let (given, settings) = prepare()?;
+    let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
     let directory = NodeDirectory::lock(&data)?;
-    let marked = host::write_private(&data.join(facts::RESTORING), made.0.to_string().as_bytes());
+    let marked = host::write_private(
+        &data.join(facts::RESTORING),
+        backup_time.0.to_string().as_bytes(),
+    );
     marked.map_err(|error| CommandError::file("begin the restore", &error))?;
     Ok(agent::restore(
         &directory,
@@ -58,7 +61,7 @@ pub(super) async fn restore(
             passphrase,
         },
         settings,
-        given,
+        overrides,
     )
     .await?)
 }
@@ -70,35 +73,36 @@ pub(super) fn end_restore() -> Result<(), CommandError> {
 
 /// The first of these addresses at which a pacemaker with this authority responds.
 pub(crate) async fn find_pacemaker(apis: &[String], fingerprint: &Digest) -> Option<String> {
-    let asked = apis.iter().map(async |api| {
-        let response = timeout(ANSWER_PATIENCE, fetch_authority(api, fingerprint)).await;
+    let probes = apis.iter().map(async |api| {
+        let response = timeout(ANSWER_TIMEOUT, fetch_authority(api, fingerprint)).await;
         matches!(response, Ok(Ok(_))).then(|| api.clone())
     });
-    join_all(asked).await.into_iter().flatten().next()
+    join_all(probes).await.into_iter().flatten().next()
 }
 
 /// Joins. If an interrupted run has made this machine a node, the cluster accepts only the token of that run.
 pub(super) async fn join(token: &Secret) -> Result<(), CommandError> {
-    let (given, settings) = prepare()?;
+    let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
     let (directory, saved) = (NodeDirectory::lock(&data)?, data.join(JOIN_TOKEN));
     let failed = |error| CommandError::file("keep the join token", &error);
     let has_joined = match fs::read_to_string(&saved) {
-        Ok(earlier) => agent::join(&directory, &earlier, &settings, &given)
+        Ok(earlier) => agent::join(&directory, &earlier, &settings, &overrides)
             .await
             .is_ok(),
         Err(_) => false,
     };
     if !has_joined {
         host::write_private(&saved, token.reveal().as_bytes()).map_err(failed)?;
-        agent::join(&directory, token.reveal(), &settings, &given).await?;
+        agent::join(&directory, token.reveal(), &settings, &overrides).await?;
     }
     host::remove_if_present(&saved).map_err(failed)
 }
 
 /// Checks that the machine is free. Returns the settings that are chosen for it, and all of its settings.
 fn prepare() -> Result<(NodeSettings, NodeSettings), CommandError> {
-    let refuse = |why: String| CommandError::new(code::IN_USE, "make the machine a node", why);
+    let refuse =
+        |reason: String| CommandError::new(code::IN_USE, "make the machine a node", reason);
     if let Some(node) = facts::node()? {
         return Err(refuse(format!("it already is node {}", node.id)));
     }
@@ -112,24 +116,26 @@ fn prepare() -> Result<(NodeSettings, NodeSettings), CommandError> {
     // An agent without a cluster is restarted again and again, and locks the data directory each time.
     service::systemctl(&["stop"])?;
     end_restore()?;
-    let free = |[usual, other]: [u16; 2]| {
-        let is_free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, usual)).is_ok();
-        Some(if is_free { usual } else { other })
+    let pick_port = |[default, other]: [u16; 2]| {
+        let is_free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, default)).is_ok();
+        Some(if is_free { default } else { other })
     };
-    let mut given = NodeSettings {
-        router_port: configured.router_port.or_else(|| free(HTTP_PORTS)),
-        router_https_port: configured.router_https_port.or_else(|| free(HTTPS_PORTS)),
-        ssh_port: configured.ssh_port.or_else(|| free(SSH_PORTS)),
+    let mut overrides = NodeSettings {
+        router_port: configured.router_port.or_else(|| pick_port(HTTP_PORTS)),
+        router_https_port: configured
+            .router_https_port
+            .or_else(|| pick_port(HTTPS_PORTS)),
+        ssh_port: configured.ssh_port.or_else(|| pick_port(SSH_PORTS)),
         ..NodeSettings::default()
     };
     if configured.router_port.is_none()
         && configured.trusted_clients.is_none()
-        && given.router_port != Some(HTTP_PORTS[0])
+        && overrides.router_port != Some(HTTP_PORTS[0])
     {
         // The web server on port 80 will forward requests.
-        given.trusted_clients = Some(vec!["127.0.0.1/32".to_owned()]);
+        overrides.trusted_clients = Some(vec!["127.0.0.1/32".to_owned()]);
     }
-    Ok((given.clone(), given.or(configured)))
+    Ok((overrides.clone(), overrides.or(configured)))
 }
 
 /// Creates an administrator's token with the node's certificate.
@@ -137,8 +143,8 @@ pub(super) async fn create_token(
     name: String,
     global: &GlobalArguments,
 ) -> Result<Secret, CommandError> {
-    let connection = Connection::of_node(&facts::data_directory()?, global)?;
-    let token = format!("{MARK}{}", random_text()?);
+    let connection = Connection::for_node(&facts::data_directory()?, global)?;
+    let token = format!("{PREFIX}{}", random_text()?);
     let request = CreateToken {
         name,
         hash: Digest::of(token.as_bytes()),
@@ -147,7 +153,7 @@ pub(super) async fn create_token(
         application: None,
         ttl: None,
     };
-    let deadline = Instant::now() + LEADER_PATIENCE;
+    let deadline = Instant::now() + LEADER_TIMEOUT;
     loop {
         match connection.client.change(&CREATE, (), &request, None).await {
             Ok(_) => return Ok(Secret::new(token)),

@@ -23,7 +23,7 @@ pub(crate) const PREVIOUS: &str = "/usr/local/lib/paasmaker/pm.previous";
 const UNIT: &str = "/etc/systemd/system/paasmaker.service";
 const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
 /// The first line of a unit that may be replaced.
-const UNIT_MARK: &str = "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
+const UNIT_MARKER: &str = "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
 const CONFIGURATION: &str = "/etc/paasmaker/paasmaker.yml";
 const ENVIRONMENT: &str = "/etc/paasmaker/environment";
 /// The settings on which the steps depend, as variables without `PM_`.
@@ -36,9 +36,9 @@ const SETTINGS: [&str; 6] = [
     "ROUTER_HTTPS_PORT",
 ];
 /// The longest wait for an agent to start. It takes a second, and more with thousands of instances to take over.
-const START_PATIENCE: Duration = Duration::from_secs(45);
+const START_TIMEOUT: Duration = Duration::from_secs(45);
 /// The time between two looks meanwhile.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The `pm` that the service runs.
 #[derive(Debug, Serialize, Deserialize)]
@@ -68,8 +68,8 @@ pub(super) fn check_settings() -> Result<(), CommandError> {
     let file = fs::read_to_string(ENVIRONMENT).unwrap_or_default();
     match hidden_setting(&format!("{unit}\n{file}")) {
         Some(key) => {
-            let why = format!("its unit or {ENVIRONMENT} sets `{key}`");
-            let error = CommandError::new(code::FAILED, "read the settings of the service", why);
+            let reason = format!("its unit or {ENVIRONMENT} sets `{key}`");
+            let error = CommandError::new(code::FAILED, "read the settings of the service", reason);
             Err(error.next(format!("move that setting to {CONFIGURATION}")))
         }
         None => Ok(()),
@@ -113,9 +113,10 @@ fn running_program() -> Option<PathBuf> {
 }
 
 fn is_this_program(path: &Path) -> bool {
-    let own = Path::new("/proc/self/exe");
-    is_same_file(path, own)
-        || fs::read(path).is_ok_and(|bytes| fs::read(own).is_ok_and(|own| own == bytes))
+    let current_exe = Path::new("/proc/self/exe");
+    is_same_file(path, current_exe)
+        || fs::read(path)
+            .is_ok_and(|bytes| fs::read(current_exe).is_ok_and(|current_exe| current_exe == bytes))
 }
 
 /// The program that the unit names, so that a package or a manual installation is upgraded in its place.
@@ -132,7 +133,7 @@ fn program_path() -> PathBuf {
 /// Installs what is missing. The program of a node is replaced only by an upgrade. Returns the path of this program.
 pub(super) fn install(is_node: bool) -> Result<PathBuf, CommandError> {
     let failed = |error| CommandError::file("install pm and its service", &error);
-    let (own, target) = (std::env::current_exe().map_err(failed)?, program_path());
+    let (current_exe, target) = (std::env::current_exe().map_err(failed)?, program_path());
     if !Path::new(CONFIGURATION).exists()
         && !Path::new(CONFIGURATION).with_extension("yaml").exists()
     {
@@ -143,15 +144,15 @@ pub(super) fn install(is_node: bool) -> Result<PathBuf, CommandError> {
         write_unit()?;
     }
     if is_node && target.exists() {
-        return Ok(own);
+        return Ok(current_exe);
     }
-    replace_program(&own, &target).map_err(failed)?;
+    replace_program(&current_exe, &target).map_err(failed)?;
     Ok(target)
 }
 
 fn write_unit() -> Result<(), CommandError> {
     let text = [
-        UNIT_MARK,
+        UNIT_MARKER,
         include_str!("../../../../packaging/paasmaker.service"),
     ]
     .concat();
@@ -198,11 +199,11 @@ pub(super) async fn start(data: &Path) -> Result<(), CommandError> {
 /// Installs this program, and restarts the agent while its router's `ports` stay open.
 pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> Result<(), CommandError> {
     if let Some(running) = running_program().filter(|running| !is_this_program(running)) {
-        let kept = File::open(running).and_then(|old| replace(Path::new(PREVIOUS), old, 0o755));
-        kept.map_err(|error| CommandError::file("keep the previous pm", &error))?;
+        let saved = File::open(running).and_then(|old| replace(Path::new(PREVIOUS), old, 0o755));
+        saved.map_err(|error| CommandError::file("keep the previous pm", &error))?;
     }
-    let held = main_process().map(|agent| handover::hold(data, agent, ports));
-    let _held = match held.transpose() {
+    let listeners = main_process().map(|agent| handover::hold(data, agent, ports));
+    let _listeners = match listeners.transpose() {
         Err(error)
             if matches!(
                 error.kind(),
@@ -214,13 +215,14 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> Result<(), CommandErr
             ));
             None
         }
-        held => held.map_err(|error| {
+        listeners => listeners.map_err(|error| {
             CommandError::file("keep the router's ports open during the restart", &error)
         })?,
     };
-    let replaced = std::env::current_exe().and_then(|own| replace_program(&own, &program_path()));
+    let replaced = std::env::current_exe()
+        .and_then(|current_exe| replace_program(&current_exe, &program_path()));
     replaced.map_err(|error| CommandError::file("install the new pm", &error))?;
-    if fs::read_to_string(UNIT).is_ok_and(|text| text.starts_with(UNIT_MARK)) {
+    if fs::read_to_string(UNIT).is_ok_and(|text| text.starts_with(UNIT_MARKER)) {
         write_unit()?;
     }
     systemctl(&["restart"])?;
@@ -229,7 +231,7 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> Result<(), CommandErr
 
 /// Waits until the service's process has started all its roles.
 async fn wait_for_agent(data: &Path) -> Result<(), CommandError> {
-    let deadline = Instant::now() + START_PATIENCE;
+    let deadline = Instant::now() + START_TIMEOUT;
     let restarts = || systemctl(&["show", "--value", "--property=NRestarts"]);
     let before = restarts()?;
     while Instant::now() < deadline && restarts()? == before {
@@ -237,15 +239,15 @@ async fn wait_for_agent(data: &Path) -> Result<(), CommandError> {
         if running.is_ok_and(|(_, addresses)| Some(addresses.pid) == main_process()) {
             return Ok(());
         }
-        tokio::time::sleep_until(Instant::now() + LOOK_INTERVAL).await;
+        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
     }
     let journal =
         run(Command::new("journalctl").args(["--unit=paasmaker", "--lines=12", "--output=cat"]));
-    let why = format!(
+    let reason = format!(
         "it ended, or took too long:\n{}",
-        journal.unwrap_or_else(|error| error.why.clone())
+        journal.unwrap_or_else(|error| error.reason.clone())
     );
-    Err(CommandError::new(code::FAILED, "start the agent", why))
+    Err(CommandError::new(code::FAILED, "start the agent", reason))
 }
 
 fn main_process() -> Option<u32> {
@@ -262,13 +264,13 @@ pub(super) fn systemctl(arguments: &[&str]) -> Result<String, CommandError> {
 
 /// Runs a program of the system, and returns its output.
 pub(super) fn run(command: &mut Command) -> Result<String, CommandError> {
-    let doing = format!("run {}", command.get_program().display());
+    let action = format!("run {}", command.get_program().display());
     let output = command.stdin(Stdio::null()).output();
-    let output = output.map_err(|error| CommandError::file(&doing, &error))?;
+    let output = output.map_err(|error| CommandError::file(&action, &error))?;
     if !output.status.success() {
         return Err(CommandError::new(
             code::FAILED,
-            doing,
+            action,
             String::from_utf8_lossy(&output.stderr),
         ));
     }

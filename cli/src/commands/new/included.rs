@@ -7,7 +7,7 @@ macro_rules! template {
 }
 
 /// Each template's name, and its files with their paths.
-pub(super) const INCLUDED: [(&str, &[(&str, &str)]); 3] = [
+pub(super) const BUILT_IN: [(&str, &[(&str, &str)]); 3] = [
     template!("django":
         ".gitignore", ".pmignore", "README.md", "manage.py", "manifest.yml", "requirements.txt", "template.yml",
         "project/__init__.py", "project/models.py", "project/settings.py", "project/tests.py", "project/urls.py",

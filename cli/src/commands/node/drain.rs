@@ -10,22 +10,22 @@ use common::node::{NodeState, Role};
 use common::time::Span;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::{point_to_list, view};
+use super::{suggest_list, view};
 use crate::connection::Connection;
 use crate::connection::follow::INTERRUPTED;
 use crate::error::{CommandError, code};
 use crate::terminal::confirm;
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 
 /// The time between two requests for the state of the node, which cannot be watched.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long to keep trying while the cluster does not respond.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 /// A node that is marked as down is dead if it has been silent for this long. If only its router is silent, it still
 /// reports twice a second, and can be drained.
-const SILENT: Span = Span::seconds(2);
+const DEAD_AFTER: Span = Span::seconds(2);
 /// After this time without progress, a hint is printed. It is longer than most applications take to start.
-const STANDSTILL: Duration = Duration::from_secs(10);
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Asks before the last node that takes instances is drained. Without a terminal, it only warns, because scripts that
 /// were written before there was a question must keep working.
@@ -33,25 +33,25 @@ pub(crate) async fn confirm_if_last(
     connection: &Connection,
     node: NodeId,
 ) -> Result<(), CommandError> {
-    let doing = format!("drain node {node}");
+    let action = format!("drain node {node}");
     let nodes = connection.client.nodes().await;
-    let nodes = nodes.map_err(connection.failed(doing.clone()))?;
-    let taking = nodes
+    let nodes = nodes.map_err(connection.failed(action.clone()))?;
+    let schedulable = nodes
         .iter()
         .filter(|one| one.state == NodeState::Active)
         .filter(|one| one.description.roles.contains(&Role::Heart));
-    if !taking.map(|one| one.id).eq([node]) {
+    if !schedulable.map(|one| one.id).eq([node]) {
         return Ok(());
     }
-    let happens = format!(
+    let warning = format!(
         "Node {node} is the only machine that takes instances. Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."
     );
     if !io::stdin().is_terminal() {
-        connection.progress.line(&happens);
+        connection.progress.line(&warning);
         return Ok(());
     }
-    let sure = format!("pm node drain {node} --yes");
-    confirm::ask(&happens, &node.to_string(), &doing, &sure)
+    let yes_command = format!("pm node drain {node} --yes");
+    confirm::ask(&warning, &node.to_string(), &action, &yes_command)
 }
 
 /// Drains a node, and waits until it is empty unless `detach` is set.
@@ -60,23 +60,23 @@ pub(crate) async fn run(
     node: NodeId,
     detach: bool,
 ) -> Result<(), CommandError> {
-    let doing = format!("drain node {node}");
+    let action = format!("drain node {node}");
     connection
-        .change(&DRAIN, node, &(), &doing)
+        .change(&DRAIN, node, &(), &action)
         .await
-        .map_err(point_to_list)?;
-    let mut seen = view(connection, node, &doing).await?;
+        .map_err(suggest_list)?;
+    let mut seen = view(connection, node, &action).await?;
     for data in &seen.data {
-        connection.progress.line(&stays(node, data));
+        connection.progress.line(&move_data_hint(node, data));
     }
     if !detach {
-        connection.progress.spin(&doing);
+        connection.progress.spin(&action);
         seen = tokio::select! {
-            empty = follow(connection, node, &doing) => empty?,
+            empty = follow(connection, node, &action) => empty?,
             interrupted = tokio::signal::ctrl_c() => {
                 connection.progress.clear();
                 return Err(match interrupted {
-                    Ok(()) => interruption(node, &doing),
+                    Ok(()) => interruption(node, &action),
                     Err(error) => CommandError::file("wait for signals", &error),
                 });
             }
@@ -101,7 +101,7 @@ pub(crate) async fn run(
 }
 
 /// How to move data that draining leaves in place.
-fn stays(node: NodeId, data: &StoredData) -> String {
+fn move_data_hint(node: NodeId, data: &StoredData) -> String {
     let StoredData {
         workspace,
         application,
@@ -110,14 +110,14 @@ fn stays(node: NodeId, data: &StoredData) -> String {
     } = data;
     format!(
         "`{service}` of `{application}` stays on node {node} with its data; to move it, run `pm service move {} {service} --to NODE`",
-        typed_in(application.as_str(), workspace)
+        with_workspace(application.as_str(), workspace)
     )
 }
 
-fn interruption(node: NodeId, doing: &str) -> CommandError {
+fn interruption(node: NodeId, action: &str) -> CommandError {
     CommandError::new(
         "interrupted",
-        format!("wait to {doing}"),
+        format!("wait to {action}"),
         "it was interrupted; the cluster continues to drain the node",
     )
     .next(format!(
@@ -129,30 +129,32 @@ fn interruption(node: NodeId, doing: &str) -> CommandError {
 async fn follow(
     connection: &Connection,
     node: NodeId,
-    doing: &str,
+    action: &str,
 ) -> Result<NodeView, CommandError> {
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut left = None;
+    let mut remaining = None;
     let mut changed = Instant::now();
-    let mut heard = Instant::now();
+    let mut last_contact = Instant::now();
     loop {
         interval.tick().await;
         let seen = match connection.client.node(node).await {
             Ok(seen) => seen,
-            Err(error) if error.is_unreachable() && heard.elapsed() < UNREACHABLE_LIMIT => continue,
-            Err(error) => return Err(connection.failed(doing)(error)),
+            Err(error) if error.is_unreachable() && last_contact.elapsed() < UNREACHABLE_LIMIT => {
+                continue;
+            }
+            Err(error) => return Err(connection.failed(action)(error)),
         };
-        heard = Instant::now();
+        last_contact = Instant::now();
         if seen.instances == 0 {
             return Ok(seen);
         }
         if seen.node.state == NodeState::Down
-            && seen.silent_for.is_none_or(|silent| silent > SILENT)
+            && seen.silent_for.is_none_or(|silent| silent > DEAD_AFTER)
         {
             return Err(CommandError::new(
                 code::FAILED,
-                doing,
+                action,
                 "the node is down; its instances are replaced elsewhere",
             )
             .next(format!(
@@ -162,20 +164,20 @@ async fn follow(
         if seen.node.state == NodeState::Active {
             return Err(CommandError::new(
                 code::FAILED,
-                doing,
+                action,
                 "another user canceled this with `pm node undrain`",
             ));
         }
-        if left != Some(seen.instances) {
-            left = Some(seen.instances);
+        if remaining != Some(seen.instances) {
+            remaining = Some(seen.instances);
             changed = Instant::now();
             let text = format!("{} left on node {node}", instances(seen.instances));
             connection.progress.line(&text);
-        } else if changed.elapsed() > STANDSTILL {
+        } else if changed.elapsed() > STALLED_AFTER {
             changed = Instant::now();
             connection.progress.line(&format!(
                 "no progress for {}s: check that another node can take the instances. `pm why APP` shows what an application is waiting for, and `pm node undrain {node}` cancels this",
-                STANDSTILL.as_secs()
+                STALLED_AFTER.as_secs()
             ));
         }
     }

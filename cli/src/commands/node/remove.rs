@@ -5,7 +5,7 @@ use common::id::NodeId;
 use common::size::ByteSize;
 use serde_json::json;
 
-use super::{point_to_list, view};
+use super::{suggest_list, view};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::terminal::confirm;
@@ -16,25 +16,30 @@ pub(super) async fn run(
     node: NodeId,
     loses_data: bool,
 ) -> Result<(), CommandError> {
-    let doing = format!("remove node {node}");
-    let mut has_agreed = loses_data;
-    if !has_agreed {
-        let data = view(connection, node, &doing).await?.data;
+    let action = format!("remove node {node}");
+    let mut is_confirmed = loses_data;
+    if !is_confirmed {
+        let data = view(connection, node, &action).await?.data;
         if !data.is_empty() {
-            let sure = format!("pm node remove {node} --lose-data");
-            confirm::ask(&only_copies(node, &data), &node.to_string(), &doing, &sure)?;
-            has_agreed = true;
+            let yes_command = format!("pm node remove {node} --lose-data");
+            confirm::ask(
+                &only_copies(node, &data),
+                &node.to_string(),
+                &action,
+                &yes_command,
+            )?;
+            is_confirmed = true;
         }
     }
     connection
         .client
-        .remove_node(node, has_agreed, &idempotency_key()?)
+        .remove_node(node, is_confirmed, &idempotency_key()?)
         .await
-        .map_err(connection.failed(doing))
+        .map_err(connection.failed(action))
         // The error says whether the node must be drained first.
-        .map_err(point_to_list)?;
+        .map_err(suggest_list)?;
     // The cluster's status has the same advice, in case this pacemaker is the one that was removed.
-    let applications = if has_agreed {
+    let applications = if is_confirmed {
         connection.client.applications(None, None).await.ok()
     } else {
         None
@@ -74,7 +79,7 @@ fn only_copies(node: NodeId, data: &[StoredData]) -> String {
 }
 
 /// Readmits a removed node, with its data.
-pub(super) async fn undo(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+pub(super) async fn readmit(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
     connection
         .change(&READMIT, node, &(), &format!("readmit node {node}"))
         .await?;

@@ -3,7 +3,7 @@
 use clap::Args;
 use common::api::VersionAction;
 use common::api::applications::ACT_ON_VERSION;
-use common::api::rules::{WEIGH, Weight};
+use common::api::rules::{SET_WEIGHT, Weight};
 use common::id::{ApplicationName, VersionNumber};
 
 use crate::commands::job::finish;
@@ -39,17 +39,17 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let (name, version) = (&arguments.application, arguments.release);
     let id = connection.application(name).await?.id;
-    let doing = format!("promote release {version} of `{name}`");
-    let act = |step| connection.change(&ACT_ON_VERSION, (id, version, step), &(), &doing);
+    let action = format!("promote release {version} of `{name}`");
+    let act = |step| connection.change(&ACT_ON_VERSION, (id, version, step), &(), &action);
     let started = match arguments.weight {
         0 => act(VersionAction::Stop).await?,
         100 => act(VersionAction::Promote).await?,
         percent => {
             let weight = Weight { version, percent };
-            connection.change(&WEIGH, id, &weight, &doing).await?
+            connection.change(&SET_WEIGHT, id, &weight, &action).await?
         }
     };
-    finish(connection, &started, &doing, arguments.detach).await?;
+    finish(connection, &started, &action, arguments.detach).await?;
     for line in connection.application(name).await?.routing {
         connection.progress.line(&line);
     }

@@ -15,7 +15,7 @@ use super::keys::{self, GeneratedKeys};
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::projects::source::FolderArguments;
-use crate::terminal::suggestion::typed_in;
+use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value;
 
 /// Arguments of `pm repository connect`.
@@ -72,14 +72,14 @@ pub(super) async fn run(
     arguments: &ConnectArguments,
 ) -> Result<(), CommandError> {
     let name = &arguments.application;
-    let doing = format!("connect `{name}` to {}", arguments.address);
+    let action = format!("connect `{name}` to {}", arguments.address);
     let is_known = is_connected(connection, arguments).await?;
-    let keeps = is_known && arguments.user.is_none() && arguments.key.is_none();
-    let made = match keeps {
+    let keeps_keys = is_known && arguments.user.is_none() && arguments.key.is_none();
+    let generated = match keeps_keys {
         true => None,
-        false => Some(keys::make(arguments, &doing)?),
+        false => Some(keys::make(arguments, &action)?),
     };
-    let (keys, public_key, is_new) = match made {
+    let (keys, public_key, is_new) = match generated {
         Some(GeneratedKeys {
             keys,
             public_key,
@@ -102,7 +102,7 @@ pub(super) async fn run(
         keys,
         hook_secret: hook_secret.clone().map(Secret::new),
     };
-    let view = connection.change(&CONNECT, (), &request, &doing).await?;
+    let view = connection.change(&CONNECT, (), &request, &action).await?;
     let id = view.application;
     let connected = ConnectOutput {
         view,
@@ -110,7 +110,7 @@ pub(super) async fn run(
         public_key,
     };
     connection.output.result(&connected, |connected| {
-        what_is_left_to_do(&request, connected, is_new)
+        next_steps(&request, connected, is_new)
     })?;
     if is_new {
         return Ok(());
@@ -137,11 +137,7 @@ async fn is_connected(
     }
 }
 
-fn what_is_left_to_do(
-    request: &ConnectRepository,
-    connected: &ConnectOutput,
-    is_new: bool,
-) -> String {
+fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bool) -> String {
     let name = &request.application;
     let ConnectOutput {
         view,
@@ -166,7 +162,7 @@ fn what_is_left_to_do(
         ),
     };
     if let Some(key) = public_key.as_ref().filter(|_| is_new) {
-        let typed = typed_in(name.as_str(), &request.workspace);
+        let typed = with_workspace(name.as_str(), &request.workspace);
         text += &format!(
             "\nAdd this deploy key to the repository, so that the cluster can read it. Then run `pm repository fetch {typed}`:\n  {key}\n"
         );

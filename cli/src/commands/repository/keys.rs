@@ -28,13 +28,13 @@ pub(super) struct GeneratedKeys {
 /// Gets the credentials that an address needs.
 pub(super) fn make(
     arguments: &ConnectArguments,
-    doing: &str,
+    action: &str,
 ) -> Result<GeneratedKeys, CommandError> {
     let url = &arguments.address;
-    let misused = |why: &str| Err(CommandError::new(code::USAGE, doing, why));
+    let usage_error = |reason: &str| Err(CommandError::new(code::USAGE, action, reason));
     let Some((host, port)) = ssh_host(url) else {
         if arguments.key.is_some() {
-            return misused(
+            return usage_error(
                 "a key only works with ssh: use the address that begins with git@ or ssh://",
             );
         }
@@ -42,14 +42,14 @@ pub(super) fn make(
             .split_once("://")
             .is_some_and(|(_, rest)| rest.split('/').next().unwrap_or_default().contains('@'))
         {
-            return misused(
+            return usage_error(
                 "the address contains credentials, which others could read: give the name with --user, and type the password when asked",
             );
         }
         let Some(user) = &arguments.user else {
             return Ok(GeneratedKeys::default());
         };
-        let password = Secrets::new(doing).ask(&format!("Token or password of {user}"))?;
+        let password = Secrets::new(action).ask(&format!("Token or password of {user}"))?;
         let keys = Keys {
             user: Some(user.clone()),
             password: Some(password),
@@ -61,33 +61,33 @@ pub(super) fn make(
         });
     };
     if arguments.user.is_some() {
-        return misused("a user and a password only work with https; ssh uses a key");
+        return usage_error("a user and a password only work with https; ssh uses a key");
     }
-    let failed = |error: &std::io::Error| CommandError::file(doing, error);
-    let place = TemporaryDirectory::new().map_err(|error| failed(&error))?;
-    let new = place.path().join("key");
+    let failed = |error: &std::io::Error| CommandError::file(action, error);
+    let temp_dir = TemporaryDirectory::new().map_err(|error| failed(&error))?;
+    let new = temp_dir.path().join("key");
     let path = arguments.key.as_ref().unwrap_or(&new);
     if arguments.key.is_none() {
         let comment = format!("paasmaker {}", arguments.application);
         let mut command = Command::new("ssh-keygen");
         command.args(["-q", "-t", "ed25519", "-N", "", "-C", &comment, "-f"]);
-        told(command.arg(&new), doing)?;
+        capture_stdout(command.arg(&new), action)?;
     } else if fs::metadata(path).is_ok_and(|file| file.len() > KEY_MAX_BYTES) {
-        return misused("the file is too large for a private key");
+        return usage_error("the file is too large for a private key");
     }
     let private = fs::read_to_string(path).map_err(|error| failed(&error))?;
     let public_key = public_part(path).map_err(|error| {
-        CommandError::new(code::FILE, doing, format!("{}: {error}", path.display()))
+        CommandError::new(code::FILE, action, format!("{}: {error}", path.display()))
             .next("a deploy key must be a private key without a passphrase; without --key, a new one is created")
     })?;
     let mut command = Command::new("ssh-keyscan");
     command
         .args(port.iter().flat_map(|port| ["-p", port]))
         .arg(host);
-    let known_hosts = told(&mut command, doing)?;
+    let known_hosts = capture_stdout(&mut command, action)?;
     if known_hosts.is_empty() {
-        let why = format!("{host} has no host key, so the cluster could not verify it later");
-        return Err(CommandError::new(code::FAILED, doing, why));
+        let reason = format!("{host} has no host key, so the cluster could not verify it later");
+        return Err(CommandError::new(code::FAILED, action, reason));
     }
     Ok(GeneratedKeys {
         keys: Keys {
@@ -104,29 +104,30 @@ pub(super) fn make(
 fn ssh_host(url: &str) -> Option<(&str, Option<&str>)> {
     let after_login = |text: &'_ str| text.rfind('@').map_or(0, |at| at + 1);
     if let Some(rest) = url.strip_prefix("ssh://") {
-        let place = rest.split('/').next()?;
-        let place = place.get(after_login(place)..)?;
-        return Some(match place.rsplit_once(':') {
+        let authority = rest.split('/').next()?;
+        let authority = authority.get(after_login(authority)..)?;
+        return Some(match authority.rsplit_once(':') {
             Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
-            _ => (place, None),
+            _ => (authority, None),
         });
     }
     if url.contains("://") {
         return None;
     }
-    let (place, _) = url.split_once(':')?;
-    Some((place.get(after_login(place)..)?, None))
+    let (authority, _) = url.split_once(':')?;
+    Some((authority.get(after_login(authority)..)?, None))
 }
 
 /// Runs a program of OpenSSH and returns its output.
-fn told(command: &mut Command, doing: &str) -> Result<String, CommandError> {
+fn capture_stdout(command: &mut Command, action: &str) -> Result<String, CommandError> {
     let output = command.output().map_err(|error| {
-        let why = format!("could not start a program of OpenSSH: {error}");
-        CommandError::new(code::FILE, doing, why).next("install it: apt-get install openssh-client")
+        let reason = format!("could not start a program of OpenSSH: {error}");
+        CommandError::new(code::FILE, action, reason)
+            .next("install it: apt-get install openssh-client")
     })?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(CommandError::new(code::FAILED, doing, said.trim()));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(CommandError::new(code::FAILED, action, stderr.trim()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -5,7 +5,7 @@ use common::api::rules::{RuleChange, RulesView};
 use common::id::ApplicationName;
 use common::network::Network;
 
-use super::{apply, listed, network};
+use super::{apply, format_list, network};
 use crate::commands::login::Secrets;
 use crate::connection::Connection;
 use crate::error::CommandError;
@@ -57,7 +57,7 @@ pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> Result<()
             user,
             remove,
         } => {
-            let ask = || Secrets::new("set the password").choose("Password");
+            let ask = || Secrets::new("set the password").ask_new("Password");
             let (user, password) = (user.clone(), (!remove).then(ask).transpose()?);
             (application, Some(RuleChange::Password { user, password }))
         }
@@ -73,14 +73,14 @@ pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> Result<()
             (application, Some(RuleChange::Networks { networks }))
         }
     };
-    apply(connection, application, change, in_words).await
+    apply(connection, application, change, describe).await
 }
 
-fn in_words(rules: &RulesView) -> String {
+fn describe(rules: &RulesView) -> String {
     let mut text = format!(
         "addresses  {}\npasswords  {}\nlogin      {}\n",
-        listed(&rules.networks, "all"),
-        listed(&rules.users, "none"),
+        format_list(&rules.networks, "all"),
+        format_list(&rules.users, "none"),
         if rules.login { "on" } else { "off" }
     );
     text.extend(

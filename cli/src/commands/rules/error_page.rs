@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueHint};
 use common::api::rules::RuleChange;
 use common::id::ApplicationName;
 
-use super::{apply, listed};
+use super::{apply, format_list};
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::terminal::{text_file, value};
@@ -68,7 +68,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ErrorPageVerb) -> Result
     apply(connection, application, change, |rules| {
         format!(
             "Statuses with a custom page: {}.",
-            listed(&rules.error_pages, "none")
+            format_list(&rules.error_pages, "none")
         )
     })
     .await

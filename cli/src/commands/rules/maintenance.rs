@@ -9,7 +9,7 @@ use common::manifest::quantity;
 use common::network::Network;
 use common::time::Span;
 
-use super::{apply, listed, network};
+use super::{apply, format_list, network};
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::terminal::{text_file, value};
@@ -73,10 +73,10 @@ pub(crate) async fn run(
         MaintenanceVerb::Off { application } => (application, Some(RuleChange::MaintenanceOff {})),
         MaintenanceVerb::Show { application } => (application, None),
     };
-    apply(connection, application, change, in_words).await
+    apply(connection, application, change, describe).await
 }
 
-fn in_words(rules: &RulesView) -> String {
+fn describe(rules: &RulesView) -> String {
     let Some(maintenance) = &rules.maintenance else {
         return "Maintenance is off.".to_owned();
     };
@@ -86,6 +86,6 @@ fn in_words(rules: &RulesView) -> String {
     format!(
         "Maintenance is on: requests{} get status 503. Allowed addresses: {}.",
         wait.unwrap_or_default(),
-        listed(&maintenance.allow, "none")
+        format_list(&maintenance.allow, "none")
     )
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::api::applications::{ServiceView, VIEW};
-use common::api::backups::{BackupOccasion, TEMPORARY, TemporaryRequest};
+use common::api::backups::{BackupReason, TEMPORARY, TemporaryRequest};
 use common::api::buckets::{ADOPT, AdoptRequest};
 use common::api::services::{
     BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, OrderAccepted, OrderView, PLAN, PlanRequest,
@@ -54,9 +54,9 @@ pub(crate) struct BackupArguments {
 }
 
 /// The default number of backups that are kept.
-const KEEP: u32 = 7;
+const DEFAULT_KEEP: u32 = 7;
 /// The time between two requests for the state of a task.
-const ASK_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 fn hours(text: &str) -> Result<u32, String> {
     const HOUR_MS: u64 = 3_600_000;
@@ -77,20 +77,20 @@ pub(super) async fn run(
     if arguments.all {
         return super::sets::back_up(connection, &target.application).await;
     }
-    let doing = format!("back up a service of `{}`", target.application);
-    let (application, service) = find(connection, target, &doing).await?;
+    let action = format!("back up a service of `{}`", target.application);
+    let (application, service) = find(connection, target, &action).await?;
     let names = (application.id, service.name.clone());
     let key = idempotency_key()?;
     let client = &connection.client;
     if let Some(hours) = arguments.every {
-        let before = service.plan.map_or(KEEP, |plan| plan.keep);
+        let before = service.plan.map_or(DEFAULT_KEEP, |plan| plan.keep);
         let keep = arguments.keep.unwrap_or(before);
         let plan = (hours > 0).then_some(BackupPlan { hours, keep });
         return schedule(connection, application.id, service.name, plan).await;
     }
     if let Some(number) = arguments.delete {
         let one = (application.id, service.name.clone(), number);
-        connection.change(&DELETE_BACKUP, one, &(), &doing).await?;
+        connection.change(&DELETE_BACKUP, one, &(), &action).await?;
         return connection
             .output
             .result(&json!({ "deleted": number }), |_| {
@@ -102,15 +102,15 @@ pub(super) async fn run(
         let content = client.stream(&DOWNLOAD, one, None).await;
         return write_out(
             connection,
-            content.map_err(connection.failed(&doing))?,
-            &doing,
+            content.map_err(connection.failed(&action))?,
+            &action,
         )
         .await;
     }
     wait_for_backup(
         connection,
         ServiceRef::new(application.id, &service.name),
-        &doing,
+        &action,
     )
     .await?;
     let accepted = match &arguments.adopt {
@@ -124,18 +124,18 @@ pub(super) async fn run(
             client.change(&ADOPT, (), &request, Some(&key)).await
         }
     };
-    let accepted = accepted.map_err(connection.failed(doing.clone()))?;
+    let accepted = accepted.map_err(connection.failed(action.clone()))?;
     let service = follow(
         connection,
         ServiceRef::new(application.id, &service.name),
         accepted,
-        &doing,
+        &action,
     )
     .await?;
-    let made = service.backups.iter().max_by_key(|backup| backup.number);
+    let created = service.backups.iter().max_by_key(|backup| backup.number);
     connection
         .output
-        .result(&made, |_| describe_newest(&service))
+        .result(&created, |_| describe_newest(&service))
 }
 
 /// The message about a backup that was just made.
@@ -162,10 +162,10 @@ async fn schedule(
     service: ServiceName,
     plan: Option<BackupPlan>,
 ) -> Result<(), CommandError> {
-    let doing = format!("schedule the backups of `{service}`");
+    let action = format!("schedule the backups of `{service}`");
     let names = (application, service.clone());
     let request = PlanRequest { plan };
-    connection.change(&PLAN, names, &request, &doing).await?;
+    connection.change(&PLAN, names, &request, &action).await?;
     connection.output.result(&plan, |plan| match plan {
         Some(BackupPlan { hours, keep }) => {
             format!(
@@ -181,28 +181,28 @@ pub(super) async fn make_temporary(
     connection: &Connection,
     application: ApplicationId,
     service: &ServiceName,
-    occasion: BackupOccasion,
+    occasion: BackupReason,
 ) -> Result<u64, CommandError> {
-    let doing = format!("back up `{service}`");
-    wait_for_backup(connection, ServiceRef::new(application, service), &doing).await?;
+    let action = format!("back up `{service}`");
+    wait_for_backup(connection, ServiceRef::new(application, service), &action).await?;
     let names = (application, service.clone());
     let request = TemporaryRequest { occasion };
     let accepted = connection
-        .change(&TEMPORARY, names, &request, &doing)
+        .change(&TEMPORARY, names, &request, &action)
         .await?;
     let backups = follow(
         connection,
         ServiceRef::new(application, service),
         accepted,
-        &doing,
+        &action,
     )
     .await?
     .backups;
-    let made = backups
+    let created = backups
         .iter()
         .filter(|backup| backup.occasion == Some(occasion));
-    let number = made.map(|backup| backup.number).max();
-    number.ok_or_else(|| CommandError::new(code::FAILED, doing, "the backup was deleted"))
+    let number = created.map(|backup| backup.number).max();
+    number.ok_or_else(|| CommandError::new(code::FAILED, action, "the backup was deleted"))
 }
 
 /// A service of an application.
@@ -225,10 +225,10 @@ impl<'a> ServiceRef<'a> {
 pub(super) async fn wait_for_backup(
     connection: &Connection,
     names: ServiceRef<'_>,
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     let is_idle = |service: &ServiceView| service.under_way != Some(OrderView::BackUp);
-    wait_until(connection, names, doing, is_idle)
+    wait_until(connection, names, action, is_idle)
         .await
         .map(|_| ())
 }
@@ -254,7 +254,7 @@ pub(crate) async fn follow(
     connection: &Connection,
     names: ServiceRef<'_>,
     accepted: OrderAccepted,
-    doing: &str,
+    action: &str,
 ) -> Result<ServiceView, CommandError> {
     let at = accepted.at.as_ref();
     let names = at.map_or(names, |at| ServiceRef::new(at.application, &at.service));
@@ -262,13 +262,13 @@ pub(crate) async fn follow(
         let ended = service.ended.as_ref();
         ended.is_some_and(|ended| ended.order >= accepted.order)
     };
-    let service = wait_until(connection, names, doing, has_ended).await?;
+    let service = wait_until(connection, names, action, has_ended).await?;
     match service
         .ended
         .as_ref()
         .and_then(|ended| ended.failure.clone())
     {
-        Some(why) => Err(CommandError::new(code::FAILED, doing, why)),
+        Some(reason) => Err(CommandError::new(code::FAILED, action, reason)),
         None => Ok(service),
     }
 }
@@ -279,19 +279,19 @@ pub(super) async fn wait_until(
         application,
         service,
     }: ServiceRef<'_>,
-    doing: &str,
+    action: &str,
     is_reached: impl Fn(&ServiceView) -> bool,
 ) -> Result<ServiceView, CommandError> {
     let mut is_spinning = false;
     loop {
         let mut services = connection
-            .get(&VIEW, application, doing)
+            .get(&VIEW, application, action)
             .await?
             .services
             .into_iter();
         let service = services.find(|one| one.name == *service);
         let service = service
-            .ok_or_else(|| CommandError::new(code::FAILED, doing, "the service was deleted"))?;
+            .ok_or_else(|| CommandError::new(code::FAILED, action, "the service was deleted"))?;
         if is_reached(&service) {
             connection.progress.clear();
             return Ok(service);
@@ -300,8 +300,8 @@ pub(super) async fn wait_until(
             let job = service.job.map(|job| format!(" (job {job})"));
             connection
                 .progress
-                .spin(&format!("{doing}{} …", job.unwrap_or_default()));
+                .spin(&format!("{action}{} …", job.unwrap_or_default()));
         }
-        tokio::time::sleep_until(Instant::now() + ASK_INTERVAL).await;
+        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
     }
 }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::api::applications::ServiceView;
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::services::{
     ADD, ATTACH, AttachRequest, DETACH, Origin, REMOVE, REMOVE_WITHOUT_BACKUP, ROTATE,
     ServiceRequest,
@@ -17,7 +17,7 @@ use crate::commands::job::finish;
 use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, code};
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{typed_application, without_asking};
+use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 /// Arguments of `pm service create`.
 #[derive(Debug, Args)]
@@ -79,17 +79,17 @@ pub(super) async fn create(
         service,
         plugin,
     } = arguments;
-    let doing = format!("add the service `{service}` to `{name}`");
+    let action = format!("add the service `{service}` to `{name}`");
     let request = ServiceRequest {
         workspace: connection.workspace.clone(),
         application: name.clone(),
         service: service.clone(),
         plugin: plugin.clone(),
     };
-    new_application::mention(connection, name).await;
-    let added = connection.change(&ADD, (), &request, &doing).await?;
+    new_application::warn_if_new(connection, name).await;
+    let added = connection.change(&ADD, (), &request, &action).await?;
     if let Some(started) = &added.job {
-        return finish(connection, started, &doing, false).await;
+        return finish(connection, started, &action, false).await;
     }
     connection.output.result(&added, |_| {
         format!("Saved. `{service}` is created with the next deployment of `{name}`.")
@@ -116,10 +116,10 @@ pub(super) async fn attach(
         of: Some(origin),
     };
     let application = connection.application(name).await?;
-    let doing = format!("attach the service `{service}` to `{name}`");
+    let action = format!("attach the service `{service}` to `{name}`");
     let names = (application.id, service.clone());
-    let started = connection.change(&ATTACH, names, &body, &doing).await?;
-    finish(connection, &started, &doing, false).await
+    let started = connection.change(&ATTACH, names, &body, &action).await?;
+    finish(connection, &started, &action, false).await
 }
 
 pub(super) async fn detach(
@@ -130,10 +130,10 @@ pub(super) async fn detach(
     }: &DetachArguments,
 ) -> Result<(), CommandError> {
     let application = connection.application(name).await?;
-    let doing = format!("detach `{service}` from `{name}`");
+    let action = format!("detach `{service}` from `{name}`");
     let names = (application.id, service.clone());
-    let started = connection.change(&DETACH, names, &(), &doing).await?;
-    finish(connection, &started, &doing, false).await
+    let started = connection.change(&DETACH, names, &(), &action).await?;
+    finish(connection, &started, &action, false).await
 }
 
 /// Only the last backup outlives the service, so the user has to type the service's name again.
@@ -148,34 +148,30 @@ pub(super) async fn delete(
         no_backup,
     } = arguments;
     let application = connection.application(name).await?;
-    let doing = format!("delete `{service}` of `{name}`");
+    let action = format!("delete `{service}` of `{name}`");
     if !yes {
         let workspace = &application.workspace;
-        let happens = format!(
+        let warning = format!(
             "All data of `{service}` of `{name}` in workspace `{workspace}` will be deleted. Only its last backup is kept, for a week."
         );
         let flag = if *no_backup { " --no-backup" } else { "" };
-        let sure = without_asking(&format!("service delete {name} {service}{flag}"), workspace);
-        confirm::ask(&happens, service.as_str(), &doing, &sure)?;
+        let yes_command =
+            command_with_yes(&format!("service delete {name} {service}{flag}"), workspace);
+        confirm::ask(&warning, service.as_str(), &action, &yes_command)?;
     }
     let mut services = application.services.iter();
     let view = services.find(|one| one.name == *service && !one.is_used);
     // The pacemaker would make the backup too, but a large one takes longer than a request may.
     let has_backup = !no_backup && view.is_some_and(has_final_backup) && {
-        let made = make_temporary(
-            connection,
-            application.id,
-            service,
-            BackupOccasion::Deletion,
-        );
-        match made.await {
+        let backup = make_temporary(connection, application.id, service, BackupReason::Deletion);
+        match backup.await {
             Err(error) if error.code == code::FAILED => {
                 return Err(
                     error.next("nothing was deleted; to delete it anyway, add `--no-backup`")
                 );
             }
             // It cannot have backups, or the pacemakers are of an earlier release.
-            made => made.is_ok(),
+            backup => backup.is_ok(),
         }
     };
     let endpoint = if *no_backup || has_backup {
@@ -184,12 +180,12 @@ pub(super) async fn delete(
         &REMOVE
     };
     let names = (application.id, service.clone());
-    connection.change(endpoint, names, &(), &doing).await?;
+    connection.change(endpoint, names, &(), &action).await?;
     connection.output.result(&json!({}), |_| {
-        let kept = has_backup.then(|| {
+        let backup_hint = has_backup.then(|| {
             format!(" A final backup is kept for a week: add `{service}` again, and restore the backup that `pm service show {} {service}` then lists.", typed_application(&application))
         });
-        format!("Deleting `{service}` of `{name}`.{}", kept.unwrap_or_default())
+        format!("Deleting `{service}` of `{name}`.{}", backup_hint.unwrap_or_default())
     })
 }
 
@@ -205,9 +201,9 @@ pub(super) async fn rotate(
     target: &ServiceTarget,
 ) -> Result<(), CommandError> {
     let name = &target.application;
-    let doing = format!("change the password of a service of `{name}`");
-    let (application, service) = find(connection, target, &doing).await?;
+    let action = format!("change the password of a service of `{name}`");
+    let (application, service) = find(connection, target, &action).await?;
     let names = (application.id, service.name);
-    let started = connection.change(&ROTATE, names, &(), &doing).await?;
-    finish(connection, &started, &doing, false).await
+    let started = connection.change(&ROTATE, names, &(), &action).await?;
+    finish(connection, &started, &action, false).await
 }

@@ -2,13 +2,13 @@
 
 use clap::Args;
 use common::api::applications::{ApplicationView, ServiceView};
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::services::{Origin, RestoreRequest};
 use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
 use super::backup::make_temporary;
 use super::choose;
-use super::restore::{BackupRef, RestoreTarget, Service, order, replace};
+use super::restore::{BackupRef, RestoreTarget, Service, replace, run_restore};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::terminal::confirm;
@@ -20,10 +20,10 @@ use crate::terminal::confirm;
 )]
 pub(crate) struct CloneArguments {
     /// The application whose data is copied, as APPLICATION or WORKSPACE/APPLICATION.
-    #[arg(value_parser = qualified)]
+    #[arg(value_parser = parse_qualified)]
     from: QualifiedName,
     /// The application whose data is replaced.
-    #[arg(value_parser = qualified)]
+    #[arg(value_parser = parse_qualified)]
     to: QualifiedName,
     /// The service of both; may be omitted if each has only one.
     service: Option<ServiceName>,
@@ -39,7 +39,7 @@ struct QualifiedName {
     application: ApplicationName,
 }
 
-fn qualified(text: &str) -> Result<QualifiedName, common::id::NameError> {
+fn parse_qualified(text: &str) -> Result<QualifiedName, common::id::NameError> {
     let (workspace, application) = match text.split_once('/') {
         Some((workspace, application)) => (Some(WorkspaceStub::parse(workspace)?), application),
         None => (None, text),
@@ -54,45 +54,51 @@ pub(super) async fn run(
     connection: &Connection,
     arguments: &CloneArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!("clone a service of `{}`", arguments.from.application);
+    let action = format!("clone a service of `{}`", arguments.from.application);
     let find = async |name: &QualifiedName| {
         let workspace = name.workspace.as_ref().unwrap_or(&connection.workspace);
         let application = connection.application_in(workspace, &name.application);
-        choose(application.await?, arguments.service.as_ref(), &doing)
+        choose(application.await?, arguments.service.as_ref(), &action)
     };
     let (source, target) = (find(&arguments.from).await?, find(&arguments.to).await?);
     let [from, to] =
         [&source, &target].map(|(one, _): &Service| format!("{}/{}", one.workspace, one.name));
-    let (of, into) = (&source.1, &target.1);
+    let (from_service, to_service) = (&source.1, &target.1);
     if source.0.id == target.0.id {
         return Err(CommandError::new(
             code::USAGE,
-            doing,
+            action,
             format!("both names mean `{from}`"),
         ));
     }
-    if of.kind != into.kind {
-        let why = format!(
+    if from_service.kind != to_service.kind {
+        let reason = format!(
             "`{}` of `{from}` and `{}` of `{to}` are not services of the same kind",
-            of.name, into.name
+            from_service.name, to_service.name
         );
-        return Err(CommandError::new(code::FAILED, doing, why));
+        return Err(CommandError::new(code::FAILED, action, reason));
     }
     if !arguments.yes {
-        let happens = format!(
+        let warning = format!(
             "The data of `{}` of `{from}` will replace that of `{}` of `{to}`.",
-            of.name, into.name
+            from_service.name, to_service.name
         );
         let service = arguments.service.as_ref().map(|name| format!(" {name}"));
-        let sure = format!(
+        let yes_command = format!(
             "pm service clone {from} {to}{} --yes",
             service.unwrap_or_default()
         );
         // The question is about the direction, so the answer names the application that loses its data.
-        confirm::ask(&happens, &to, &doing, &sure)?;
+        confirm::ask(&warning, &to, &action, &yes_command)?;
     }
-    let backup = make_temporary(connection, source.0.id, &of.name, BackupOccasion::Clone).await?;
-    let done = format!("Cloned `{}` of `{from}`", of.name);
+    let backup = make_temporary(
+        connection,
+        source.0.id,
+        &from_service.name,
+        BackupReason::Clone,
+    )
+    .await?;
+    let message = format!("Cloned `{}` of `{from}`", from_service.name);
     replace(
         connection,
         &target,
@@ -100,7 +106,7 @@ pub(super) async fn run(
             source: &source,
             backup,
         },
-        &done,
+        &message,
     )
     .await
 }
@@ -117,14 +123,14 @@ pub(crate) async fn copy_data(
             .progress
             .line(&format!("copying the data of `{name}`"));
         let request = RestoreRequest {
-            backup: Some(make_temporary(connection, source.id, name, BackupOccasion::Clone).await?),
+            backup: Some(make_temporary(connection, source.id, name, BackupReason::Clone).await?),
             of: Some(Origin {
                 application: source.id,
                 service: name.clone(),
             }),
             ..RestoreRequest::default()
         };
-        order(
+        run_restore(
             connection,
             RestoreTarget {
                 application: target,

@@ -7,20 +7,20 @@ use common::id::ServiceName;
 use serde_json::json;
 use service_tools::ClientTask;
 
-use super::restore::{RestoreTarget, Service, order};
-use super::{ServiceTarget, enter, enter_with};
+use super::restore::{RestoreTarget, Service, run_restore};
+use super::{ServiceTarget, run_client, run_client_with};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::terminal::suggestion::typed_application;
 
 /// Restores a backup as a copy.
-pub(super) async fn make(
+pub(super) async fn create(
     connection: &Connection,
     (application, service): &Service,
     backup: u64,
     name: &ServiceName,
 ) -> Result<(), CommandError> {
-    let doing = format!(
+    let action = format!(
         "restore a backup of `{}` as the copy `{name}`",
         service.name
     );
@@ -29,14 +29,14 @@ pub(super) async fn make(
         copy: Some(name.clone()),
         ..RestoreRequest::default()
     };
-    order(
+    run_restore(
         connection,
         RestoreTarget {
             application,
             service: &service.name,
         },
         &request,
-        &doing,
+        &action,
     )
     .await?;
     let typed = typed_application(application);
@@ -54,7 +54,7 @@ pub(super) async fn find(
     connection: &Connection,
     target: &ServiceTarget,
     name: Option<&ServiceName>,
-    doing: &str,
+    action: &str,
 ) -> Result<(Service, BackupView), CommandError> {
     let application = connection.application(&target.application).await?;
     let mut all = copies(&application);
@@ -64,14 +64,14 @@ pub(super) async fn find(
             .as_ref()
             .is_none_or(|name| service.name == *name)
     });
-    let mut meant = all
+    let mut matching = all
         .iter()
         .filter(|(.., copy)| name.is_none_or(|name| copy.name == *name));
-    if let (Some((service, backup, _)), None) = (meant.next(), meant.next()) {
+    if let (Some((service, backup, _)), None) = (matching.next(), matching.next()) {
         return Ok(((application.clone(), (*service).clone()), (*backup).clone()));
     }
     let names: Vec<&str> = all.iter().map(|(.., copy)| copy.name.as_str()).collect();
-    let why = if names.is_empty() {
+    let reason = if names.is_empty() {
         "it has no copy: `pm service restore --into NAME` makes one".to_owned()
     } else {
         format!(
@@ -79,7 +79,7 @@ pub(super) async fn find(
             names.join(", ")
         )
     };
-    Err(CommandError::new(code::FAILED, doing, why))
+    Err(CommandError::new(code::FAILED, action, reason))
 }
 
 /// Opens the shell of a service, or of a copy.
@@ -96,14 +96,14 @@ pub(super) async fn shell(
     let mut all = copies(&application).into_iter();
     let Some((service, _, copy)) = all.find(|(.., copy)| !is_service && is_named(&copy.name))
     else {
-        return enter(connection, target, ClientTask::Shell).await;
+        return run_client(connection, target, ClientTask::Shell).await;
     };
     let target = ServiceTarget {
         application: target.application.clone(),
         service: Some(service.name.clone()),
     };
     let options = ["--with", &copy.order.to_string()];
-    enter_with(connection, &target, ClientTask::Shell, &options).await
+    run_client_with(connection, &target, ClientTask::Shell, &options).await
 }
 
 fn copies(application: &ApplicationView) -> Vec<(&ServiceView, &BackupView, &CopyView)> {

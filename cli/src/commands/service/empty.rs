@@ -8,31 +8,33 @@ use super::restore::RestoreArguments;
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::without_asking;
+use crate::terminal::suggestion::command_with_yes;
 
 pub(super) async fn run(
     connection: &Connection,
     arguments: &RestoreArguments,
 ) -> Result<(), CommandError> {
     let target = &arguments.target;
-    let doing = format!("start `{}` without lost data", target.application);
-    let (application, service) = find(connection, target, &doing).await?;
+    let action = format!("start `{}` without lost data", target.application);
+    let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     if !arguments.yes && service.missing.is_some() {
-        let happens = format!(
+        let warning = format!(
             "`{}` will start with an empty `{name}`. After that, `pm node readmit` cannot recover the lost data.",
             application.name
         );
         let command = format!("service restore {} {name} --empty", application.name);
-        let sure = without_asking(&command, &application.workspace);
-        confirm::ask(&happens, name.as_str(), &doing, &sure)?;
+        let yes_command = command_with_yes(&command, &application.workspace);
+        confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
     let request = RestoreRequest {
         empty: true,
         ..RestoreRequest::default()
     };
     let names = (application.id, name.clone());
-    connection.change(&RESTORE, names, &request, &doing).await?;
+    connection
+        .change(&RESTORE, names, &request, &action)
+        .await?;
     connection.output.result(&json!({ "empty": name }), |_| {
         format!("Starting `{}` with an empty `{name}`.", application.name)
     })

@@ -18,7 +18,7 @@ use super::{ServiceTarget, find, recover};
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::terminal::output::{ago, table, until};
-use crate::terminal::suggestion::{typed_application, typed_in};
+use crate::terminal::suggestion::{typed_application, with_workspace};
 
 /// How much each service has, where its server says so.
 type Sizes = BTreeMap<ServiceName, u64>;
@@ -28,11 +28,11 @@ pub(super) async fn run(
     name: Option<&ApplicationName>,
 ) -> Result<(), CommandError> {
     let name = name.map(ApplicationName::as_str);
-    let asked = connection
+    let response = connection
         .client
         .applications(Some(&connection.workspace), name)
         .await;
-    let mut applications = asked.map_err(connection.failed("list the services"))?;
+    let mut applications = response.map_err(connection.failed("list the services"))?;
     // Servers that the platform runs for other services are shown with those.
     let servers = applications
         .iter()
@@ -68,9 +68,9 @@ pub(super) async fn run(
 }
 
 async fn sizes(connection: &Connection, application: &ApplicationView) -> Sizes {
-    let asked = connection.client.get(&SIZES, application.id, &NoQuery {});
+    let response = connection.client.get(&SIZES, application.id, &NoQuery {});
     // Kept files are only an addition: pacemakers of an older release have none.
-    let sizes = asked.await.unwrap_or_default().into_iter();
+    let sizes = response.await.unwrap_or_default().into_iter();
     sizes
         .filter_map(|size| Some((size.name, size.bytes?)))
         .collect()
@@ -127,8 +127,8 @@ pub(super) async fn show(
     connection: &Connection,
     target: &ServiceTarget,
 ) -> Result<(), CommandError> {
-    let doing = format!("show a service of `{}`", target.application);
-    let (application, service) = find(connection, target, &doing).await?;
+    let action = format!("show a service of `{}`", target.application);
+    let (application, service) = find(connection, target, &action).await?;
     let bytes = sizes(connection, &application).await.remove(&service.name);
     let archive = recover::archive(connection, &application, &service).await;
     let names = (application.id, service.name.clone());
@@ -146,10 +146,10 @@ pub(super) async fn show(
     };
     connection
         .output
-        .result(&shown, |shown| in_words(&application, shown))
+        .result(&shown, |shown| describe(&application, shown))
 }
 
-fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
+fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
     let ServiceOutput {
         service,
         bytes: size,
@@ -173,9 +173,9 @@ fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
         None => "backups  not scheduled".to_owned(),
     });
     for test in &service.tests {
-        lines.push(format!("tested   {}", test.in_words(now())));
+        lines.push(format!("tested   {}", test.describe(now())));
     }
-    lines.extend(archive.iter().flat_map(recover::in_lines));
+    lines.extend(archive.iter().flat_map(recover::archive_lines));
     let ended = service.ended.as_ref();
     if let Some(failure) = ended.and_then(|ended| Some((ended.at, ended.failure.as_ref()?))) {
         lines.push(format!("failed   {}: {}", ago(failure.0), failure.1));
@@ -207,7 +207,7 @@ fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
 fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(server) = &service.server {
-        let typed = typed_in(server.as_str(), &application.workspace);
+        let typed = with_workspace(server.as_str(), &application.workspace);
         lines.push(format!(
             "server   {server}, which the cluster runs (`pm logs {typed}`)"
         ));
@@ -218,7 +218,7 @@ fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<Str
             standby
                 .trouble
                 .iter()
-                .map(|why| format!("problem  {}", printable(why))),
+                .map(|cause| format!("problem  {}", printable(cause))),
         );
     }
     for copy in service.best_copies() {
@@ -254,7 +254,7 @@ fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<Str
         }),
     );
     if let Some(upgrade) = &service.upgraded {
-        lines.push(format!("version  {}", super::upgrade::in_words(upgrade)));
+        lines.push(format!("version  {}", super::upgrade::describe(upgrade)));
     }
     lines
 }
@@ -277,7 +277,7 @@ fn activity_lines(activity: &DatabaseActivity) -> Vec<String> {
         };
         lines.push(format!(
             "{label:8} {}: {}",
-            session.in_words(),
+            session.describe(),
             printable(&session.query)
         ));
     }

@@ -9,7 +9,7 @@ use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::without_asking;
+use crate::terminal::suggestion::command_with_yes;
 use crate::terminal::value::{self, NodeArgument};
 
 /// Arguments of `pm service move`.
@@ -32,8 +32,8 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let MoveArguments { target, to, yes } = arguments;
     let to = connection.node(to).await?;
-    let doing = format!("move a service of `{}` to node {to}", target.application);
-    let (application, service) = find(connection, target, &doing).await?;
+    let action = format!("move a service of `{}` to node {to}", target.application);
+    let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     // The cluster explains that a shared directory needs no move. A switchover is too short to ask about.
     if !yes && !service.is_shared_directory() && service.standby.is_none() {
@@ -41,22 +41,22 @@ pub(super) async fn run(
             Some(server) => format!("`{server}`, the server of `{name}`,"),
             None => format!("`{}`, with all its directories,", application.name),
         };
-        let happens = format!(
+        let warning = format!(
             "{what} is copied to node {to} while it runs. Then it is down for some seconds, while the last changes follow."
         );
         let command = format!("service move {} {name} --to {to}", application.name);
-        let sure = without_asking(&command, &application.workspace);
-        confirm::ask(&happens, name.as_str(), &doing, &sure)?;
+        let yes_command = command_with_yes(&command, &application.workspace);
+        confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
     let names = (application.id, name.clone());
     let body = MoveRequest { node: to };
-    let accepted = connection.change(&MOVE, names, &body, &doing).await?;
-    show_job(connection, accepted.job, &doing).await?;
+    let accepted = connection.change(&MOVE, names, &body, &action).await?;
+    show_job(connection, accepted.job, &action).await?;
     follow(
         connection,
         ServiceRef::new(application.id, name),
         accepted,
-        &doing,
+        &action,
     )
     .await?;
     connection.output.result(&json!({ "node": to }), |_| {

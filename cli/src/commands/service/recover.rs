@@ -20,7 +20,7 @@ use crate::terminal::output::{ago, local};
 /// The word for the latest time that can be recovered.
 const LATEST: &str = "latest";
 /// The time between two requests for the state of a recovery.
-const ASK_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Makes a backup of the data that a service had at a time, and returns its number.
 pub(super) async fn run(
@@ -28,11 +28,11 @@ pub(super) async fn run(
     (application, service): &(ApplicationView, ServiceView),
     typed: &str,
 ) -> Result<u64, CommandError> {
-    let doing = format!("recover a service of `{}`", application.name);
-    let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
+    let action = format!("recover a service of `{}`", application.name);
+    let failed = |reason: String| CommandError::new(code::FAILED, &action, reason);
     let names = (application.id, service.name.clone());
-    let look = async || connection.get(&ARCHIVE, names.clone(), &doing).await;
-    let archive = look().await?;
+    let fetch = async || connection.get(&ARCHIVE, names.clone(), &action).await;
+    let archive = fetch().await?;
     let Some(last) = archive.windows.last() else {
         let error = failed(archive.unavailable.unwrap_or_default());
         return Err(error.next("restore a backup instead, without `--to`"));
@@ -40,15 +40,15 @@ pub(super) async fn run(
     let to = match typed {
         LATEST => archive.latest.unwrap_or(last.until),
         _ => parse(typed, &Zoned::now())
-            .map_err(|why| CommandError::new(code::USAGE, &doing, why))?,
+            .map_err(|reason| CommandError::new(code::USAGE, &action, reason))?,
     };
     if !archive.windows.iter().any(|window| window.contains(to)) {
         let error = failed(format!("its archive does not contain {}", local(to)));
-        return Err(error.next(format!("choose a time {}", in_words(&archive.windows))));
+        return Err(error.next(format!("choose a time {}", describe(&archive.windows))));
     }
     let request = RecoverRequest { to };
     connection
-        .change(&RECOVER, names.clone(), &request, &doing)
+        .change(&RECOVER, names.clone(), &request, &action)
         .await?;
     let progress = &connection.progress;
     progress.line(&format!(
@@ -57,14 +57,14 @@ pub(super) async fn run(
         local(to),
         ago(to)
     ));
-    show_job(connection, look().await?.job, &doing).await?;
+    show_job(connection, fetch().await?.job, &action).await?;
     loop {
-        let recovery = look().await?.recovery.filter(|recovery| recovery.to == to);
-        let why = "another recovery has started since: `pm service show` lists the backups";
-        let recovery = recovery.ok_or_else(|| failed(why.to_owned()))?;
-        if let Some(why) = recovery.failure {
+        let recovery = fetch().await?.recovery.filter(|recovery| recovery.to == to);
+        let reason = "another recovery has started since: `pm service show` lists the backups";
+        let recovery = recovery.ok_or_else(|| failed(reason.to_owned()))?;
+        if let Some(reason) = recovery.failure {
             progress.clear();
-            return Err(failed(why));
+            return Err(failed(reason));
         }
         if let Some(number) = recovery.backup {
             progress.clear();
@@ -73,7 +73,7 @@ pub(super) async fn run(
             ));
             return Ok(number);
         }
-        tokio::time::sleep_until(Instant::now() + ASK_INTERVAL).await;
+        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
     }
 }
 
@@ -96,29 +96,29 @@ pub(super) async fn archive(
 }
 
 /// The lines about an archive in `pm service show`.
-pub(super) fn in_lines(archive: &ArchiveView) -> Vec<String> {
+pub(super) fn archive_lines(archive: &ArchiveView) -> Vec<String> {
     let state = archive.unavailable.clone().unwrap_or_else(|| {
-        let (size, windows) = (ByteSize(archive.bytes), in_words(&archive.windows));
+        let (size, windows) = (ByteSize(archive.bytes), describe(&archive.windows));
         format!("{size}; `restore --to` takes any time {windows}")
     });
     let failure = archive
         .failure
         .iter()
-        .map(|why| format!("archiving fails: {why}"));
+        .map(|reason| format!("archiving fails: {reason}"));
     let neighbors = archive.windows.iter().zip(archive.windows.iter().skip(1));
-    let holes = neighbors.map(|(before, after)| {
+    let gaps = neighbors.map(|(before, after)| {
         format!(
             "a hole from {} to {}",
             local(before.until),
             local(after.from)
         )
     });
-    let lines = [state].into_iter().chain(holes).chain(failure);
+    let lines = [state].into_iter().chain(gaps).chain(failure);
     lines.map(|line| format!("archive  {line}")).collect()
 }
 
-fn in_words(windows: &[RecoveryWindow]) -> String {
-    let words = windows.iter().map(|window| {
+fn describe(windows: &[RecoveryWindow]) -> String {
+    let ranges = windows.iter().map(|window| {
         // Rounded up, so that the printed time can be recovered.
         let from = local(Timestamp(window.from.0.next_multiple_of(1000)));
         if window.is_open {
@@ -129,7 +129,7 @@ fn in_words(windows: &[RecoveryWindow]) -> String {
         }
         format!("from {from} to {}", local(window.until))
     });
-    words.collect::<Vec<_>>().join(", or ")
+    ranges.collect::<Vec<_>>().join(", or ")
 }
 
 /// Reads a past time. Without an offset, it is in the time zone of `now`, and without a date, it is today.

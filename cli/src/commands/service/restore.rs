@@ -19,7 +19,7 @@ use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::terminal::confirm;
 use crate::terminal::output::{ago, local};
-use crate::terminal::suggestion::{typed_application, without_asking};
+use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 /// Arguments of `pm service restore`.
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ pub(super) async fn run(
     connection: &Connection,
     arguments: &RestoreArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!("restore a service of `{}`", arguments.target.application);
+    let action = format!("restore a service of `{}`", arguments.target.application);
     let RestoreArguments {
         target,
         backup,
@@ -81,23 +81,23 @@ pub(super) async fn run(
         return super::sets::restore(connection, arguments, *set).await;
     }
     if backup.is_none() && file.is_none() && to.is_none() && into.is_none() && swap.is_none() {
-        let service = find(connection, target, &doing).await?;
+        let service = find(connection, target, &action).await?;
         if service.1.missing.is_some() {
             return recover_lost(connection, arguments, &service).await;
         }
     }
-    let (source, backup) = choose_backup(connection, arguments, &doing).await?;
+    let (source, backup) = choose_backup(connection, arguments, &action).await?;
     let into = arguments.into.as_ref().filter(|_| arguments.swap.is_none());
     let target = match into {
         None => source.clone(),
         Some(name) => match connection.application_if_any(name.as_str()).await? {
-            Some(application) => choose(application, Some(&source.1.name), &doing)?,
-            None => return copy::make(connection, &source, backup.number, name).await,
+            Some(application) => choose(application, Some(&source.1.name), &action)?,
+            None => return copy::create(connection, &source, backup.number, name).await,
         },
     };
     if !arguments.yes {
         let (name, application) = (&target.1.name, &target.0.name);
-        let happens = format!(
+        let warning = format!(
             "Backup {} of `{}` ({}, {}) will replace the current data of `{name}` of `{application}`.",
             backup.number,
             source.0.name,
@@ -111,8 +111,8 @@ pub(super) async fn run(
             backup.number,
             into.unwrap_or_default()
         );
-        let sure = without_asking(&command, &source.0.workspace);
-        confirm::ask(&happens, name.as_str(), &doing, &sure)?;
+        let yes_command = command_with_yes(&command, &source.0.workspace);
+        confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
     let restored = match &backup.copy {
         Some(copy) => format!("Swapped the copy `{}`", copy.name),
@@ -145,17 +145,17 @@ async fn recover_lost(
             .sources()
             .next()
             .map_or_else(|| "its last backup".to_owned(), DataCopy::dated_name);
-        let happens = format!(
+        let warning = format!(
             "The lost data of `{name}` of `{}` will be replaced with {source}.",
             application.name
         );
-        let sure = without_asking(
+        let yes_command = command_with_yes(
             &format!("service restore {} {name}", application.name),
             &application.workspace,
         );
-        confirm::ask(&happens, name.as_str(), &action, &sure)?;
+        confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
-    let after = order(
+    let after = run_restore(
         connection,
         RestoreTarget {
             application,
@@ -213,22 +213,22 @@ pub(crate) fn describe_restore(application: &ApplicationView, service: &ServiceV
 async fn choose_backup(
     connection: &Connection,
     arguments: &RestoreArguments,
-    doing: &str,
+    action: &str,
 ) -> Result<(Service, BackupView), CommandError> {
     let target = &arguments.target;
     if let Some(name) = &arguments.swap {
         let name = name.as_ref().or(arguments.into.as_ref());
-        return copy::find(connection, target, name, doing).await;
+        return copy::find(connection, target, name, action).await;
     }
-    let mut service = find(connection, target, doing).await?;
+    let mut service = find(connection, target, action).await?;
     let mut wanted = arguments.backup;
     if let Some(file) = &arguments.file {
         wanted = Some(upload::upload(connection, &service, file).await?);
-        service = find(connection, target, doing).await?;
+        service = find(connection, target, action).await?;
     }
     if let Some(time) = &arguments.to {
         wanted = Some(recover::run(connection, &service, time).await?);
-        service = find(connection, target, doing).await?;
+        service = find(connection, target, action).await?;
     }
     let mut backups = service.1.backups.iter();
     match backups
@@ -239,7 +239,7 @@ async fn choose_backup(
         None => {
             let (typed, name) = (typed_application(&service.0), &service.1.name);
             let next = format!("`pm service show {typed} {name}` lists them");
-            Err(CommandError::new(code::FAILED, doing, "there is no such backup").next(next))
+            Err(CommandError::new(code::FAILED, action, "there is no such backup").next(next))
         }
     }
 }
@@ -251,7 +251,7 @@ pub(super) struct BackupRef<'a> {
     pub(super) backup: u64,
 }
 
-/// Replaces the data of a service with a backup, which may be that of another one. `done` begins the message.
+/// Replaces the data of a service with a backup, which may be that of another one. `message` begins the message.
 pub(super) async fn replace(
     connection: &Connection,
     (application, service): &Service,
@@ -259,10 +259,10 @@ pub(super) async fn replace(
         source: (source, of),
         backup,
     }: BackupRef<'_>,
-    done: &str,
+    message: &str,
 ) -> Result<(), CommandError> {
     let name = &service.name;
-    let doing = format!("restore a service of `{}`", application.name);
+    let action = format!("restore a service of `{}`", application.name);
     let origin = Origin {
         application: source.id,
         service: of.name.clone(),
@@ -272,14 +272,14 @@ pub(super) async fn replace(
         of: (source.id != application.id || of.name != *name).then_some(origin),
         ..RestoreRequest::default()
     };
-    let after = order(
+    let after = run_restore(
         connection,
         RestoreTarget {
             application,
             service: name,
         },
         &request,
-        &doing,
+        &action,
     )
     .await?;
 
@@ -291,7 +291,7 @@ pub(super) async fn replace(
         let undo = replaced.map(|number| {
             format!(" The replaced data is kept for a week: `pm service restore {typed} {name} --backup {number}` restores it.")
         });
-        format!("{done} into `{name}` of `{}`.{}{}", application.name, describe_time(&after), undo.unwrap_or_default())
+        format!("{message} into `{name}` of `{}`.{}{}", application.name, describe_time(&after), undo.unwrap_or_default())
     })
 }
 
@@ -303,25 +303,25 @@ pub(crate) struct RestoreTarget<'a> {
 }
 
 /// Orders a restore, and returns the service when that is done.
-pub(crate) async fn order(
+pub(crate) async fn run_restore(
     connection: &Connection,
     RestoreTarget {
         application,
         service,
     }: RestoreTarget<'_>,
     request: &RestoreRequest,
-    doing: &str,
+    action: &str,
 ) -> Result<ServiceView, CommandError> {
-    wait_for_backup(connection, ServiceRef::new(application.id, service), doing).await?;
+    wait_for_backup(connection, ServiceRef::new(application.id, service), action).await?;
     let names = (application.id, service.clone());
-    let accepted = connection.change(&RESTORE, names, request, doing).await?;
+    let accepted = connection.change(&RESTORE, names, request, action).await?;
     let job = accepted.job;
-    show_job(connection, job, doing).await?;
+    show_job(connection, job, action).await?;
     let after = follow(
         connection,
         ServiceRef::new(application.id, service),
         accepted,
-        doing,
+        action,
     )
     .await?;
     let has_new_files = after.is_used
@@ -339,11 +339,11 @@ async fn restart(
     connection: &Connection,
     application: &ApplicationView,
 ) -> Result<(), CommandError> {
-    let doing = format!("restart `{}` after the restore", application.name);
+    let action = format!("restart `{}` after the restore", application.name);
     let started = connection
-        .change(&RESTART, application.id, &(), &doing)
+        .change(&RESTART, application.id, &(), &action)
         .await?;
-    crate::connection::follow::follow(connection, started.job, &doing)
+    crate::connection::follow::follow(connection, started.job, &action)
         .await
         .map(|_| ())
 }

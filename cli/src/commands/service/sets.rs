@@ -11,7 +11,7 @@ use super::restore::{RestoreArguments, describe_restore};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{typed_application, without_asking};
+use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 pub(super) async fn back_up(
     connection: &Connection,
@@ -86,12 +86,12 @@ pub(super) async fn restore(
             "service restore {name} --all{}",
             set.map(|set| format!("={set}")).unwrap_or_default()
         );
-        let happens = format!("{source} will replace the current databases and files of `{name}`.");
+        let warning = format!("{source} will replace the current databases and files of `{name}`.");
         confirm::ask(
-            &happens,
+            &warning,
             name,
             &action,
-            &without_asking(&command, &application.workspace),
+            &command_with_yes(&command, &application.workspace),
         )?;
     }
     wait_for_backups(connection, &application, &action).await?;
@@ -146,7 +146,7 @@ async fn finish(
     accepted: &SetAccepted,
     verb: &str,
 ) -> Result<Vec<ServiceView>, CommandError> {
-    let endings = accepted.orders.iter().map(async |(service, order)| {
+    let outcomes = accepted.orders.iter().map(async |(service, order)| {
         let action = format!("{verb} `{service}` of `{}`", application.name);
         follow(
             connection,
@@ -156,5 +156,5 @@ async fn finish(
         )
         .await
     });
-    join_all(endings).await.into_iter().collect()
+    join_all(outcomes).await.into_iter().collect()
 }

@@ -49,16 +49,16 @@ pub(super) async fn run(
     arguments: &StandbyArguments,
 ) -> Result<(), CommandError> {
     let StandbyArguments { target, off } = arguments;
-    let doing = format!(
+    let action = format!(
         "{} a standby for `{}`",
         if *off { "remove" } else { "add" },
         target.application
     );
-    let (application, service) = find(connection, target, &doing).await?;
+    let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     let body = StandbyRequest { wanted: !off };
     connection
-        .change(&SET, (application.id, name.clone()), &body, &doing)
+        .change(&SET, (application.id, name.clone()), &body, &action)
         .await?;
     let has_ended = |service: &ServiceView| {
         service
@@ -69,18 +69,18 @@ pub(super) async fn run(
     let standby = wait_until(
         connection,
         ServiceRef::new(application.id, name),
-        &doing,
+        &action,
         has_ended,
     )
     .await?
     .standby;
-    if let Some(why) = standby
+    if let Some(reason) = standby
         .as_ref()
         .filter(|one| !one.is_in_sync)
         .and_then(|one| one.trouble.clone())
     {
         let next = "the cluster keeps trying, and `pm service show` has the progress";
-        return Err(CommandError::new(code::FAILED, doing, why).next(next));
+        return Err(CommandError::new(code::FAILED, action, reason).next(next));
     }
     connection
         .output
@@ -92,25 +92,25 @@ pub(super) async fn run(
 
 /// Lets a primary on this machine serve without a lease, after confirmation.
 pub(crate) fn force(arguments: &ForceArguments, output: Output) -> Result<(), CommandError> {
-    const DOING: &str = "force a primary to serve";
-    let given = NodeSettings {
+    const ACTION: &str = "force a primary to serve";
+    let overrides = NodeSettings {
         data_dir: arguments.data_dir.clone(),
         ..NodeSettings::default()
     };
-    let settings = configuration::settings(&arguments.configuration, given)?;
+    let settings = configuration::settings(&arguments.configuration, overrides)?;
     let all = LeasedPrimary::all(&configuration::data_directory(&settings).join("heart"));
     let all = all.map_err(|error| {
-        CommandError::file(DOING, &error).next("run this as root on the primary's machine")
+        CommandError::file(ACTION, &error).next("run this as root on the primary's machine")
     })?;
     let full_name = |one: &LeasedPrimary| format!("{}/{}", one.workspace, one.name);
-    let is_meant = |one: &&LeasedPrimary| {
+    let is_match = |one: &&LeasedPrimary| {
         arguments
             .server
             .as_ref()
             .is_none_or(|name| *name == one.name || *name == full_name(one))
     };
-    let [primary] = all.iter().filter(is_meant).collect::<Vec<_>>()[..] else {
-        let why = if all.is_empty() {
+    let [primary] = all.iter().filter(is_match).collect::<Vec<_>>()[..] else {
+        let reason = if all.is_empty() {
             "this machine has no primary of a database with a standby".to_owned()
         } else {
             format!(
@@ -118,23 +118,23 @@ pub(crate) fn force(arguments: &ForceArguments, output: Output) -> Result<(), Co
                 all.iter().map(full_name).collect::<Vec<_>>().join(", ")
             )
         };
-        return Err(CommandError::new(code::FAILED, DOING, why));
+        return Err(CommandError::new(code::FAILED, ACTION, reason));
     };
     let name = full_name(primary);
     if !arguments.yes {
-        let happens = format!(
+        let warning = format!(
             "`{name}` will accept writes without its standby. If the standby has taken over, or does so before a pacemaker reaches this machine, there will be two databases, and applications will lose the writes of this one. Make sure that the standby's machine is off."
         );
         confirm::ask(
-            &happens,
+            &warning,
             &primary.name,
-            DOING,
+            ACTION,
             &format!("pm service force-primary {name} --yes"),
         )?;
     }
     primary
         .force()
-        .map_err(|error| CommandError::file(DOING, &error))?;
+        .map_err(|error| CommandError::file(ACTION, &error))?;
     output.result(&json!({ "server": name }), |_| {
         format!("`{name}` serves alone until a pacemaker reaches it.")
     })

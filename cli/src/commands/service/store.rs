@@ -3,7 +3,7 @@
 use clap::Args;
 use common::api::NoQuery;
 use common::api::buckets::{
-    BUCKET, Bucket, BucketRequest, BucketView, KEEP, UNKNOWN, UnknownBackup, UnknownBackups,
+    BUCKET, Bucket, BucketRequest, BucketView, SET_BUCKET, UNKNOWN, UnknownBackup, UnknownBackups,
 };
 use common::size::ByteSize;
 use serde::Serialize;
@@ -43,20 +43,20 @@ pub(crate) async fn run(
     arguments: &StoreArguments,
 ) -> Result<(), CommandError> {
     let client = &connection.client;
-    let doing = "choose where backups are kept";
+    let action = "choose where backups are kept";
     let bucket = match (&arguments.bucket, &arguments.access_key) {
         (Some(url), Some(access_key)) => Some(Bucket {
             url: url.clone(),
             endpoint: arguments.endpoint.clone(),
             region: arguments.region.clone(),
             access_key: access_key.clone(),
-            secret: Secrets::new(doing).ask(&format!("Secret key of {access_key}"))?,
+            secret: Secrets::new(action).ask(&format!("Secret key of {access_key}"))?,
         }),
         _ => None,
     };
     if arguments.here || bucket.is_some() {
         let request = BucketRequest { bucket };
-        connection.change(&KEEP, (), &request, doing).await?;
+        connection.change(&SET_BUCKET, (), &request, action).await?;
     }
     let view = connection
         .get(&BUCKET, (), "show where backups are kept")
@@ -68,7 +68,7 @@ pub(crate) async fn run(
         connection.progress.line(&failure);
     }
     let stored = StoreOutput { view, unknown };
-    connection.output.result(&stored, in_words)
+    connection.output.result(&stored, describe)
 }
 
 /// Describes where backups are kept, and lists unknown ones.
@@ -80,8 +80,8 @@ struct StoreOutput {
     unknown: Vec<UnknownBackup>,
 }
 
-fn in_words(stored: &StoreOutput) -> String {
-    let place = match &stored.view.url {
+fn describe(stored: &StoreOutput) -> String {
+    let location = match &stored.view.url {
         Some(url) if stored.view.keeps_versions => format!(
             "Backups are kept in {url}.\nnotice: this bucket keeps deleted objects as old versions, which are billed. Add a lifecycle rule that removes them: `NoncurrentVersionExpiration`, or at Backblaze B2, `daysFromHidingToDeleting`."
         ),
@@ -89,7 +89,7 @@ fn in_words(stored: &StoreOutput) -> String {
         None => "Pacemakers keep the backups, up to 1 GiB each.".to_owned(),
     };
     if stored.unknown.is_empty() {
-        return place;
+        return location;
     }
     let rows = stored.unknown.iter().map(|backup| {
         vec![
@@ -99,7 +99,7 @@ fn in_words(stored: &StoreOutput) -> String {
         ]
     });
     format!(
-        "{place}\n\nThe cluster does not know these backups in the bucket, and never deletes them.\nTo restore one, add it to its service: `pm service backup APPLICATION SERVICE --adopt OBJECT`.\n\n{}",
+        "{location}\n\nThe cluster does not know these backups in the bucket, and never deletes them.\nTo restore one, add it to its service: `pm service backup APPLICATION SERVICE --adopt OBJECT`.\n\n{}",
         table(&["MADE", "SIZE", "OBJECT"], rows)
     )
 }

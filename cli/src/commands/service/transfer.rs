@@ -10,11 +10,11 @@ use std::pin::pin;
 use bytes::Bytes;
 use clap::Args;
 use common::api::applications::{ApplicationView, ServiceView};
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::imports;
 use common::api::services::{EXPORT, IMPORT};
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::{Copies, copies, database};
+use common::manifest::service::{ExportedData, database, exported_data};
 use common::text::decode;
 use flate2::bufread::MultiGzDecoder;
 use futures_util::{Stream, StreamExt as _, stream};
@@ -23,17 +23,17 @@ use service_tools::ClientTask;
 use tokio::sync::mpsc;
 
 use super::backup::make_temporary;
-use super::{ServiceTarget, enter, enter_with};
+use super::{ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::terminal::suggestion::typed_application;
 
 /// The first bytes of gzip files.
-const GZIP: &[u8] = &[0x1f, 0x8b];
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The most that is read from standard input at once.
-const PIECE_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 /// Pieces of input that wait to be sent.
-const PIECES_WAITING: usize = 4;
+const QUEUED_CHUNKS: usize = 4;
 
 /// The first lines of dumps that begin with a table: those of `mysqldump`, also without comments, of phpMyAdmin, and
 /// our own.
@@ -64,17 +64,17 @@ pub(super) async fn back_up_first(
     target: &ServiceTarget,
 ) -> Result<(), CommandError> {
     let application = connection.application(&target.application).await?;
-    let Some((service, _)) = meant(&application, target) else {
+    let Some((service, _)) = select_service(&application, target) else {
         return Ok(());
     };
     let (name, typed) = (&service.name, typed_application(&application));
-    let made = make_temporary(connection, application.id, name, BackupOccasion::Import).await;
+    let backup = make_temporary(connection, application.id, name, BackupReason::Import).await;
     connection.progress.clear();
-    connection.progress.line(&match made {
+    connection.progress.line(&match backup {
         Ok(number) => format!(
             "Made a backup first, which is kept for a week: `pm service restore {typed} {name} --backup {number}` undoes this import."
         ),
-        Err(error) => format!("warning: could not make a backup before the import: {}", error.why),
+        Err(error) => format!("warning: could not make a backup before the import: {}", error.reason),
     });
     Ok(())
 }
@@ -85,35 +85,35 @@ pub(super) async fn export(
     target: &ServiceTarget,
 ) -> Result<(), CommandError> {
     let application = connection.application(&target.application).await?;
-    let service = meant(&application, target);
+    let service = select_service(&application, target);
     if let Some((service, kind)) = service
-        && copies(kind) != Copies::Nothing
+        && exported_data(kind) != ExportedData::Nothing
     {
-        let doing = format!("export `{}` of `{}`", service.name, application.name);
+        let action = format!("export `{}` of `{}`", service.name, application.name);
         let names = (application.id, service.name.clone());
         let content = connection.client.stream(&EXPORT, names, None).await;
-        let content = content.map_err(connection.failed(&doing))?;
-        write_out(connection, content, &doing).await?;
-        if copies(kind) == Copies::All {
+        let content = content.map_err(connection.failed(&action))?;
+        write_out(connection, content, &action).await?;
+        if exported_data(kind) == ExportedData::All {
             return Ok(());
         }
     }
-    enter(connection, target, ClientTask::Export).await
+    run_client(connection, target, ClientTask::Export).await
 }
 
 /// Writes a pacemaker's response to standard output.
 pub(crate) async fn write_out(
     connection: &Connection,
     content: impl Stream<Item = Result<Bytes, pacemaker_client::Error>>,
-    doing: &str,
+    action: &str,
 ) -> Result<(), CommandError> {
     let mut content = pin!(content);
     let mut output = io::stdout().lock();
-    while let Some(piece) = content.next().await {
-        let piece = piece.map_err(connection.failed(doing))?;
-        output.write_all(&piece).map_err(|error| {
-            let why = format!("could not write the data: {error}");
-            CommandError::new(code::FAILED, doing, why)
+    while let Some(chunk) = content.next().await {
+        let chunk = chunk.map_err(connection.failed(action))?;
+        output.write_all(&chunk).map_err(|error| {
+            let reason = format!("could not write the data: {error}");
+            CommandError::new(code::FAILED, action, reason)
         })?;
     }
     Ok(())
@@ -129,50 +129,50 @@ pub(super) async fn import(
         let notice = format!("Imported into `{}`.", application.name);
         connection.progress.line(&notice);
     };
-    let service = match meant(&application, target) {
-        Some((service, kind)) if copies(kind) == Copies::All => service,
+    let service = match select_service(&application, target) {
+        Some((service, kind)) if exported_data(kind) == ExportedData::All => service,
         Some((service, kind))
-            if database(kind).is_some_and(|kind| kind.imports_beside) && is_dump(&beginning()) =>
+            if database(kind).is_some_and(|kind| kind.stages_imports) && is_dump(&peek_input()) =>
         {
             let names = (application.id, service.name.clone());
-            return import_beside(connection, target, names.0, names.1)
+            return import_staged(connection, target, names.0, names.1)
                 .await
                 .map(|()| done());
         }
         _ => {
-            return enter(connection, target, ClientTask::Import)
+            return run_client(connection, target, ClientTask::Import)
                 .await
                 .map(|()| done());
         }
     };
-    let doing = format!("import into `{}` of `{}`", service.name, application.name);
+    let action = format!("import into `{}` of `{}`", service.name, application.name);
     let names = (application.id, service.name.clone());
     let input = Some(stream_of(io::stdin()));
     let imported = connection.client.stream(&IMPORT, names, input).await;
-    imported.map(|_| done()).map_err(connection.failed(doing))
+    imported.map(|_| done()).map_err(connection.failed(action))
 }
 
 /// Loads a dump into a new database, then moves its tables into the live one.
-async fn import_beside(
+async fn import_staged(
     connection: &Connection,
     target: &ServiceTarget,
     application: ApplicationId,
     service: ServiceName,
 ) -> Result<(), CommandError> {
     let client = &connection.client;
-    let doing = format!("import into `{service}` of `{}`", target.application);
+    let action = format!("import into `{service}` of `{}`", target.application);
     let key = idempotency_key()?;
     let names = (application, service.clone());
-    let begun = match client.change(&imports::BEGIN, names, &(), Some(&key)).await {
+    let started = match client.change(&imports::BEGIN, names, &(), Some(&key)).await {
         // Pacemakers of an older release only support the client's import into the live database.
         Err(error) if [Some(400), Some(404)].contains(&error.status()) => {
-            return enter(connection, target, ClientTask::Import).await;
+            return run_client(connection, target, ClientTask::Import).await;
         }
-        begun => begun.map_err(connection.failed(&doing))?,
+        started => started.map_err(connection.failed(&action))?,
     };
-    let options = ["--database", &begun.database];
-    let loaded = enter_with(connection, target, ClientTask::Import, &options).await;
-    let import = (application, service, begun.number);
+    let options = ["--database", &started.database];
+    let loaded = run_client_with(connection, target, ClientTask::Import, &options).await;
+    let import = (application, service, started.number);
     let key = idempotency_key()?;
     if let Err(error) = loaded {
         // If this fails as well, the next import deletes it.
@@ -181,15 +181,15 @@ async fn import_beside(
         return Err(error);
     }
     connection
-        .change(&imports::FINISH, import, &(), &doing)
+        .change(&imports::FINISH, import, &(), &action)
         .await
 }
 
 /// The beginning of standard input, without consuming it; decompressed if necessary.
-fn beginning() -> Vec<u8> {
+fn peek_input() -> Vec<u8> {
     let mut input = io::stdin().lock();
     let packed = input.fill_buf().unwrap_or_default();
-    if !packed.starts_with(GZIP) {
+    if !packed.starts_with(GZIP_MAGIC) {
         return packed.to_vec();
     }
     let mut unpacked = vec![0; packed.len()];
@@ -199,45 +199,45 @@ fn beginning() -> Vec<u8> {
 }
 
 /// True for dumps that create their tables. One that only adds rows needs the live tables.
-fn is_dump(beginning: &[u8]) -> bool {
+fn is_dump(head: &[u8]) -> bool {
     // The last character may be cut off, but the rest is still readable.
-    let text = decode(beginning).unwrap_or_else(|fault| fault.readable);
+    let text = decode(head).unwrap_or_else(|fault| fault.readable);
     let text = text.trim_start_matches('\u{feff}').trim_start();
-    let place = |words: &str| text.find(words).unwrap_or(usize::MAX);
+    let position = |needle: &str| text.find(needle).unwrap_or(usize::MAX);
     DUMPS.iter().any(|begins| text.starts_with(begins))
-        && place("\nINSERT INTO ") >= place("\nCREATE TABLE ")
+        && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
 }
 
 /// The content of a file or of standard input, as the body of a request.
 pub(super) fn stream_of(mut input: impl io::Read + Send + 'static) -> Input {
-    let (sender, pieces) = mpsc::channel(PIECES_WAITING);
+    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     // Not a thread of the runtime, which would wait for more input at the end.
     std::thread::spawn(move || {
         loop {
-            let mut piece = vec![0; PIECE_BYTES];
-            let piece = match input.read(&mut piece) {
+            let mut chunk = vec![0; CHUNK_BYTES];
+            let chunk = match input.read(&mut chunk) {
                 Ok(0) => return,
                 Ok(count) => {
-                    piece.truncate(count);
-                    Ok(Bytes::from(piece))
+                    chunk.truncate(count);
+                    Ok(Bytes::from(chunk))
                 }
                 Err(error) => Err(error),
             };
-            let is_last = piece.is_err();
-            if sender.blocking_send(piece).is_err() || is_last {
+            let is_last = chunk.is_err();
+            if sender.blocking_send(chunk).is_err() || is_last {
                 return;
             }
         }
     });
-    let pieces = stream::unfold(pieces, async |mut pieces| {
-        Some((pieces.recv().await?, pieces))
+    let chunks = stream::unfold(chunks, async |mut chunks| {
+        Some((chunks.recv().await?, chunks))
     });
-    pieces.boxed()
+    chunks.boxed()
 }
 
 /// The named service and its plugin; or the only database with a client that exports it, or the only other one if there
 /// is none.
-fn meant<'a>(
+fn select_service<'a>(
     application: &'a ApplicationView,
     target: &ServiceTarget,
 ) -> Option<(&'a ServiceView, &'a str)> {
@@ -249,13 +249,13 @@ fn meant<'a>(
     }
     let databases = services.filter(|(service, kind)| service.is_used && database(kind).is_some());
     let (others, databases): (Vec<_>, Vec<_>) =
-        databases.partition(|(_, kind)| copies(kind) == Copies::All);
-    let possible = if databases.is_empty() {
+        databases.partition(|(_, kind)| exported_data(kind) == ExportedData::All);
+    let candidates = if databases.is_empty() {
         others
     } else {
         databases
     };
-    match possible[..] {
+    match candidates[..] {
         [only] => Some(only),
         _ => None,
     }

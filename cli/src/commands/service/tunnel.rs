@@ -41,8 +41,8 @@ pub(super) async fn run(
     arguments: &TunnelArguments,
 ) -> Result<(), CommandError> {
     let TunnelArguments { target, port } = arguments;
-    let doing = format!("open a tunnel to a database of `{}`", target.application);
-    let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
+    let action = format!("open a tunnel to a database of `{}`", target.application);
+    let failed = |reason: String| CommandError::new(code::FAILED, &action, reason);
     let application = connection.application(&target.application).await?;
     let client = &connection.client;
     let url = url_of(client, application.id, target)
@@ -51,7 +51,7 @@ pub(super) async fn run(
     let tunnel = Tunnel::open(target, port.unwrap_or_default())
         .await
         .map_err(failed)?;
-    let url = at(&url, &tunnel.address.to_string());
+    let url = with_address(&url, &tunnel.address.to_string());
     connection
         .output
         .result(&serde_json::json!({ "url": url }), |_| url.clone())?;
@@ -100,14 +100,14 @@ impl Tunnel {
     /// Forwards connections. Returns only with the reason why it cannot accept more.
     pub(crate) async fn serve(&self, client: &Client, application: ApplicationId) -> String {
         loop {
-            let visitor = match self.listener.accept().await {
-                Ok((visitor, _)) => visitor,
+            let socket = match self.listener.accept().await {
+                Ok((socket, _)) => socket,
                 Err(error) => return error.to_string(),
             };
             let (client, request) = (client.clone(), self.request.clone());
             tokio::spawn(async move {
-                if let Err(why) = lead(&client, application, request, visitor).await {
-                    write_stderr(&format!("a connection ended: {why}"));
+                if let Err(reason) = relay(&client, application, request, socket).await {
+                    write_stderr(&format!("a connection ended: {reason}"));
                 }
             });
         }
@@ -119,15 +119,15 @@ pub(crate) async fn explain_forwarding(
     connection: &Connection,
     arguments: &TunnelArguments,
 ) -> Result<(), CommandError> {
-    let doing = format!(
+    let action = format!(
         "open a tunnel to a database of `{}`",
         arguments.target.application
     );
-    let (application, service) = find(connection, &arguments.target, &doing).await?;
+    let (application, service) = find(connection, &arguments.target, &action).await?;
     let url = url_of(&connection.client, application.id, &arguments.target).await;
-    let url = url.map_err(|why| CommandError::new(code::FAILED, doing, why))?;
+    let url = url.map_err(|reason| CommandError::new(code::FAILED, action, reason))?;
     let port = arguments.port.unwrap_or(FORWARDED_PORT);
-    let url = at(&url, &format!("127.0.0.1:{port}"));
+    let url = with_address(&url, &format!("127.0.0.1:{port}"));
     let forward = format!(
         "{port}:{}.{}.{}:1",
         service.name, application.name, application.workspace
@@ -155,25 +155,25 @@ pub(crate) async fn output_of(
     request: RunRequest,
 ) -> Result<String, String> {
     let mut output = Vec::new();
-    converse(client, application, request, stream::empty(), &mut output).await?;
+    run_command(client, application, request, stream::empty(), &mut output).await?;
     Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
-async fn lead(
+async fn relay(
     client: &Client,
     application: ApplicationId,
     request: RunRequest,
-    visitor: TcpStream,
+    socket: TcpStream,
 ) -> Result<(), String> {
-    let (incoming, mut outgoing) = visitor.into_split();
+    let (incoming, mut outgoing) = socket.into_split();
     // A client that breaks off the connection expects no more data.
-    let pieces = ReaderStream::new(incoming).filter_map(async |piece| piece.ok());
-    converse(client, application, request, pieces, &mut outgoing).await?;
+    let chunks = ReaderStream::new(incoming).filter_map(async |chunk| chunk.ok());
+    run_command(client, application, request, chunks, &mut outgoing).await?;
     outgoing.shutdown().await.map_err(|error| error.to_string())
 }
 
 /// Runs a command to its end.
-async fn converse(
+async fn run_command(
     client: &Client,
     application: ApplicationId,
     request: RunRequest,
@@ -182,7 +182,7 @@ async fn converse(
 ) -> Result<(), String> {
     let begin = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
     let begin = Bytes::from(frame(FrameKind::Begin, &begin));
-    let input = input.map(|piece| Bytes::from(frame(FrameKind::Input, &piece)));
+    let input = input.map(|chunk| Bytes::from(frame(FrameKind::Input, &chunk)));
     let end = stream::once(async { Bytes::from(frame(FrameKind::InputEnd, &[])) });
     // The command runs as long as the request.
     let all = stream::once(async { begin })
@@ -194,17 +194,17 @@ async fn converse(
         .await
         .map_err(|error| error.to_string())?;
     let mut answer = Box::pin(answer);
-    let (mut frames, mut words) = (Frames::default(), Vec::new());
-    while let Some(piece) = answer.next().await {
-        frames.push(&piece.map_err(|error| error.to_string())?);
+    let (mut frames, mut stderr) = (Frames::default(), Vec::new());
+    while let Some(chunk) = answer.next().await {
+        frames.push(&chunk.map_err(|error| error.to_string())?);
         while let Some((kind, content)) = frames.next_frame().map_err(|error| error.to_string())? {
             match kind {
                 FrameKind::Output => output
                     .write_all(&content)
                     .await
                     .map_err(|error| error.to_string())?,
-                FrameKind::Errors => words.extend(content),
-                FrameKind::End => return result(&content, &words),
+                FrameKind::Errors => stderr.extend(content),
+                FrameKind::End => return result(&content, &stderr),
                 FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {}
             }
         }
@@ -212,21 +212,21 @@ async fn converse(
     Err("the connection to the node was lost".to_owned())
 }
 
-fn result(end: &[u8], words: &[u8]) -> Result<(), String> {
+fn result(end: &[u8], stderr: &[u8]) -> Result<(), String> {
     let end: RunEnd = serde_json::from_slice(end).map_err(|error| error.to_string())?;
     if end.code == Some(0) {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(words).trim().to_owned();
-    Err(end.message.unwrap_or(said))
+    let message = String::from_utf8_lossy(stderr).trim().to_owned();
+    Err(end.message.unwrap_or(message))
 }
 
 /// The service's URL, with the tunnel's address.
-fn at(url: &str, address: &str) -> String {
-    let Some((login, place)) = url.rsplit_once('@') else {
+fn with_address(url: &str, address: &str) -> String {
+    let Some((login, location)) = url.rsplit_once('@') else {
         return address.to_owned();
     };
-    let rest = place.split_once('/').map_or("", |(_, rest)| rest);
+    let rest = location.split_once('/').map_or("", |(_, rest)| rest);
     format!("{login}@{address}/{rest}")
 }
 
@@ -238,7 +238,7 @@ mod tests {
     fn url_leads_to_this_machine() {
         let url = "postgres://shop:secret-A@db1:5432/shop";
         assert_eq!(
-            at(url, "127.0.0.1:9"),
+            with_address(url, "127.0.0.1:9"),
             "postgres://shop:secret-A@127.0.0.1:9/shop"
         );
     }

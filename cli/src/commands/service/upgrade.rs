@@ -9,7 +9,7 @@ use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::terminal::confirm;
 use crate::terminal::output::until;
-use crate::terminal::suggestion::{typed_application, without_asking};
+use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 /// Arguments of `pm service upgrade`.
 #[derive(Debug, Args)]
@@ -29,16 +29,16 @@ pub(crate) struct UpgradeArguments {
 
 impl UpgradeArguments {
     /// The action, its flag, and the warning before it.
-    fn in_words(&self) -> [&'static str; 3] {
+    fn describe(&self) -> [&'static str; 3] {
         if self.undo {
-            let happens = "goes back to its data from before the upgrade. Everything written since then is set aside, and deleted after a week.";
-            ["undo the upgrade of", " --undo", happens]
+            let warning = "goes back to its data from before the upgrade. Everything written since then is set aside, and deleted after a week.";
+            ["undo the upgrade of", " --undo", warning]
         } else if self.delete_old {
-            let happens = "loses its data from before the upgrade, so you can no longer go back.";
-            ["delete the old data of", " --delete-old", happens]
+            let warning = "loses its data from before the upgrade, so you can no longer go back.";
+            ["delete the old data of", " --delete-old", warning]
         } else {
-            let happens = "is backed up, and then down while its data is copied and checked. This takes seconds to minutes, depending on the size.";
-            ["upgrade", "", happens]
+            let warning = "is backed up, and then down while its data is copied and checked. This takes seconds to minutes, depending on the size.";
+            ["upgrade", "", warning]
         }
     }
 }
@@ -49,19 +49,24 @@ pub(super) async fn run(
     arguments: &UpgradeArguments,
 ) -> Result<(), CommandError> {
     let target = &arguments.target;
-    let [verb, flag, happens] = arguments.in_words();
-    let doing = format!("{verb} a service of `{}`", target.application);
-    let (application, service) = find(connection, target, &doing).await?;
+    let [verb, flag, warning] = arguments.describe();
+    let action = format!("{verb} a service of `{}`", target.application);
+    let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     if !arguments.yes {
         let command = format!("service upgrade {} {name}{flag}", application.name);
-        let sure = without_asking(&command, &application.workspace);
-        confirm::ask(&format!("`{name}` {happens}"), name.as_str(), &doing, &sure)?;
+        let yes_command = command_with_yes(&command, &application.workspace);
+        confirm::ask(
+            &format!("`{name}` {warning}"),
+            name.as_str(),
+            &action,
+            &yes_command,
+        )?;
     }
     let names = (application.id, name.clone());
     if arguments.delete_old {
         connection
-            .change(&DELETE_OLD_DATA, names, &(), &doing)
+            .change(&DELETE_OLD_DATA, names, &(), &action)
             .await?;
         return connection.output.result(&service.upgraded, |_| {
             format!("Deleting the old data of `{name}`.")
@@ -70,21 +75,23 @@ pub(super) async fn run(
     let request = UpgradeRequest {
         undo: arguments.undo,
     };
-    let accepted = connection.change(&UPGRADE, names, &request, &doing).await?;
+    let accepted = connection
+        .change(&UPGRADE, names, &request, &action)
+        .await?;
     follow(
         connection,
         ServiceRef::new(application.id, name),
         accepted,
-        &doing,
+        &action,
     )
     .await?;
-    let (_, upgraded) = find(connection, target, &doing).await?;
+    let (_, upgraded) = find(connection, target, &action).await?;
     connection
         .output
         .result(&upgraded.upgraded, |upgraded| match upgraded {
             Some(upgrade) => format!(
                 "`{name}` now runs {}. To go back, run `pm service upgrade {} {name} --undo`.",
-                in_words(upgrade),
+                describe(upgrade),
                 typed_application(&application)
             ),
             None => format!("Changed the major version of `{name}`."),
@@ -92,7 +99,7 @@ pub(super) async fn run(
 }
 
 /// The present version, and how long the old data is kept.
-pub(super) fn in_words(upgrade: &UpgradeView) -> String {
+pub(super) fn describe(upgrade: &UpgradeView) -> String {
     let UpgradeView { from, to, expires } = upgrade;
     let deleted = until(*expires);
     format!("PostgreSQL {to}; its data of version {from} will be deleted {deleted}")

@@ -18,26 +18,26 @@ pub(super) async fn upload(
     (application, service): &Service,
     path: &Path,
 ) -> Result<u64, CommandError> {
-    let doing = format!("upload {}", path.display());
+    let action = format!("upload {}", path.display());
     let content = match path == Path::new(crate::terminal::value::STANDARD_STREAM) {
         true => stream_of(std::io::stdin()),
-        false => stream_of(File::open(path).map_err(|error| CommandError::file(&doing, &error))?),
+        false => stream_of(File::open(path).map_err(|error| CommandError::file(&action, &error))?),
     };
     if path.is_dir() {
-        let why = "it is a directory: pack its files with `tar czf`";
-        return Err(CommandError::new(code::USAGE, doing, why));
+        let reason = "it is a directory: pack its files with `tar czf`";
+        return Err(CommandError::new(code::USAGE, action, reason));
     }
-    connection.progress.spin(&format!("{doing} …"));
+    connection.progress.spin(&format!("{action} …"));
     let names = (application.id, service.name.clone());
     let uploading = async {
         let response = connection.client.stream(&UPLOAD, names, Some(content));
         response.await?.try_collect::<Vec<Bytes>>().await
     };
-    let response = uploading.await.map_err(connection.failed(&doing))?;
+    let response = uploading.await.map_err(connection.failed(&action))?;
     connection.progress.clear();
     let uploaded: BackupUploaded = serde_json::from_slice(&response.concat()).map_err(|error| {
-        let why = format!("could not read the response: {error}");
-        CommandError::new(code::FAILED, doing, why)
+        let reason = format!("could not read the response: {error}");
+        CommandError::new(code::FAILED, action, reason)
     })?;
     Ok(uploaded.number)
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::commands::run::Raw;
+use crate::commands::run::RawMode;
 use crate::error::CommandError;
 
 /// The time between two refreshes.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The keys that quit: `q`, Ctrl-C and Ctrl-D, as a terminal in raw mode sends them.
-const LEAVING: [u8; 4] = [b'q', b'Q', 3, 4];
+const QUIT_KEYS: [u8; 4] = [b'q', b'Q', 3, 4];
 
 /// Switches to the terminal's alternate screen and back.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
@@ -22,7 +22,7 @@ const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 /// The terminal. Dropping this restores it.
 pub(super) struct Screen {
     keys: mpsc::Receiver<u8>,
-    _raw: Option<Raw>,
+    _raw: Option<RawMode>,
 }
 
 impl Screen {
@@ -36,7 +36,7 @@ impl Screen {
                 }
             }
         });
-        let raw = Raw::begin();
+        let raw = RawMode::enable();
         write(ENTER).unwrap_or_default();
         Self { keys, _raw: raw }
     }
@@ -52,24 +52,24 @@ impl Screen {
     }
 
     /// Waits for the next refresh. Returns true if the user quit instead.
-    pub(super) async fn is_left(&mut self) -> bool {
+    pub(super) async fn wait_or_quit(&mut self) -> bool {
         let pressed = async {
             loop {
                 match self.keys.recv().await {
-                    Some(key) if LEAVING.contains(&key) => return,
+                    Some(key) if QUIT_KEYS.contains(&key) => return,
                     Some(_) => {}
                     // Without a keyboard, only a signal can end this.
                     None => std::future::pending().await,
                 }
             }
         };
-        let left = async {
+        let quit = async {
             tokio::select! {
                 () = pressed => {}
                 _ = tokio::signal::ctrl_c() => {}
             }
         };
-        timeout(INTERVAL, left).await.is_ok()
+        timeout(INTERVAL, quit).await.is_ok()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::commands::status::optional;
 use crate::terminal::output::table;
 
 /// The columns of every table.
-const MEASURES: [&str; 7] = [
+const METRICS: [&str; 7] = [
     "REQUESTS/S",
     "ERRORS/S",
     "P95",
@@ -23,22 +23,22 @@ const MEASURES: [&str; 7] = [
 
 pub(super) fn applications(statistics: &Statistics) -> String {
     if statistics.series.is_empty() {
-        let nothing = "There are no applications; `pm deploy DIR` deploys one.\n";
-        return format!("{nothing}{}", silent(&statistics.silent));
+        let empty_text = "There are no applications; `pm deploy DIR` deploys one.\n";
+        return format!("{empty_text}{}", silent_notice(&statistics.silent));
     }
-    let header = [&["APPLICATION", "WORKSPACE"], &MEASURES[..]].concat();
+    let header = [&["APPLICATION", "WORKSPACE"], &METRICS[..]].concat();
     let rows = busiest(statistics).map(|(series, point)| {
         let names = vec![series.name.to_string(), series.workspace.to_string()];
-        [names, measures(point, statistics.step)].concat()
+        [names, metric_cells(point, statistics.step)].concat()
     });
-    table(&header, rows) + &silent(&statistics.silent)
+    table(&header, rows) + &silent_notice(&statistics.silent)
 }
 
 pub(super) fn instances(statistics: &Statistics) -> String {
     if statistics.series.is_empty() {
-        return format!("No instances.\n{}", silent(&statistics.silent));
+        return format!("No instances.\n{}", silent_notice(&statistics.silent));
     }
-    let header = [&["INSTANCE", "TYPE", "RELEASE", "NODE"], &MEASURES[..]].concat();
+    let header = [&["INSTANCE", "TYPE", "RELEASE", "NODE"], &METRICS[..]].concat();
     let rows = busiest(statistics).map(|(series, point)| {
         let names = vec![
             optional(series.instance.as_ref()),
@@ -46,9 +46,9 @@ pub(super) fn instances(statistics: &Statistics) -> String {
             optional(series.version.as_ref()),
             optional(series.node.as_ref()),
         ];
-        [names, measures(point, statistics.step)].concat()
+        [names, metric_cells(point, statistics.step)].concat()
     });
-    table(&header, rows) + &silent(&statistics.silent)
+    table(&header, rows) + &silent_notice(&statistics.silent)
 }
 
 pub(super) fn nodes(statistics: &NodeStatistics) -> String {
@@ -81,7 +81,7 @@ pub(super) fn nodes(statistics: &NodeStatistics) -> String {
             )),
         ]
     });
-    table(&header, rows) + &silent(&statistics.silent)
+    table(&header, rows) + &silent_notice(&statistics.silent)
 }
 
 /// All series, each with its last point.
@@ -90,31 +90,31 @@ fn busiest(statistics: &Statistics) -> impl Iterator<Item = (&Series, Point)> {
     let last = |series: &Series| series.points.last().copied().unwrap_or_default();
     let mut all: Vec<_> = all.map(|series| (series, last(series))).collect();
     all.sort_by_key(|(series, point)| {
-        let work = (point.requests, point.cpu_milli, point.memory);
-        (Reverse(work), &series.name, series.instance)
+        let load = (point.requests, point.cpu_milli, point.memory);
+        (Reverse(load), &series.name, series.instance)
     });
     all.into_iter()
 }
 
-fn measures(point: Point, step: Span) -> Vec<String> {
+fn metric_cells(point: Point, step: Span) -> Vec<String> {
     vec![
         rate(point.requests, step),
         rate(point.errors, step),
         optional(point.p95_us.map(latency).as_ref()),
-        ByteSize(each_second(point.bytes_in, step)).to_string(),
-        ByteSize(each_second(point.bytes_out, step)).to_string(),
+        ByteSize(per_second(point.bytes_in, step)).to_string(),
+        ByteSize(per_second(point.bytes_out, step)).to_string(),
         ByteSize(point.memory).to_string(),
         format!("{} %", point.cpu_milli / 10),
     ]
 }
 
-fn each_second(count: u64, step: Span) -> u64 {
+fn per_second(count: u64, step: Span) -> u64 {
     count.saturating_mul(1000) / step.0.max(1)
 }
 
 /// A number per second, with a decimal if it is small.
 fn rate(count: u64, step: Span) -> String {
-    let tenths = each_second(count.saturating_mul(10), step);
+    let tenths = per_second(count.saturating_mul(10), step);
     match tenths {
         0 if count > 0 => "<0.1".to_owned(),
         0 => "0".to_owned(),
@@ -124,7 +124,7 @@ fn rate(count: u64, step: Span) -> String {
 }
 
 /// A line that lists the nodes that did not respond.
-fn silent(nodes: &[NodeId]) -> String {
+fn silent_notice(nodes: &[NodeId]) -> String {
     if nodes.is_empty() {
         return String::new();
     }
@@ -176,9 +176,9 @@ mod tests {
         let text = applications(&statistics);
 
         let lines: Vec<&str> = text.lines().collect();
-        let words: Vec<&str> = lines[1].split_whitespace().collect();
+        let cells: Vec<&str> = lines[1].split_whitespace().collect();
         let expected = "busy default 1000 0.6 12 ms 0 B 10 MB 100 MB 150 %";
-        assert_eq!(words.join(" "), expected);
+        assert_eq!(cells.join(" "), expected);
         assert!(lines[2].starts_with("idle"), "{text}");
         assert!(lines[3].contains("do not respond: 3;"), "{text}");
     }

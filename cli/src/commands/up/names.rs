@@ -16,7 +16,7 @@ use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout};
 
 use super::server::Server;
-use super::{DOING, POLL_INTERVAL, UpArguments};
+use super::{ACTION, POLL_INTERVAL, UpArguments};
 use crate::commands::cert::LETS_ENCRYPT;
 use crate::commands::cluster;
 use crate::connection::Connection;
@@ -36,9 +36,9 @@ const PRIVATE_NETWORKS: [&str; 10] = [
     "fe80::/10",
 ];
 /// How long to wait for the first certificate. Let's Encrypt usually takes ten seconds.
-const CERTIFICATE_PATIENCE: Duration = Duration::from_secs(40);
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long to wait for the DNS.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An authority that needs no further settings. `pm domain cert authority` has the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -63,15 +63,15 @@ pub(super) async fn hostname(
     let name = address.and_then(|address| {
         HostPattern::parse(&format!("{address}.{}", arguments.wildcard_dns)).ok()
     });
-    let why = format!("could not find the address of {server}");
+    let reason = format!("could not find the address of {server}");
     name.ok_or_else(|| {
-        CommandError::new(code::FAILED, DOING, why).next("name a domain with --domain")
+        CommandError::new(code::FAILED, ACTION, reason).next("name a domain with --domain")
     })
 }
 
 /// The address at which visitors probably reach a server.
 async fn address(server: &Server<'_>) -> Option<IpAddr> {
-    let mut found = look_up(server.host()).await;
+    let mut found = resolve(server.host()).await;
     found.sort_by_key(IpAddr::is_ipv6);
     // A forwarded port, as to a virtual machine, says nothing about the server.
     found
@@ -80,8 +80,8 @@ async fn address(server: &Server<'_>) -> Option<IpAddr> {
         .or_else(|| server.facts.address.parse().ok())
 }
 
-async fn look_up(host: &str) -> Vec<IpAddr> {
-    let found = timeout(LOOKUP_PATIENCE, lookup_host((host, 0))).await;
+async fn resolve(host: &str) -> Vec<IpAddr> {
+    let found = timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await;
     found
         .into_iter()
         .flatten()
@@ -91,7 +91,7 @@ async fn look_up(host: &str) -> Vec<IpAddr> {
 }
 
 /// Sets the cluster's hostname and authority where they differ from the arguments. Returns the hostname.
-pub(super) async fn settle(
+pub(super) async fn configure(
     connection: &Connection,
     first: &Server<'_>,
     arguments: &UpArguments,
@@ -100,7 +100,7 @@ pub(super) async fn settle(
     let mut current = client
         .cluster()
         .await
-        .map_err(connection.failed(DOING))?
+        .map_err(connection.failed(ACTION))?
         .hostname;
     let has_moved =
         arguments.restore.is_some() && current.ends_with(&format!(".{}", arguments.wildcard_dns));
@@ -118,7 +118,7 @@ pub(super) async fn settle(
     let applications = client
         .applications(None, None)
         .await
-        .map_err(connection.failed(DOING))?;
+        .map_err(connection.failed(ACTION))?;
     // A cluster that is in use keeps what its administrator chose, even none.
     if !has_authority && (arguments.certificates.is_some() || applications.is_empty()) {
         set_authority(connection, first, arguments).await?;
@@ -138,12 +138,12 @@ async fn set_authority(
         .await
         .is_some_and(|address| private.any(|network| network.contains(address)));
     // A domain may lead through NAT to a private address.
-    let usual = if is_private && arguments.domain.is_none() {
+    let default = if is_private && arguments.domain.is_none() {
         AuthorityName::Cluster
     } else {
         AuthorityName::Letsencrypt
     };
-    let authority = Some(match arguments.certificates.unwrap_or(usual) {
+    let authority = Some(match arguments.certificates.unwrap_or(default) {
         AuthorityName::None => return Ok(()),
         AuthorityName::Cluster => NewAuthority::Cluster {},
         AuthorityName::Letsencrypt => {
@@ -172,7 +172,7 @@ async fn certificates(connection: &Connection) -> Result<CertificatesView, Comma
 /// Waits for the console's certificate. Returns whether it has one, and a sentence about HTTPS.
 async fn https(connection: &Connection, name: &str) -> Result<(bool, String), CommandError> {
     let wildcard = name.replacen(API_LABEL, "*", 1);
-    let deadline = Instant::now() + CERTIFICATE_PATIENCE;
+    let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
     connection
         .progress
         .spin("waiting for the first certificate …");
@@ -230,20 +230,20 @@ async fn https(connection: &Connection, name: &str) -> Result<(bool, String), Co
 
 /// Requests a page from a server's router, as a visitor would. Returns a sentence about HTTP.
 async fn http(server: &Server<'_>, name: &str, port: u16) -> String {
-    if look_up(name).await.is_empty() {
+    if resolve(name).await.is_empty() {
         return format!("needs the DNS: {name} has no address from here");
     }
     let client = reqwest::Client::builder()
         .no_proxy()
-        .timeout(LOOKUP_PATIENCE)
+        .timeout(LOOKUP_TIMEOUT)
         .build();
-    let asked = async {
+    let probe = async {
         client?
             .get(format!("http://{name}:{port}/readyz"))
             .send()
             .await
     };
-    match asked.await {
+    match probe.await {
         Ok(response) if response.status().is_success() => "works".to_owned(),
         Ok(_) | Err(_) => format!(
             "does not work from here: check that {name} leads to port {port} of {}",
@@ -280,7 +280,7 @@ pub(super) async fn report(
         .client
         .nodes()
         .await
-        .map_err(connection.failed(DOING))?;
+        .map_err(connection.failed(ACTION))?;
     let result = json!({
         "url": connection.url, "console": console, "hostname": hostname, "http": http, "https": https, "ssh": ssh,
         "nodes": nodes.len(),

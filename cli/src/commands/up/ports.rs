@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use agent::Endpoint;
 use common::node::{Node, NodeState, Role};
 
-use super::DOING;
+use super::ACTION;
 use super::server::Server;
-use crate::commands::machine::firewall::{Firewall, blocked};
+use crate::commands::machine::firewall::{Firewall, find_blocked};
 use crate::commands::machine::{NodeFacts, Step};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
@@ -16,7 +16,7 @@ use crate::terminal::progress::Progress;
 /// Fails if this machine cannot reach a server's API.
 pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> Result<(), CommandError> {
     let port = node.api_port;
-    if blocked(vec![(server.host().to_owned(), port)])
+    if find_blocked(vec![(server.host().to_owned(), port)])
         .await
         .is_empty()
     {
@@ -25,7 +25,7 @@ pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> Result<(
     let commands = [(port, port)]
         .into_iter()
         .chain(public_ports(node).into_iter().map(|port| (port, port)));
-    let commands = commands.map(|ports| server.facts.firewall.opening(ports, None));
+    let commands = commands.map(|ports| server.facts.firewall.how_to_open(ports, None));
     Err(firewall_error(&[format!(
         "A firewall blocks port {port} of {server}. Open it and the public ports there:\n{}",
         indented(commands)
@@ -38,7 +38,7 @@ pub(super) fn check_pacemakers(
     pacemakers: &[Node],
 ) -> Result<(), CommandError> {
     let addresses = pacemakers.iter().filter_map(api_of).collect();
-    let closed: Vec<(String, u16)> = server.ask(&Step::Probe { addresses })?;
+    let closed: Vec<(String, u16)> = server.run_step(&Step::Probe { addresses })?;
     let from = &server.facts.address;
     let lines = closed.iter().map(|(host, port)| {
         format!("{server} cannot reach port {port} of {host}. Allow it from {from} in the firewall there.")
@@ -61,7 +61,7 @@ pub(super) async fn check_between(
         .client
         .nodes()
         .await
-        .map_err(connection.failed(DOING))?;
+        .map_err(connection.failed(ACTION))?;
     nodes.retain(|node| !lost.contains(&node.id.0));
     let mut lines = Vec::new();
     for node in nodes.iter().filter(|_| nodes.len() > 1) {
@@ -87,14 +87,15 @@ pub(super) async fn check_between(
             .iter()
             .filter(|one| one.facts.node.as_ref().is_some_and(|one| one.id != node.id))
         {
-            let closed: Vec<(String, u16)> = other.ask(&Step::Probe {
+            let closed: Vec<(String, u16)> = other.run_step(&Step::Probe {
                 addresses: addresses.clone(),
             })?;
             let ranges = closed
                 .iter()
                 .map(|(_, port)| (if *port == last { first } else { *port }, *port));
-            commands
-                .extend(ranges.map(|ports| firewall.opening(ports, Some(&other.facts.address))));
+            commands.extend(
+                ranges.map(|ports| firewall.how_to_open(ports, Some(&other.facts.address))),
+            );
         }
         if !commands.is_empty() {
             let name = known.map_or_else(
@@ -129,14 +130,14 @@ pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Pr
         // A machine's connections to itself do not pass its firewall.
         if server.destination().is_some() || *firewall == Firewall::Elsewhere {
             (closed, finding) = (
-                blocked(closed).await,
+                find_blocked(closed).await,
                 "is behind a firewall that blocks visitors. Run there",
             );
         }
         if !closed.is_empty() {
             let commands = closed
                 .iter()
-                .map(|(_, port)| firewall.opening((*port, *port), None));
+                .map(|(_, port)| firewall.how_to_open((*port, *port), None));
             progress.line(&format!(
                 "notice: {server} {finding}:\n{}",
                 indented(commands)
@@ -197,6 +198,6 @@ fn indented(lines: impl IntoIterator<Item = String>) -> String {
 }
 
 fn firewall_error(findings: &[String]) -> CommandError {
-    CommandError::new(code::UNREACHABLE, DOING, findings.join("\n"))
+    CommandError::new(code::UNREACHABLE, ACTION, findings.join("\n"))
         .next("open the ports, and run this command again")
 }

@@ -27,9 +27,9 @@ use crate::terminal::confirm;
 use crate::terminal::output::ago;
 use crate::terminal::progress::Progress;
 
-const DOING: &str = "restore the cluster";
+const ACTION: &str = "restore the cluster";
 /// How long the cluster may take to notice that an old node is gone.
-const DOWN_PATIENCE: Duration = Duration::from_secs(60);
+const DOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A backup that was checked, with its passphrase.
 pub(super) struct Restore {
@@ -42,14 +42,14 @@ pub(super) struct Restore {
 impl Restore {
     /// Checks the whole file before any server is touched.
     pub(super) fn open(path: &Path) -> Result<Self, CommandError> {
-        let doing = format!("read the backup {}", path.display());
-        let backup = backup::read(path, &doing)?;
+        let action = format!("read the backup {}", path.display());
+        let backup = backup::read(path, &action)?;
         let passphrase = backup
             .is_locked()
-            .then(|| Secrets::new(&doing).ask("Passphrase"));
+            .then(|| Secrets::new(&action).ask("Passphrase"));
         let passphrase = passphrase.transpose()?;
         let failed = |error: &dyn std::error::Error| {
-            CommandError::new(code::FILE, &doing, host::error_chain(error))
+            CommandError::new(code::FILE, &action, host::error_chain(error))
         };
         let authority = backup
             .authority(passphrase.as_ref())
@@ -79,21 +79,21 @@ impl Restore {
                 .iter()
                 .filter_map(|server| Some((server, server.facts.node.as_ref()?)))
         };
-        let has_begun = used().any(|(_, node)| self.has_begun_on(node));
+        let has_started = used().any(|(_, node)| self.has_started_on(node));
         let is_foreign = |node: &NodeFacts| {
             node.cluster != self.backup.cluster() || self.nodes().contains(&node.id.0)
         };
-        if let Some((server, node)) = used().find(|(_, node)| !has_begun || is_foreign(node)) {
-            let why = format!(
+        if let Some((server, node)) = used().find(|(_, node)| !has_started || is_foreign(node)) {
+            let reason = format!(
                 "{server} is node {} of cluster {}, and may have newer data",
                 node.id, node.cluster
             );
-            return Err(CommandError::new(code::IN_USE, DOING, why)
+            return Err(CommandError::new(code::IN_USE, ACTION, reason)
                 .next("restore on empty machines, or leave out --restore"));
         }
         // After an interruption, a new machine may respond at the address of an old one.
-        if !has_begun {
-            self.check_silence(&servers[0]).await?;
+        if !has_started {
+            self.check_old_cluster_down(&servers[0]).await?;
         }
         if let Some(notice) = backup::missing_packages(&self.backup) {
             progress.line(&notice);
@@ -101,46 +101,53 @@ impl Restore {
         if arguments.yes {
             return Ok(());
         }
-        let happens = format!(
+        let warning = format!(
             "The cluster will be as it was {}. Those of its {} machines that do not respond will be removed, and their data restored from the newest copies.",
-            ago(self.backup.made()),
+            ago(self.backup.created_at()),
             self.nodes().len()
         );
         confirm::ask(
-            &happens,
+            &warning,
             "restore",
-            DOING,
+            ACTION,
             "run the same command with --yes",
         )
     }
 
-    fn has_begun_on(&self, node: &NodeFacts) -> bool {
-        node.restoring == Some(self.backup.made())
+    fn has_started_on(&self, node: &NodeFacts) -> bool {
+        node.restoring == Some(self.backup.created_at())
     }
 
     /// Refuses if an old pacemaker responds. A private address may only be reachable from the server.
-    async fn check_silence(&self, server: &Server<'_>) -> Result<(), CommandError> {
+    async fn check_old_cluster_down(&self, server: &Server<'_>) -> Result<(), CommandError> {
         let mut nodes = self.backup.nodes();
         nodes.retain(|node| node.description.roles.contains(&Role::Pacemaker));
         let apis: Vec<String> = nodes.into_iter().map(|node| node.description.api).collect();
         let fingerprint = self.fingerprint.clone();
-        let from_here = find_pacemaker(&apis, &fingerprint).await;
-        let from_there: Option<String> = server.ask(&Step::FindPacemaker { apis, fingerprint })?;
-        let Some(api) = from_here.or(from_there) else {
+        let from_client = find_pacemaker(&apis, &fingerprint).await;
+        let from_server: Option<String> =
+            server.run_step(&Step::FindPacemaker { apis, fingerprint })?;
+        let Some(api) = from_client.or(from_server) else {
             return Ok(());
         };
-        let why = format!(
+        let reason = format!(
             "the cluster is still running at {api}, and two copies of it would damage each other"
         );
-        Err(CommandError::new(code::IN_USE, DOING, why)
+        Err(CommandError::new(code::IN_USE, ACTION, reason)
             .next("if its majority is lost, run `pm cluster recover` there; otherwise, stop its agents first"))
     }
 
     /// Makes a server the first node.
     pub(super) fn send_to(&self, server: &Server<'_>) -> Result<(), CommandError> {
-        let file = File::open(&self.path).map_err(|error| CommandError::file(DOING, &error))?;
-        let (made, passphrase) = (self.backup.made(), self.passphrase.clone());
-        server.ask_with(&Step::Restore { made, passphrase }, file)
+        let file = File::open(&self.path).map_err(|error| CommandError::file(ACTION, &error))?;
+        let (backup_time, passphrase) = (self.backup.created_at(), self.passphrase.clone());
+        server.run_step_with(
+            &Step::Restore {
+                made: backup_time,
+                passphrase,
+            },
+            file,
+        )
     }
 
     /// Removes the old nodes, and restores every service whose data is missing then. Returns false if one could not be
@@ -160,22 +167,22 @@ impl Restore {
                 .await;
             removed.map_err(connection.failed(format!("remove node {node}")))?;
         }
-        let is_complete = services::restore_missing(connection, self.backup.made()).await?;
+        let is_complete = services::restore_missing(connection, self.backup.created_at()).await?;
         for server in servers.iter().filter(|_| is_complete) {
-            server.ask::<()>(&Step::EndRestore)?;
+            server.run_step::<()>(&Step::EndRestore)?;
         }
         Ok(is_complete)
     }
 
     /// The old nodes that are down. One that has found the new pacemakers stays, with its data.
     async fn lost_nodes(&self, connection: &Connection) -> Result<Vec<NodeId>, CommandError> {
-        let deadline = Instant::now() + DOWN_PATIENCE;
+        let deadline = Instant::now() + DOWN_TIMEOUT;
         loop {
             let mut old = connection
                 .client
                 .nodes()
                 .await
-                .map_err(connection.failed(DOING))?;
+                .map_err(connection.failed(ACTION))?;
             old.retain(|node| self.nodes().contains(&node.id.0));
             // A node with only a pacemaker never reports, and its pacemaker has left the group.
             let is_lost = |node: &&common::node::Node| {

@@ -23,7 +23,7 @@ use crate::terminal::progress::Progress;
 const ENVIRONMENT: &str =
     "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// This program, even if its file is replaced in the meantime.
-const OWN_PROGRAM: &str = "/proc/self/exe";
+const CURRENT_EXE: &str = "/proc/self/exe";
 /// The exit code with which `ssh` reports its own failures.
 const SSH_FAILED: i32 = 255;
 
@@ -59,7 +59,7 @@ impl Uploader {
     pub(super) fn new(ssh_config: Option<PathBuf>) -> Result<Self, CommandError> {
         let failed = |error| CommandError::file("prepare the upload of pm", &error);
         Ok(Self {
-            digest: Digest::of(&std::fs::read(OWN_PROGRAM).map_err(failed)?),
+            digest: Digest::of(&std::fs::read(CURRENT_EXE).map_err(failed)?),
             ssh_config,
             // Not in TMPDIR, because the path of a socket must be short.
             sockets: tempfile::tempdir_in("/tmp").map_err(failed)?,
@@ -67,7 +67,7 @@ impl Uploader {
     }
 
     /// Connects to a machine, uploads this program unless it is there, and inspects the machine.
-    pub(super) fn reach(
+    pub(super) fn connect(
         &self,
         destination: Option<String>,
         progress: &Progress,
@@ -77,12 +77,12 @@ impl Uploader {
             destination,
             sudo: "",
         };
-        let doing = format!("install pm on {shell}");
+        let action = format!("install pm on {shell}");
         let files = format!("{} {UPLOADED}", PROGRAMS.join(" "));
         let script = format!(
             "echo; echo system $(uname -sm); echo user $(id -u); sha256sum {files} 2>/dev/null; true"
         );
-        let found = shell.run(&script, io::empty(), &doing)?;
+        let found = shell.run(&script, io::empty(), &action)?;
         let value = |label: &str| {
             found
                 .lines()
@@ -93,8 +93,8 @@ impl Uploader {
             format!("Linux {}", std::env::consts::ARCH),
         );
         if theirs != ours {
-            let why = format!("it runs {theirs}, but this pm is for {ours}");
-            return Err(CommandError::new(code::FAILED, doing, why)
+            let reason = format!("it runs {theirs}, but this pm is for {ours}");
+            return Err(CommandError::new(code::FAILED, action, reason)
                 .next("install pm there, and run it on the server itself"));
         }
         if value("user") != Some("0") {
@@ -106,10 +106,10 @@ impl Uploader {
         }
         let program = match value(self.digest.as_str()) {
             Some(path) => path.into(),
-            None => self.upload(&shell, progress, &doing)?,
+            None => self.upload(&shell, progress, &action)?,
         };
         Ok(Server {
-            facts: shell.ask(&program, &Step::Inspect, io::empty())?,
+            facts: shell.run_step(&program, &Step::Inspect, io::empty())?,
             host: shell.host(),
             shell,
             program,
@@ -120,9 +120,10 @@ impl Uploader {
         &self,
         shell: &Shell<'_>,
         progress: &Progress,
-        doing: &str,
+        action: &str,
     ) -> Result<PathBuf, CommandError> {
-        let program = File::open(OWN_PROGRAM).map_err(|error| CommandError::file(doing, &error))?;
+        let program =
+            File::open(CURRENT_EXE).map_err(|error| CommandError::file(action, &error))?;
         let size = program.metadata().map_or(0, |file| file.len());
         progress.line(&format!("{shell}: uploading pm ({})", ByteSize(size)));
         let script = format!(
@@ -130,7 +131,7 @@ impl Uploader {
              echo {}'  '$file.partial | sha256sum --check --quiet; chmod 755 $file.partial; mv $file.partial $file",
             self.digest
         );
-        shell.run(&script, program, doing)?;
+        shell.run(&script, program, action)?;
         Ok(UPLOADED.into())
     }
 }
@@ -164,7 +165,12 @@ impl Shell<'_> {
     }
 
     /// Runs a script, and returns its output. Its errors, and those of `ssh` and `sudo`, go straight to the user.
-    fn run(&self, script: &str, mut input: impl Read, doing: &str) -> Result<String, CommandError> {
+    fn run(
+        &self,
+        script: &str,
+        mut input: impl Read,
+        action: &str,
+    ) -> Result<String, CommandError> {
         let line = format!("{}{ENVIRONMENT} sh -c {}", self.sudo, quoted(script));
         let mut command = match &self.destination {
             Some(destination) => self.ssh(&[], destination),
@@ -178,7 +184,7 @@ impl Shell<'_> {
         let mut child = child.map_err(|error| {
             CommandError::new(
                 code::FILE,
-                doing,
+                action,
                 format!("could not start {program}: {error}"),
             )
         })?;
@@ -188,42 +194,42 @@ impl Shell<'_> {
             .map(|mut pipe| io::copy(&mut input, &mut pipe).and_then(|_| pipe.flush()));
         let output = child
             .wait_with_output()
-            .map_err(|error| CommandError::file(doing, &error))?;
+            .map_err(|error| CommandError::file(action, &error))?;
         match (output.status.code(), sent) {
             // A step that fails early does not read all of its input, and says why.
-            (_, Some(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => Err(CommandError::file(doing, &error)),
+            (_, Some(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => Err(CommandError::file(action, &error)),
             (Some(0), _) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            (Some(SSH_FAILED), _) => Err(CommandError::new(code::UNREACHABLE, doing, "ssh failed; its own message is above")
+            (Some(SSH_FAILED), _) => Err(CommandError::new(code::UNREACHABLE, action, "ssh failed; its own message is above")
                 .next(format!("check that `ssh {self}` works, and run this command again"))),
-            _ => Err(CommandError::new(code::FAILED, doing, "a command failed there; its own message is above").next(
+            _ => Err(CommandError::new(code::FAILED, action, "a command failed there; its own message is above").next(
                 "the user must be root, or allowed to use sudo without a password. If GLIBC is named, use a pm from `scripts/release`",
             )),
         }
     }
 
-    fn ask<T: DeserializeOwned>(
+    fn run_step<T: DeserializeOwned>(
         &self,
         program: &Path,
         step: &Step,
-        more: impl Read,
+        payload: impl Read,
     ) -> Result<T, CommandError> {
-        let doing = format!("run pm on {self}");
+        let action = format!("run pm on {self}");
         let request = format!("{}\n", serde_json::json!(step));
         let script = format!("exec {} machine", quoted(&program.to_string_lossy()));
-        let output = self.run(&script, request.as_bytes().chain(more), &doing)?;
+        let output = self.run(&script, request.as_bytes().chain(payload), &action)?;
         let response: Result<T, StepError> =
             serde_json::from_str(output.lines().last().unwrap_or_default()).map_err(|_| {
-                CommandError::new(code::FAILED, doing, "its response is incomplete")
+                CommandError::new(code::FAILED, action, "its response is incomplete")
             })?;
         response.map_err(
             |StepError {
                  code,
-                 doing,
-                 why,
+                 doing: action,
+                 why: reason,
                  next,
              }| {
                 let mut error =
-                    CommandError::new(&code, format!("{doing} on {self}"), why.trim_end());
+                    CommandError::new(&code, format!("{action} on {self}"), reason.trim_end());
                 error.next = next;
                 error
             },
@@ -242,27 +248,27 @@ impl Drop for Shell<'_> {
 
 impl Server<'_> {
     /// Carries out a step there.
-    pub(super) fn ask<T: DeserializeOwned>(&self, step: &Step) -> Result<T, CommandError> {
-        self.ask_with(step, io::empty())
+    pub(super) fn run_step<T: DeserializeOwned>(&self, step: &Step) -> Result<T, CommandError> {
+        self.run_step_with(step, io::empty())
     }
 
     /// The same for a step that reads more input.
-    pub(super) fn ask_with<T: DeserializeOwned>(
+    pub(super) fn run_step_with<T: DeserializeOwned>(
         &self,
         step: &Step,
-        more: impl Read,
+        payload: impl Read,
     ) -> Result<T, CommandError> {
-        self.shell.ask(&self.program, step, more)
+        self.shell.run_step(&self.program, step, payload)
     }
 
     /// Updates the facts.
     pub(super) fn inspect(&mut self) -> Result<(), CommandError> {
-        self.facts = self.ask(&Step::Inspect)?;
+        self.facts = self.run_step(&Step::Inspect)?;
         Ok(())
     }
 
     pub(super) fn install(&mut self) -> Result<(), CommandError> {
-        self.program = self.ask(&Step::Install)?;
+        self.program = self.run_step(&Step::Install)?;
         Ok(())
     }
 

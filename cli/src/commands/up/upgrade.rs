@@ -22,9 +22,9 @@ use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::{CommandError, code};
 
-const DOING: &str = "upgrade the cluster";
+const ACTION: &str = "upgrade the cluster";
 /// How long the cluster must be healthy without interruption: longer than it takes to notice a silent node.
-const CALM: Duration = Duration::from_secs(4);
+const STABLE_PERIOD: Duration = Duration::from_secs(4);
 
 pub(crate) async fn run(
     connection: &Connection,
@@ -32,15 +32,19 @@ pub(crate) async fn run(
 ) -> Result<(), CommandError> {
     let before = ClusterHealth::read(connection).await?;
     let expected = unfinished(connection)?.unwrap_or_else(|| before.instances());
-    if let Some(why) = before.doubt_since(&expected) {
-        let error = CommandError::new(code::PROBLEMS, DOING, format!("{why}; nothing was changed"));
+    if let Some(reason) = before.regression_since(&expected) {
+        let error = CommandError::new(
+            code::PROBLEMS,
+            ACTION,
+            format!("{reason}; nothing was changed"),
+        );
         return Err(error.next("`pm cluster status` says what to do"));
     }
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
-    let mut servers = reach_all(connection, &uploader, &before, arguments)?;
+    let mut servers = connect_all(connection, &uploader, &before, arguments)?;
     servers.retain(|(_, server)| !server.is_up_to_date());
-    check_direction(&before, &servers)?;
-    note_progress(connection, Some(&expected))?;
+    check_no_downgrade(&before, &servers)?;
+    record_progress(connection, Some(&expected))?;
 
     let mut upgraded = Vec::new();
     while !servers.is_empty() {
@@ -57,7 +61,7 @@ pub(crate) async fn run(
         connection.progress.line(&format!(
             "{server}: upgrading node {node} from {version} to {VERSION}"
         ));
-        let mut result = server.ask(&Step::Upgrade);
+        let mut result = server.run_step(&Step::Upgrade);
         upgraded.push((node, server));
         if result.is_ok() {
             result =
@@ -67,7 +71,7 @@ pub(crate) async fn run(
             return Err(stopped(connection, error, &before, &upgraded).await);
         }
     }
-    note_progress(connection, None)?;
+    record_progress(connection, None)?;
     let nodes: Vec<NodeId> = upgraded.iter().map(|(node, _)| *node).collect();
     connection.output.result(&json!({ "version": VERSION, "upgraded": nodes }), |_| {
         if nodes.is_empty() {
@@ -89,7 +93,7 @@ fn unfinished(connection: &Connection) -> Result<Option<HealthyInstances>, Comma
 }
 
 /// Records in the login that an upgrade has begun, or that it is complete.
-fn note_progress(
+fn record_progress(
     connection: &Connection,
     expected: Option<&HealthyInstances>,
 ) -> Result<(), CommandError> {
@@ -102,26 +106,26 @@ fn note_progress(
 }
 
 /// Reaches every node before any is changed.
-fn reach_all<'a>(
+fn connect_all<'a>(
     connection: &Connection,
     uploader: &'a Uploader,
     health: &ClusterHealth,
     arguments: &UpgradeArguments,
 ) -> Result<Vec<(NodeId, Server<'a>)>, CommandError> {
-    let reach = |destination| {
-        let server = uploader.reach(destination, &connection.progress)?;
+    let connect = |destination| {
+        let server = uploader.connect(destination, &connection.progress)?;
         let node = server
             .facts
             .node
             .as_ref()
             .filter(|node| node.cluster == health.status.id);
-        let why = format!("{server} is not a node of this cluster");
+        let reason = format!("{server} is not a node of this cluster");
         let node = node
-            .ok_or_else(|| CommandError::new(code::OTHER_CLUSTER, DOING, why))?
+            .ok_or_else(|| CommandError::new(code::OTHER_CLUSTER, ACTION, reason))?
             .id;
         Ok::<_, CommandError>((node, server))
     };
-    let named = arguments.machines.iter().cloned().map(Some).map(reach);
+    let named = arguments.machines.iter().cloned().map(Some).map(connect);
     let mut servers: Vec<_> = named.collect::<Result<_, _>>()?;
     let login = Logins::load()?.get(&connection.url).cloned();
     for node in &health.nodes {
@@ -133,12 +137,12 @@ fn reach_all<'a>(
                 "say how to reach node {}: `pm cluster upgrade USER@HOST`",
                 node.id
             );
-            let (reached, server) = reach(known.unwrap_or_else(|| usual_destination(node)))
+            let (reached, server) = connect(known.unwrap_or_else(|| default_destination(node)))
                 .map_err(|error| error.next(&advice))?;
             if reached != node.id {
                 return Err(CommandError::new(
                     code::FAILED,
-                    DOING,
+                    ACTION,
                     format!("{server} is node {reached}"),
                 )
                 .next(advice));
@@ -152,25 +156,25 @@ fn reach_all<'a>(
 }
 
 /// `root` at the node's address; none if that belongs to this machine.
-fn usual_destination(node: &Node) -> Option<String> {
+fn default_destination(node: &Node) -> Option<String> {
     let address = node.description.address;
-    let is_here = std::net::UdpSocket::bind((address, 0)).is_ok();
-    (!is_here).then(|| format!("root@{address}"))
+    let is_local = std::net::UdpSocket::bind((address, 0)).is_ok();
+    (!is_local).then(|| format!("root@{address}"))
 }
 
 /// Refuses to install an older program by mistake.
-fn check_direction(
+fn check_no_downgrade(
     health: &ClusterHealth,
     servers: &[(NodeId, Server<'_>)],
 ) -> Result<(), CommandError> {
     let mut versions = servers
         .iter()
         .filter_map(|(_, server)| server.facts.program.version.as_deref());
-    let why = match versions.find(|version| is_newer(version, VERSION)) {
+    let reason = match versions.find(|version| is_newer(version, VERSION)) {
         Some(version) => {
             format!("a machine has pm {version}, which is newer than this one ({VERSION})")
         }
-        None if health.status.protocol > ProtocolVersion::THIS => {
+        None if health.status.protocol > ProtocolVersion::CURRENT => {
             format!(
                 "it uses protocol version {}, which this pm does not know",
                 health.status.protocol
@@ -178,7 +182,7 @@ fn check_direction(
         }
         None => return Ok(()),
     };
-    Err(CommandError::new(code::FAILED, DOING, why).next("install the newest pm here first"))
+    Err(CommandError::new(code::FAILED, ACTION, reason).next("install the newest pm here first"))
 }
 
 /// Compares versions by the time of their commits. One without a time is neither newer nor older.
@@ -197,19 +201,19 @@ fn is_newer(one: &str, other: &str) -> bool {
 async fn wait_until_healthy(
     connection: &Connection,
     before: &HealthyInstances,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), CommandError> {
-    let (begun, mut calm_since) = (Instant::now(), Instant::now());
-    while calm_since.elapsed() < CALM {
-        let doubt = match ClusterHealth::read(connection).await {
-            Ok(now) => now.doubt_since(before),
-            Err(error) => Some(error.why.clone()),
+    let (started, mut stable_since) = (Instant::now(), Instant::now());
+    while stable_since.elapsed() < STABLE_PERIOD {
+        let regression = match ClusterHealth::read(connection).await {
+            Ok(now) => now.regression_since(before),
+            Err(error) => Some(error.reason.clone()),
         };
-        match doubt {
-            Some(why) if begun.elapsed() >= patience => {
-                return Err(CommandError::new(code::PROBLEMS, DOING, why));
+        match regression {
+            Some(reason) if started.elapsed() >= timeout => {
+                return Err(CommandError::new(code::PROBLEMS, ACTION, reason));
             }
-            Some(_) => calm_since = Instant::now() + POLL_INTERVAL,
+            Some(_) => stable_since = Instant::now() + POLL_INTERVAL,
             None => {}
         }
         tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
@@ -237,9 +241,9 @@ async fn stopped(
         });
         format!("To go back, run:{}", commands.collect::<String>())
     };
-    error.why = format!(
+    error.reason = format!(
         "{}\nThe upgrade has stopped, and no other machine was changed. {advice}",
-        error.why
+        error.reason
     );
     error.next.get_or_insert_with(|| {
         "to continue, fix the cause and run `pm cluster upgrade` again".to_owned()

@@ -2,16 +2,16 @@
 
 use agent::random_text;
 use clap::Args;
-use common::api::users::{GrantedRole, INVITE, InvitePerson, PersonView};
+use common::api::users::{GrantedRole, INVITE, InviteUser, UserView};
 use common::digest::Digest;
 use common::id::{ApplicationName, WorkspaceStub};
 use common::rights::UserRole;
-use common::user::PersonName;
+use common::user::UserName;
 use pacemaker_client::tls::fingerprint;
 use serde::Serialize;
 
 use super::role::ROLES_HELP;
-use crate::commands::token::MARK;
+use crate::commands::token::PREFIX;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::CommandError;
@@ -23,7 +23,7 @@ use crate::terminal::value::Time;
 #[command(after_long_help = ROLES_HELP)]
 pub(crate) struct InviteArguments {
     /// The name to log in with: an email address, or a short name.
-    name: PersonName,
+    name: UserName,
     /// The person's role: `viewer`, `developer`, `operator` or `admin`.
     #[arg(long)]
     role: Option<UserRole>,
@@ -43,7 +43,7 @@ pub(crate) struct InviteArguments {
 struct InviteOutput {
     invitation: String,
     #[serde(flatten)]
-    person: PersonView,
+    person: UserView,
 }
 
 pub(super) async fn run(
@@ -51,15 +51,15 @@ pub(super) async fn run(
     arguments: &InviteArguments,
 ) -> Result<(), CommandError> {
     let name = &arguments.name;
-    let doing = format!("invite `{name}`");
+    let action = format!("invite `{name}`");
     let application = connection.application_id(arguments.app.as_ref()).await?;
-    let has_place = application.is_some() || arguments.within.is_some();
+    let has_scope = application.is_some() || arguments.within.is_some();
     let role = match arguments.role {
-        None if has_place => Some(UserRole::Developer),
+        None if has_scope => Some(UserRole::Developer),
         given => given,
     };
-    let invitation = format!("{MARK}{}", random_text()?);
-    let request = InvitePerson {
+    let invitation = format!("{PREFIX}{}", random_text()?);
+    let request = InviteUser {
         name: name.clone(),
         hash: Digest::of(invitation.as_bytes()),
         ttl: arguments.ttl.0,
@@ -69,7 +69,7 @@ pub(super) async fn run(
             application,
         }),
     };
-    let person = connection.change(&INVITE, (), &request, &doing).await?;
+    let user = connection.change(&INVITE, (), &request, &action).await?;
     let authority = Logins::load()?
         .get(&connection.url)
         .and_then(|login| login.authority.clone());
@@ -78,10 +78,13 @@ pub(super) async fn run(
         .or_else(|| std::env::var("PM_CA").ok())
         .and_then(|text| fingerprint(&text).ok());
     let known_by = authority.map_or_else(String::new, |one| format!(" --fingerprint {one}"));
-    let invited = InviteOutput { invitation, person };
-    connection.output.result(&invited, |InviteOutput { invitation, person }| {
-        let end = person.invited_until.map_or_else(String::new, until);
-        let roles = match person.roles.is_empty() {
+    let invited = InviteOutput {
+        invitation,
+        person: user,
+    };
+    connection.output.result(&invited, |InviteOutput { invitation, person: user }| {
+        let end = user.invited_until.map_or_else(String::new, until);
+        let roles = match user.roles.is_empty() {
             true => format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE\n"),
             false => String::new(),
         };

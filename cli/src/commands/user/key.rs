@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Subcommand, ValueHint};
 use common::api::ssh_keys::{ADD, LIST, NewSshKey, REMOVE, SshKeyView};
 use common::id::TokenId;
-use common::user::PersonName;
+use common::user::UserName;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
@@ -21,7 +21,7 @@ pub(crate) enum KeyVerb {
         file: PathBuf,
         /// Add it to this user, as an administrator [default: you].
         #[arg(long, value_name = "NAME")]
-        user: Option<PersonName>,
+        user: Option<UserName>,
     },
     /// List your keys; administrators see all.
     List,
@@ -38,8 +38,8 @@ pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> Result<(), C
         KeyVerb::Add { file, user } => add(connection, file, user.clone()).await,
         KeyVerb::List => {
             let keys = connection.get(&LIST, (), LIST.action).await?;
-            let head = ["KEY", "USER", "NAME", "LAST USED", "FINGERPRINT"];
-            output.result(&keys, |keys| table(&head, keys.iter().map(row)))
+            let header = ["KEY", "USER", "NAME", "LAST USED", "FINGERPRINT"];
+            output.result(&keys, |keys| table(&header, keys.iter().map(row)))
         }
         KeyVerb::Remove { key } => {
             connection
@@ -60,18 +60,18 @@ pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> Result<(), C
 async fn add(
     connection: &Connection,
     file: &Path,
-    user: Option<PersonName>,
+    user: Option<UserName>,
 ) -> Result<(), CommandError> {
-    let doing = format!("add the SSH key in {}", file.display());
+    let action = format!("add the SSH key in {}", file.display());
     let public_key = text_file::read(file)?;
     // The cluster refuses it too, but it must not leave this machine.
     if public_key.contains("PRIVATE KEY") || public_key.contains("PuTTY-User-Key-File") {
-        let error = CommandError::new(code::USAGE, doing, "this is a private key");
+        let error = CommandError::new(code::USAGE, action, "this is a private key");
         return Err(error.next("add the public one, whose file ends with `.pub`"));
     }
     let new = NewSshKey { public_key, user };
     let added = connection
-        .change(&ADD, (), &new, &doing)
+        .change(&ADD, (), &new, &action)
         .await
         .map_err(|error| {
             if error.code == "no_session" {

@@ -4,7 +4,7 @@ use clap::Args;
 use common::api::users::{SET_ROLE, SetRole};
 use common::id::{ApplicationName, WorkspaceStub};
 use common::rights::UserRole;
-use common::user::{PersonName, PersonNameError};
+use common::user::{UserName, UserNameError};
 
 use crate::connection::Connection;
 use crate::error::CommandError;
@@ -38,18 +38,18 @@ pub(crate) struct RoleArguments {
 /// A person or a group that has roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RoleSubject {
-    Person(PersonName),
+    User(UserName),
     /// Everybody in this group of the provider.
     Group(String),
 }
 
 impl std::str::FromStr for RoleSubject {
-    type Err = PersonNameError;
+    type Err = UserNameError;
 
-    fn from_str(text: &str) -> Result<Self, PersonNameError> {
+    fn from_str(text: &str) -> Result<Self, UserNameError> {
         match text.strip_prefix("group:") {
             Some(group) => Ok(Self::Group(group.to_owned())),
-            None => text.parse().map(Self::Person),
+            None => text.parse().map(Self::User),
         }
     }
 }
@@ -71,28 +71,28 @@ pub(super) async fn run(
     connection: &Connection,
     arguments: &RoleArguments,
 ) -> Result<(), CommandError> {
-    let (person, group, name) = match &arguments.whose {
-        RoleSubject::Person(name) => (Some(name.clone()), None, name.to_string()),
+    let (user, group, name) = match &arguments.whose {
+        RoleSubject::User(name) => (Some(name.clone()), None, name.to_string()),
         RoleSubject::Group(name) => (None, Some(name.clone()), format!("group:{name}")),
     };
     let request = SetRole {
-        person,
+        person: user,
         group,
         role: arguments.role.0,
         workspace: arguments.within.clone(),
         application: connection.application_id(arguments.app.as_ref()).await?,
     };
-    let doing = format!("change the role of `{name}`");
-    connection.change(&SET_ROLE, (), &request, &doing).await?;
+    let action = format!("change the role of `{name}`");
+    connection.change(&SET_ROLE, (), &request, &action).await?;
     connection.output.result(&request, |request| {
-        let place = match (&arguments.app, &arguments.within) {
+        let scope = match (&arguments.app, &arguments.within) {
             (Some(application), _) => format!("`{application}`"),
             (None, Some(workspace)) => format!("workspace `{workspace}`"),
             (None, None) => "the whole cluster".to_owned(),
         };
         match request.role {
-            Some(role) => format!("`{name}` has the role `{role}` for {place}."),
-            None => format!("`{name}` has no role of its own for {place} now."),
+            Some(role) => format!("`{name}` has the role `{role}` for {scope}."),
+            None => format!("`{name}` has no role of its own for {scope} now."),
         }
     })
 }

@@ -13,7 +13,7 @@ use crate::error::{CommandError, code};
 use crate::terminal::value;
 
 /// The preset of `--like` for trying things out.
-const FREE: &str = "free";
+const FREE_PRESET: &str = "free";
 
 /// Arguments of `pm workspace set`.
 #[derive(Debug, Args)]
@@ -65,7 +65,7 @@ fn variable(text: &str) -> Result<(VariableName, String), String> {
 impl SetArguments {
     /// The change that they ask for.
     pub(super) fn change(&self, before: &WorkspacePolicy) -> WorkspaceChange {
-        let given = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
+        let non_empty = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
         let mut policy = WorkspacePolicy {
             node_tags: before.node_tags.clone(),
             forbids_domains: self
@@ -84,12 +84,12 @@ impl SetArguments {
             tags: self
                 .tags
                 .iter()
-                .map(|(key, value)| (key.clone(), given(value).map(Into::into)))
+                .map(|(key, value)| (key.clone(), non_empty(value).map(Into::into)))
                 .collect(),
             variables: self
                 .variables
                 .iter()
-                .map(|(name, value)| (name.clone(), given(value)))
+                .map(|(name, value)| (name.clone(), non_empty(value)))
                 .collect(),
             policy: Some(policy).filter(|policy| policy != before),
         }
@@ -115,14 +115,14 @@ pub(super) async fn find(
     connection: &Connection,
     stub: &WorkspaceStub,
 ) -> Result<Workspace, CommandError> {
-    let doing = format!("find workspace `{stub}`");
+    let action = format!("find workspace `{stub}`");
     let all = connection
         .client
         .workspaces()
         .await
-        .map_err(connection.failed(&doing))?;
+        .map_err(connection.failed(&action))?;
     let missing = || {
-        CommandError::new(code::FAILED, &doing, "there is no such workspace")
+        CommandError::new(code::FAILED, &action, "there is no such workspace")
             .next("`pm workspace list` lists them")
     };
     all.into_iter()
@@ -131,11 +131,11 @@ pub(super) async fn find(
 }
 
 /// The limits, variables and policy of the preset, or of another workspace.
-pub(super) async fn like(
+pub(super) async fn load_template(
     connection: &Connection,
     model: &WorkspaceStub,
 ) -> Result<(WorkspaceLimits, WorkspaceChange), CommandError> {
-    if model.as_str() == FREE {
+    if model.as_str() == FREE_PRESET {
         let policy = WorkspacePolicy {
             forbids_domains: true,
             sleep: Some(Span::seconds(6 * 3600)),
@@ -175,7 +175,7 @@ pub(super) async fn like(
 }
 
 /// The variables and the policy of a workspace, one line each.
-pub(super) fn in_words(
+pub(super) fn describe(
     Workspace {
         tags,
         variables,
@@ -184,7 +184,7 @@ pub(super) fn in_words(
     }: &Workspace,
 ) -> String {
     let pairs = |all: &std::collections::BTreeMap<String, serde_json::Value>| {
-        let each = all.iter().map(|(key, value)| {
+        let items = all.iter().map(|(key, value)| {
             format!(
                 "{key}={}",
                 value
@@ -192,7 +192,7 @@ pub(super) fn in_words(
                     .map_or_else(|| value.to_string(), str::to_owned)
             )
         });
-        each.collect::<Vec<_>>().join(" ")
+        items.collect::<Vec<_>>().join(" ")
     };
     let variables: Vec<String> = variables
         .iter()

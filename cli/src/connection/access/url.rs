@@ -10,56 +10,58 @@ use crate::error::{CommandError, code};
 ///
 /// An address without a scheme is looked up in the logins. If it is unknown, it means `pm dev` (http) on this machine,
 /// and a cluster (https) on any other.
-pub(crate) fn meant_url(typed: &str, logins: &Logins) -> Result<String, CommandError> {
+pub(crate) fn resolve_url(typed: &str, logins: &Logins) -> Result<String, CommandError> {
     let parts = typed
         .split(',')
         .map(str::trim)
         .filter(|url| !url.is_empty());
-    let meant: Option<Vec<String>> = parts.map(|url| one(url, logins)).collect();
-    meant
+    let resolved: Option<Vec<String>> = parts.map(|url| resolve_one(url, logins)).collect();
+    resolved
         .filter(|urls| !urls.is_empty())
         .map(|urls| urls.join(","))
         .ok_or_else(|| {
-            let why = format!("`{typed}` is not the URL of a cluster");
-            CommandError::new(code::FAILED, "reach a cluster", why).next(
+            let reason = format!("`{typed}` is not the URL of a cluster");
+            CommandError::new(code::FAILED, "reach a cluster", reason).next(
                 "a URL looks like https://10.0.0.1:4250; that of `pm dev` is http://127.0.0.1:4250",
             )
         })
 }
 
-fn one(typed: &str, logins: &Logins) -> Option<String> {
+fn resolve_one(typed: &str, logins: &Logins) -> Option<String> {
     let typed = typed.trim_end_matches('/');
     let (scheme, rest) = match typed.split_once("://") {
         Some((scheme, rest)) => (Some(scheme.to_ascii_lowercase()), rest),
         None => (None, typed),
     };
     let authority: Authority = rest.split('/').next()?.parse().ok()?;
-    let is_port_sound = authority.port().is_some() || authority.as_str() == authority.host();
-    if authority.host().is_empty() || !is_port_sound || rest.contains('@') {
+    let is_port_valid = authority.port().is_some() || authority.as_str() == authority.host();
+    if authority.host().is_empty() || !is_port_valid || rest.contains('@') {
         return None;
     }
     if let Some(scheme) = scheme {
         let is_http = matches!(scheme.as_str(), "http" | "https");
         let url = format!("{scheme}://{rest}");
-        return is_http.then(|| known(&url, logins).unwrap_or(url));
+        return is_http.then(|| find_in_logins(&url, logins).unwrap_or(url));
     }
     let rest = match authority.port() {
         Some(_) => rest.to_owned(),
         None => format!("{rest}:{DEFAULT_API_PORT}"),
     };
     let candidates = ["https", "http"].map(|scheme| format!("{scheme}://{rest}"));
-    let known = candidates.iter().find_map(|url| known(url, logins));
+    let known = candidates
+        .iter()
+        .find_map(|url| find_in_logins(url, logins));
     let [https, http] = candidates;
-    let usual = if is_this_machine(authority.host()) {
+    let default = if is_this_machine(authority.host()) {
         http
     } else {
         https
     };
-    Some(known.unwrap_or(usual))
+    Some(known.unwrap_or(default))
 }
 
 /// The same URL in the logins. `pm dev` logs in to 127.0.0.1, but people type localhost.
-fn known(url: &str, logins: &Logins) -> Option<String> {
+fn find_in_logins(url: &str, logins: &Logins) -> Option<String> {
     let numeric = url.replacen("://localhost:", "://127.0.0.1:", 1);
     let mut names = [url.to_owned(), numeric].into_iter();
     names.find(|url| logins.get(url).is_some())
@@ -85,7 +87,7 @@ mod tests {
         logins.choose("https://127.0.0.7:4250", Some(login.clone()));
         logins.choose("http://127.0.0.1:4999", Some(login));
 
-        for (typed, meant) in [
+        for (typed, resolved) in [
             ("http://127.0.0.1:4250", "http://127.0.0.1:4250"),
             ("https://10.0.0.1:4250/", "https://10.0.0.1:4250"),
             ("HTTPS://pm.example.com/api", "https://pm.example.com/api"),
@@ -102,7 +104,7 @@ mod tests {
                 "https://10.0.0.1:4250,https://10.0.0.2:1",
             ),
         ] {
-            assert_eq!(meant_url(typed, &logins).unwrap(), meant, "{typed}");
+            assert_eq!(resolve_url(typed, &logins).unwrap(), resolved, "{typed}");
         }
     }
 
@@ -117,8 +119,8 @@ mod tests {
             "http://10.0.0.1:99999",
             "10.0.0.1:port",
         ] {
-            let error = meant_url(typed, &Logins::default()).unwrap_err();
-            assert!(error.why.contains(&format!("`{typed}`")), "{error}");
+            let error = resolve_url(typed, &Logins::default()).unwrap_err();
+            assert!(error.reason.contains(&format!("`{typed}`")), "{error}");
         }
     }
 }

@@ -157,7 +157,7 @@ fn folder(name: &str) -> PathBuf {
 }
 
 /// All messages about a folder, and its manifest.
-fn said(name: &str) -> String {
+fn output_for(name: &str) -> String {
     match recognise(&folder(name), None, &[], project::Approach::Language) {
         Err(unknown) => unknown.to_string(),
         Ok(taken) => {
@@ -174,9 +174,12 @@ fn said(name: &str) -> String {
 #[test]
 fn nothing_of_another_platform_is_misread_in_silence() {
     for (name, expected) in EXPECTED {
-        let said = said(name);
+        let output = output_for(name);
         for part in expected {
-            assert!(said.contains(part), "{name}: {part} is missing in\n{said}");
+            assert!(
+                output.contains(part),
+                "{name}: {part} is missing in\n{output}"
+            );
         }
     }
     let folders = fs::read_dir(folder("")).unwrap();

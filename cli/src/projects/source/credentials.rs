@@ -28,7 +28,7 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     /// Uses only these credentials for the repository at this address, because nobody can be asked.
-    pub(crate) fn of(keys: &Keys, address: &str) -> Result<Self, CommandError> {
+    pub(crate) fn from_keys(keys: &Keys, address: &str) -> Result<Self, CommandError> {
         let mut variables: Vec<(&'static str, OsString)> = vec![
             ("GIT_TERMINAL_PROMPT", "0".into()),
             // Gives up if the server sends nothing for a minute.
@@ -104,8 +104,8 @@ pub(crate) fn public_part(private: &Path) -> io::Result<String> {
         .arg(private)
         .output()?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(said.trim().to_owned()));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(stderr.trim().to_owned()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

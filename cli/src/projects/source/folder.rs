@@ -44,13 +44,13 @@ impl Source {
             .next("correct --dir or --manifest")
         };
         if let Some(path) = &folder.directory {
-            let directory = inside(&top, &top, path).filter(|found| found.is_dir());
+            let directory = resolve_within(&top, &top, path).filter(|found| found.is_dir());
             self.directory = directory.ok_or_else(|| missing("directory", path))?;
         }
         let find = |path: &String| {
             let mut found = [&self.directory, &top]
                 .into_iter()
-                .filter_map(|base| inside(&top, base, path));
+                .filter_map(|base| resolve_within(&top, base, path));
             found
                 .find(|file| file.is_file())
                 .ok_or_else(|| missing("file", path))
@@ -60,7 +60,7 @@ impl Source {
 }
 
 /// The real path of `path` below `base`, unless it leads out of `top`: the files may be from strangers.
-fn inside(top: &Path, base: &Path, path: &str) -> Option<PathBuf> {
+fn resolve_within(top: &Path, base: &Path, path: &str) -> Option<PathBuf> {
     let real = base
         .join(path.replace('\\', "/").trim_start_matches('/'))
         .canonicalize()

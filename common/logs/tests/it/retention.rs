@@ -12,7 +12,7 @@ const DAY: u64 = 24 * 60 * 60 * 1000;
 const STORED: u64 = SEGMENT + 16;
 
 /// A log with one segment on each of these days.
-fn daily(root: &tempfile::TempDir, owner: &LogOwner, days: std::ops::Range<u64>) -> StoredLog {
+fn daily_log(root: &tempfile::TempDir, owner: &LogOwner, days: std::ops::Range<u64>) -> StoredLog {
     let text = "x".repeat(usize::try_from(SEGMENT).unwrap());
     store(
         root.path(),
@@ -33,10 +33,10 @@ fn the_size_of_the_newest_version_holds_for_all_instances_together() {
     let mut newest = owner(1, 3);
     newest.retention.bytes = 3 * STORED;
     let logs = [
-        daily(&root, &owner(1, 1), 1..3),
-        daily(&root, &owner(1, 2), 3..5),
-        daily(&root, &newest, 5..7),
-        daily(&root, &owner(2, 4), 1..7),
+        daily_log(&root, &owner(1, 1), 1..3),
+        daily_log(&root, &owner(1, 2), 3..5),
+        daily_log(&root, &newest, 5..7),
+        daily_log(&root, &owner(2, 4), 1..7),
     ];
 
     enforce_retention(&logs, Timestamp(7 * DAY), u64::MAX).unwrap();
@@ -53,8 +53,8 @@ fn old_segments_go_except_the_one_that_is_being_written() {
     let mut owners = [owner(1, 1), owner(1, 2)];
     owners[1].retention.age = Span(3 * DAY);
     let mut logs = [
-        daily(&root, &owners[0], 5..9),
-        daily(&root, &owners[1], 1..3),
+        daily_log(&root, &owners[0], 5..9),
+        daily_log(&root, &owners[1], 1..3),
     ];
     logs[1].moves_to = Some(root.path().join("elsewhere"));
 
@@ -67,12 +67,12 @@ fn old_segments_go_except_the_one_that_is_being_written() {
 #[test]
 fn on_a_small_disk_the_largest_logs_shrink() {
     let root = tempfile::tempdir().unwrap();
-    let logs = [(1, 10), (2, 2), (3, 8)].map(|(id, end)| daily(&root, &owner(id, id), 1..end));
+    let logs = [(1, 10), (2, 2), (3, 8)].map(|(id, end)| daily_log(&root, &owner(id, id), 1..end));
 
     enforce_retention(&logs, Timestamp(10 * DAY), 7 * STORED).unwrap();
 
-    let left = logs.each_ref().map(segments_left);
-    assert_eq!(left, [vec![6, 7, 8], vec![0], vec![4, 5, 6]]);
+    let remaining = logs.each_ref().map(segments_left);
+    assert_eq!(remaining, [vec![6, 7, 8], vec![0], vec![4, 5, 6]]);
 }
 
 #[test]
@@ -80,7 +80,10 @@ fn lower_limits_apply_only_once_their_version_has_lasted() {
     let root = tempfile::tempdir().unwrap();
     let mut new = owner(1, 2);
     (new.retention.bytes, new.is_settled) = (2 * STORED, false);
-    let mut logs = [daily(&root, &owner(1, 1), 1..5), daily(&root, &new, 5..6)];
+    let mut logs = [
+        daily_log(&root, &owner(1, 1), 1..5),
+        daily_log(&root, &new, 5..6),
+    ];
     logs[1].moves_to = Some(root.path().join("elsewhere"));
 
     logs[1].settle(Timestamp(0)).unwrap();

@@ -7,13 +7,13 @@ use logs::StoredLog;
 
 use crate::support::{owner, store};
 
-fn found(logs: &[StoredLog], search: &LogSearch) -> Vec<LogLine> {
+fn run_search(logs: &[StoredLog], search: &LogSearch) -> Vec<LogLine> {
     let lines = logs::search(logs.to_vec(), search).unwrap();
     lines.filter_map(Result::unwrap).collect()
 }
 
 fn texts(logs: &[StoredLog], search: &LogSearch) -> Vec<String> {
-    found(logs, search)
+    run_search(logs, search)
         .into_iter()
         .map(|line| line.line)
         .collect()
@@ -75,9 +75,9 @@ fn every_search_equals_the_plain_way() {
 #[test]
 fn a_line_belongs_to_the_time_of_its_beginning() {
     let root = tempfile::tempdir().unwrap();
-    let pieces = [(100, "one\ntw"), (200, "o\nthr"), (300, "ee\nfour")];
-    let pieces = pieces.map(|(time, text)| (time, text.to_owned()));
-    let log = [store(root.path(), &owner(1, 1), 1000, pieces)];
+    let chunks = [(100, "one\ntw"), (200, "o\nthr"), (300, "ee\nfour")];
+    let chunks = chunks.map(|(time, text)| (time, text.to_owned()));
+    let log = [store(root.path(), &owner(1, 1), 1000, chunks)];
     let between = |since, until| LogSearch {
         since: Some(Timestamp(since)),
         until: Some(Timestamp(until)),
@@ -116,8 +116,8 @@ fn a_search_continues_when_its_log_is_rotated_and_moved() {
     let root = tempfile::tempdir().unwrap();
     let written = lines_of(1).map(|(time, text)| (time, text + "\n"));
     let mut log = store(root.path(), &owner(1, 1), 100_000, written);
-    let (live, kept) = (log.directory.clone(), root.path().join("kept"));
-    log.moves_to = Some(kept.clone());
+    let (live, retained) = (log.directory.clone(), root.path().join("kept"));
+    log.moves_to = Some(retained.clone());
     let lines = logs::search(vec![log], &LogSearch::default()).unwrap();
     let mut lines = lines.filter_map(Result::unwrap);
     assert!(lines.next().unwrap().line.starts_with("1 0 "));
@@ -125,7 +125,7 @@ fn a_search_continues_when_its_log_is_rotated_and_moved() {
     for segment in &logs::segments(&live).unwrap()[..2] {
         segment.remove().unwrap();
     }
-    std::fs::rename(live, kept).unwrap();
+    std::fs::rename(live, retained).unwrap();
 
     assert!(lines.last().unwrap().line.starts_with("1 3999 "));
 }
@@ -136,9 +136,9 @@ fn the_log_of_an_older_pm_is_found_by_its_place() {
     let directory = root.path().join("5/7");
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(logs::segment_path(&directory, 0), b"caf\xe9\r\n").unwrap();
-    let logs = StoredLog::of_application(root.path(), owner(5, 7).application).unwrap();
+    let logs = StoredLog::for_application(root.path(), owner(5, 7).application).unwrap();
 
-    let lines = found(&logs, &LogSearch::default());
+    let lines = run_search(&logs, &LogSearch::default());
 
     assert_eq!(lines[0].instance, Some(InstanceId(7)));
     assert_eq!(lines[0].line, "caf\u{fffd}");
@@ -162,9 +162,9 @@ fn a_copy_has_the_same_lines_and_times() {
         offset = chunk.next_offset;
     }
 
-    let copy = StoredLog::of_application(copies.path(), log.owner.application).unwrap();
+    let copy = StoredLog::for_application(copies.path(), log.owner.application).unwrap();
     let everything = LogSearch::default();
-    assert!(found(&copy, &everything) == found(&[log], &everything));
+    assert!(run_search(&copy, &everything) == run_search(&[log], &everything));
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_gap_loses_only_its_own_lines() {
         .unwrap();
 
     for tail in [None, Some(100)] {
-        let lines = found(
+        let lines = run_search(
             &log,
             &LogSearch {
                 tail,

@@ -27,13 +27,13 @@ pub(crate) fn store(
     root: &Path,
     owner: &LogOwner,
     segment_bytes: u64,
-    pieces: impl IntoIterator<Item = (u64, String)>,
+    chunks: impl IntoIterator<Item = (u64, String)>,
 ) -> StoredLog {
-    let directory = StoredLog::place(root, owner);
+    let directory = StoredLog::path_for(root, owner);
     fs::create_dir_all(&directory).unwrap();
     logs::write_owner(&directory, owner).unwrap();
     let (mut offset, mut open) = (0, None);
-    for (time, text) in pieces {
+    for (time, text) in chunks {
         let mut rest = text.as_bytes();
         while !rest.is_empty() {
             if offset % segment_bytes == 0 {
@@ -45,11 +45,11 @@ pub(crate) fn store(
                 open = Some((file.unwrap(), TimeWriter::open(&segment).unwrap()));
             }
             let (file, times) = open.as_mut().unwrap();
-            let room = usize::try_from(segment_bytes - offset % segment_bytes).unwrap();
-            let (now, later) = rest.split_at(room.min(rest.len()));
+            let space = usize::try_from(segment_bytes - offset % segment_bytes).unwrap();
+            let (head, tail) = rest.split_at(space.min(rest.len()));
             times.record(offset, Timestamp(time)).unwrap();
-            file.write_all(now).unwrap();
-            (offset, rest) = (offset + now.len() as u64, later);
+            file.write_all(head).unwrap();
+            (offset, rest) = (offset + head.len() as u64, tail);
         }
     }
     StoredLog::at(directory).unwrap()

@@ -29,7 +29,7 @@ const SPECIAL_MODE_BITS: u32 = 0o7000;
 const OWNER_READS: u32 = 0o400;
 
 /// The same for directories.
-const OWNER_ENTERS: u32 = 0o100;
+const OWNER_EXECUTE: u32 = 0o100;
 
 /// The year 10000. Later times are treated as missing.
 const TIME_MAX: u64 = 253_402_300_800;
@@ -39,7 +39,7 @@ const TIME_MAX: u64 = 253_402_300_800;
 pub(super) struct Entry {
     /// The path as in the archive, without NUL.
     pub(super) path: Vec<u8>,
-    pub(super) looks: EntryMetadata,
+    pub(super) metadata: EntryMetadata,
     /// The user and the group.
     pub(super) owner: (u64, u64),
     pub(super) kind: EntryKind,
@@ -93,7 +93,7 @@ impl<Package: Read> Archive<Package> {
     }
 
     /// Like [`new`](Self::new), for the layer of an image.
-    pub(super) fn of_layer(stream: Stream<Package>, limits: &Limits) -> Self {
+    pub(super) fn for_layer(stream: Stream<Package>, limits: &Limits) -> Self {
         Self {
             is_layer: true,
             ..Self::new(stream, limits)
@@ -118,7 +118,7 @@ impl<Package: Read> Archive<Package> {
                 self.expect_only_padding()?;
                 return Ok(None);
             }
-            check_sum(&header)?;
+            verify_checksum(&header)?;
             let size = header
                 .entry_size()
                 .map_err(|_| damaged("an entry's size is not a number"))?;
@@ -146,15 +146,15 @@ impl<Package: Read> Archive<Package> {
         mut file: &File,
         path: &Path,
     ) -> Result<(), UnpackError> {
-        let mut left = size;
-        while left > 0 {
-            let wanted = usize::try_from(left)
+        let mut remaining = size;
+        while remaining > 0 {
+            let wanted = usize::try_from(remaining)
                 .unwrap_or(usize::MAX)
                 .min(COPY_BUFFER_BYTES);
             self.stream.read_exact(&mut self.buffer[..wanted])?;
             file.write_all(&self.buffer[..wanted])
                 .map_err(|source| UnpackError::write(path.to_owned(), source))?;
-            left -= wanted as u64;
+            remaining -= wanted as u64;
         }
         self.skip_padding(size)
     }
@@ -206,7 +206,7 @@ impl<Package: Read> Archive<Package> {
             EntryKind::File { .. } => mode(header, &path, self.is_layer)? | OWNER_READS,
             EntryKind::Directory if size > 0 => return Err(refused("is a directory with content")),
             EntryKind::Directory => {
-                mode(header, &path, self.is_layer)? | OWNER_READS | OWNER_ENTERS
+                mode(header, &path, self.is_layer)? | OWNER_READS | OWNER_EXECUTE
             }
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } if size > 0 => {
                 return Err(refused("is a link with content"));
@@ -217,11 +217,11 @@ impl<Package: Read> Archive<Package> {
             | EntryKind::Special { .. } => 0,
         };
         let modified = modified(header);
-        let looks = EntryMetadata { mode, modified };
+        let metadata = EntryMetadata { mode, modified };
         let owner = (header.uid().unwrap_or(0), header.gid().unwrap_or(0));
         Ok(Entry {
             path,
-            looks,
+            metadata,
             owner,
             kind,
         })
@@ -316,7 +316,7 @@ fn damaged(reason: &'static str) -> UnpackError {
     }
 }
 
-fn check_sum(header: &Header) -> Result<(), UnpackError> {
+fn verify_checksum(header: &Header) -> Result<(), UnpackError> {
     let mut computed = header.clone();
     computed.set_cksum();
     match (header.cksum(), computed.cksum()) {
@@ -368,27 +368,27 @@ type Record<'a> = (&'a [u8], &'a [u8]);
 
 /// The records of an extended header: `LENGTH KEY=VALUE\n`, where the length is that of the whole record.
 fn records(content: &[u8]) -> Result<Vec<Record<'_>>, UnpackError> {
-    let wrong = || damaged("an extended header is malformed");
+    let malformed = || damaged("an extended header is malformed");
     let mut found = Vec::new();
     let mut rest = content;
     while !rest.is_empty() {
         let space = rest
             .iter()
             .position(|byte| *byte == b' ')
-            .ok_or_else(wrong)?;
+            .ok_or_else(malformed)?;
         let length: usize = std::str::from_utf8(&rest[..space])
             .ok()
             .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))
             .and_then(|digits| digits.parse().ok())
-            .ok_or_else(wrong)?;
-        let record = rest.get(space + 1..length).ok_or_else(wrong)?;
-        let (last, record) = record.split_last().ok_or_else(wrong)?;
+            .ok_or_else(malformed)?;
+        let record = rest.get(space + 1..length).ok_or_else(malformed)?;
+        let (last, record) = record.split_last().ok_or_else(malformed)?;
         let equals = record
             .iter()
             .position(|byte| *byte == b'=')
-            .ok_or_else(wrong)?;
+            .ok_or_else(malformed)?;
         if *last != b'\n' {
-            return Err(wrong());
+            return Err(malformed());
         }
         found.push((&record[..equals], &record[equals + 1..]));
         rest = &rest[length..];

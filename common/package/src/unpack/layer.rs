@@ -27,7 +27,7 @@ const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &str = ".wh..wh..opq";
 
 /// The kernel's overflow ID, which replaces IDs outside of an application's range.
-const OVERFLOW: u16 = 65_534;
+const OVERFLOW_ID: u16 = 65_534;
 
 /// The most attempts to resolve a path. The kernel gives up if anything on the machine is renamed or mounted meanwhile.
 const RESOLVE_TRIES: usize = 256;
@@ -44,8 +44,8 @@ pub struct Owners {
 impl Owners {
     /// The ID on the node for one in the image.
     #[must_use]
-    pub fn on_node(self, id: u64) -> u32 {
-        match u16::try_from(id).unwrap_or(OVERFLOW) {
+    pub fn host_id(self, id: u64) -> u32 {
+        match u16::try_from(id).unwrap_or(OVERFLOW_ID) {
             0 => self.root,
             id => self.offset + u32::from(id),
         }
@@ -90,14 +90,14 @@ impl ImageTree {
     /// # Errors
     /// The error of the system call.
     pub fn resolve(&self, path: &Path, flags: OFlags) -> io::Result<File> {
-        let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+        let in_root = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         let open = |_| {
             openat2(
                 &self.root,
                 Path::new("/").join(path),
                 flags | OFlags::CLOEXEC,
                 Mode::empty(),
-                inside,
+                in_root,
             )
         };
         let opened = (0..RESOLVE_TRIES)
@@ -125,11 +125,11 @@ impl ImageTree {
     /// # Errors
     /// Says what was refused or failed. The caller must remove the directory.
     pub fn apply(&mut self, layer: impl Read) -> Result<(), UnpackError> {
-        let mut archive = Archive::of_layer(stream::open(layer, &self.limits)?, &self.limits);
+        let mut archive = Archive::for_layer(stream::open(layer, &self.limits)?, &self.limits);
         // Whiteouts only concern earlier layers.
         let mut created = BTreeSet::new();
         while let Some(entry) = archive.next_entry()? {
-            let path = self.checked(&entry.path)?;
+            let path = self.checked_path(&entry.path)?;
             let size = if let EntryKind::File { size } = entry.kind {
                 size
             } else {
@@ -141,7 +141,8 @@ impl ImageTree {
             match file {
                 Some(file) => {
                     archive.copy_content(size, &file, &path)?;
-                    file.set_modified(entry.looks.modified()).map_err(failed)?;
+                    file.set_modified(entry.metadata.modified())
+                        .map_err(failed)?;
                 }
                 None if size > 0 => {
                     return Err(UnpackError::refused(
@@ -177,28 +178,29 @@ impl ImageTree {
         let location = self.locate(path)?;
         let target = &location.path;
         let is_directory = matches!(entry.kind, EntryKind::Directory);
-        let stays = is_directory && target.symlink_metadata().is_ok_and(|found| found.is_dir());
-        if !stays {
+        let keeps_existing =
+            is_directory && target.symlink_metadata().is_ok_and(|found| found.is_dir());
+        if !keeps_existing {
             remove_if_present(target)?;
         }
         let mut file = None;
         match &entry.kind {
-            EntryKind::Directory if stays => {}
+            EntryKind::Directory if keeps_existing => {}
             EntryKind::Directory => fs::create_dir(target)?,
             EntryKind::File { .. } => file = Some(File::create_new(target)?),
             EntryKind::SymbolicLink { target: text } => symlink(OsStr::from_bytes(text), target)?,
             EntryKind::HardLink { target: other } => {
-                let other = self.checked(other).map_err(io::Error::other)?;
+                let other = self.checked_path(other).map_err(io::Error::other)?;
                 return fs::hard_link(&self.locate(&other)?.path, target).map(|()| None);
             }
             EntryKind::Special { .. } => return Ok(None),
         }
-        self.own(target, entry.owner)?;
+        self.set_owner(target, entry.owner)?;
         let mode = match (is_directory, self.owners) {
-            (true, Some(_)) => entry.looks.mode & 0o3777,
+            (true, Some(_)) => entry.metadata.mode & 0o3777,
             // Without root, later layers could not write there.
-            (true, None) => entry.looks.mode & 0o3777 | 0o700,
-            (false, _) => entry.looks.mode & 0o777,
+            (true, None) => entry.metadata.mode & 0o3777 | 0o700,
+            (false, _) => entry.metadata.mode & 0o777,
         };
         if is_directory || file.is_some() {
             fs::set_permissions(target, Permissions::from_mode(mode))?;
@@ -256,25 +258,25 @@ impl ImageTree {
                 let location = self.locate(path)?;
                 fs::create_dir(&location.path)?;
                 fs::set_permissions(&location.path, Permissions::from_mode(0o755))?;
-                self.own(&location.path, (0, 0))?;
+                self.set_owner(&location.path, (0, 0))?;
                 File::open(&location.path)
             }
             opened => opened,
         }
     }
 
-    fn own(&self, path: &Path, (user, group): (u64, u64)) -> io::Result<()> {
+    fn set_owner(&self, path: &Path, (user, group): (u64, u64)) -> io::Result<()> {
         self.owners.map_or(Ok(()), |owners| {
             lchown(
                 path,
-                Some(owners.on_node(user)),
-                Some(owners.on_node(group)),
+                Some(owners.host_id(user)),
+                Some(owners.host_id(group)),
             )
         })
     }
 
     /// The path of an entry, relative to the root.
-    fn checked(&self, text: &[u8]) -> Result<PathBuf, UnpackError> {
+    fn checked_path(&self, text: &[u8]) -> Result<PathBuf, UnpackError> {
         let components = Path::new(OsStr::from_bytes(text)).components();
         if components.clone().any(|one| one == Component::ParentDir) {
             return Err(UnpackError::refused(text, "leads out of the image"));

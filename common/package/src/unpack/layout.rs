@@ -47,7 +47,7 @@ struct Directory {
     parent: DirectoryNumber,
     name: Rc<[u8]>,
     /// None if it exists only as a parent, without its own entry.
-    looks: Option<EntryMetadata>,
+    metadata: Option<EntryMetadata>,
 }
 
 /// The tree that has been unpacked so far.
@@ -99,7 +99,7 @@ impl Layout {
     /// read-only modes do no harm, and the times do not change any more.
     pub(super) fn finish(mut self) -> Result<Summary, UnpackError> {
         while let Some(directory) = self.directories.pop() {
-            let Some(looks) = directory.looks else {
+            let Some(metadata) = directory.metadata else {
                 continue;
             };
             let names = self.names(&directory);
@@ -108,12 +108,12 @@ impl Layout {
             let parent = self.parent(&path, directory.parent, &components)?;
             let set = open_directory(parent, &*directory.name)
                 .and_then(|opened| {
-                    fchmod(&opened, Mode::from_raw_mode(looks.mode))?;
+                    fchmod(&opened, Mode::from_raw_mode(metadata.mode))?;
                     Ok(File::from(opened))
                 })
                 .map_err(io::Error::from)
-                .and_then(|opened| opened.set_modified(looks.modified()));
-            set.map_err(|source| UnpackError::write(self.on_disk(&path), source))?;
+                .and_then(|opened| opened.set_modified(metadata.modified()));
+            set.map_err(|source| UnpackError::write(self.disk_path(&path), source))?;
         }
         Ok(self.summary)
     }
@@ -121,10 +121,10 @@ impl Layout {
     /// The names of a directory and its parents, the outermost first.
     fn names(&self, directory: &Directory) -> Vec<Rc<[u8]>> {
         let mut names = vec![Rc::clone(&directory.name)];
-        let mut above = directory.parent;
-        while let Some(directory) = self.directory(above) {
+        let mut ancestor = directory.parent;
+        while let Some(directory) = self.directory(ancestor) {
             names.push(Rc::clone(&directory.name));
-            above = directory.parent;
+            ancestor = directory.parent;
         }
         names.reverse();
         names
@@ -136,27 +136,27 @@ impl Layout {
     }
 
     /// The path of an entry on disk, for messages.
-    pub(super) fn on_disk(&self, path: &[u8]) -> PathBuf {
+    pub(super) fn disk_path(&self, path: &[u8]) -> PathBuf {
         self.destination.join(OsStr::from_bytes(path))
     }
 
     pub(super) fn add_directory(
         &mut self,
         path: &[u8],
-        looks: EntryMetadata,
+        metadata: EntryMetadata,
     ) -> Result<(), UnpackError> {
         let components = self.components(path)?;
-        let Some(place) = self.place(path, &components)? else {
+        let Some(resolved) = self.resolve(path, &components)? else {
             // The root itself already exists.
             return Ok(());
         };
-        let number = match self.nodes.get(&(place.parent, place.name.into())) {
-            None => self.make_directory(path, &place)?,
+        let number = match self.nodes.get(&(resolved.parent, resolved.name.into())) {
+            None => self.make_directory(path, &resolved)?,
             Some(Node::Directory(number)) => *number,
             Some(_) => return Err(UnpackError::refused(path, "occurs twice")),
         };
         let directory = &mut self.directories[number - 1];
-        if directory.looks.replace(looks).is_some() {
+        if directory.metadata.replace(metadata).is_some() {
             return Err(UnpackError::refused(path, "occurs twice"));
         }
         Ok(())
@@ -166,25 +166,25 @@ impl Layout {
     pub(super) fn add_file(
         &mut self,
         path: &[u8],
-        looks: EntryMetadata,
+        metadata: EntryMetadata,
         size: u64,
     ) -> Result<File, UnpackError> {
         let components = self.components(path)?;
-        let place = self.new_place(path, &components)?;
+        let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
         let bytes = self.count_bytes(size)?;
-        let mode = Mode::from_raw_mode(looks.mode);
-        let parent = self.parent(path, place.parent, &components)?;
+        let mode = Mode::from_raw_mode(metadata.mode);
+        let parent = self.parent(path, resolved.parent, &components)?;
         let file = openat(
             parent,
-            place.name,
+            resolved.name,
             OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC,
             mode,
         )
         .and_then(|file| fchmod(&file, mode).map(|()| file))
-        .map_err(|errno| UnpackError::write(self.on_disk(path), errno.into()))?;
+        .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
         self.nodes
-            .insert((place.parent, place.name.into()), Node::File { size });
+            .insert((resolved.parent, resolved.name.into()), Node::File { size });
         self.summary.files += 1;
         self.summary.bytes = bytes;
         self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
@@ -197,7 +197,7 @@ impl Layout {
         target: &[u8],
     ) -> Result<(), UnpackError> {
         let components = self.components(path)?;
-        let place = self.new_place(path, &components)?;
+        let resolved = self.resolve_new(path, &components)?;
         if target.is_empty() || target.contains(&0) || target.len() > self.limits.path_bytes {
             return Err(UnpackError::refused(
                 path,
@@ -205,11 +205,11 @@ impl Layout {
             ));
         }
         self.count_entry()?;
-        let parent = self.parent(path, place.parent, &components)?;
-        symlinkat(target, parent, place.name)
-            .map_err(|errno| UnpackError::write(self.on_disk(path), errno.into()))?;
+        let parent = self.parent(path, resolved.parent, &components)?;
+        symlinkat(target, parent, resolved.name)
+            .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
         self.nodes
-            .insert((place.parent, place.name.into()), Node::SymbolicLink);
+            .insert((resolved.parent, resolved.name.into()), Node::SymbolicLink);
         self.summary.links += 1;
         Ok(())
     }
@@ -238,15 +238,15 @@ impl Layout {
             return Err(UnpackError::refused(path, NOT_EARLIER));
         };
         let components = self.components(path)?;
-        let place = self.new_place(path, &components)?;
+        let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
         let bytes = self.count_bytes(size)?;
         let from = self.open_directory(path, &target_components)?;
-        let to = self.parent(path, place.parent, &components)?;
-        linkat(from, *target_name, to, place.name, AtFlags::empty())
-            .map_err(|errno| UnpackError::write(self.on_disk(path), errno.into()))?;
+        let to = self.parent(path, resolved.parent, &components)?;
+        linkat(from, *target_name, to, resolved.name, AtFlags::empty())
+            .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
         self.nodes
-            .insert((place.parent, place.name.into()), Node::File { size });
+            .insert((resolved.parent, resolved.name.into()), Node::File { size });
         self.summary.files += 1;
         self.summary.bytes = bytes;
         self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
@@ -290,23 +290,26 @@ impl Layout {
     }
 
     /// Checks the path of an entry that must not exist yet.
-    fn new_place<'a>(
+    fn resolve_new<'a>(
         &mut self,
         path: &[u8],
         components: &[&'a [u8]],
     ) -> Result<CheckedPath<'a>, UnpackError> {
-        let place = self
-            .place(path, components)?
+        let resolved = self
+            .resolve(path, components)?
             .filter(|_| !path.ends_with(b"/"))
             .ok_or_else(|| UnpackError::refused(path, "is a directory's name"))?;
-        if self.nodes.contains_key(&(place.parent, place.name.into())) {
+        if self
+            .nodes
+            .contains_key(&(resolved.parent, resolved.name.into()))
+        {
             return Err(UnpackError::refused(path, "occurs twice"));
         }
-        Ok(place)
+        Ok(resolved)
     }
 
     /// Walks to the parent, and creates directories that have no entry; `None` for the root.
-    fn place<'a>(
+    fn resolve<'a>(
         &mut self,
         path: &[u8],
         components: &[&'a [u8]],
@@ -325,11 +328,11 @@ impl Layout {
                     return Err(UnpackError::refused(path, "is below a file"));
                 }
                 None => {
-                    let place = CheckedPath {
+                    let resolved = CheckedPath {
                         parent,
                         name: component,
                     };
-                    self.make_directory(&components[..=depth].join(&b'/'), &place)?
+                    self.make_directory(&components[..=depth].join(&b'/'), &resolved)?
                 }
             };
         }
@@ -339,27 +342,27 @@ impl Layout {
     fn make_directory(
         &mut self,
         path: &[u8],
-        place: &CheckedPath<'_>,
+        resolved: &CheckedPath<'_>,
     ) -> Result<DirectoryNumber, UnpackError> {
         self.count_entry()?;
         let components = self.components(path)?;
         let is_mode_kept = self.is_mode_kept;
-        let parent = self.parent(path, place.parent, &components)?;
-        mkdirat(parent, place.name, DIRECTORY_MODE)
+        let parent = self.parent(path, resolved.parent, &components)?;
+        mkdirat(parent, resolved.name, DIRECTORY_MODE)
             .and_then(|()| match is_mode_kept {
                 true => Ok(()),
-                false => fchmod(open_directory(parent, place.name)?, DIRECTORY_MODE),
+                false => fchmod(open_directory(parent, resolved.name)?, DIRECTORY_MODE),
             })
-            .map_err(|errno| UnpackError::write(self.on_disk(path), errno.into()))?;
-        let name: Rc<[u8]> = place.name.into();
+            .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
+        let name: Rc<[u8]> = resolved.name.into();
         self.directories.push(Directory {
-            parent: place.parent,
+            parent: resolved.parent,
             name: Rc::clone(&name),
-            looks: None,
+            metadata: None,
         });
         let number = self.directories.len();
         self.nodes
-            .insert((place.parent, name), Node::Directory(number));
+            .insert((resolved.parent, name), Node::Directory(number));
         self.summary.directories += 1;
         Ok(number)
     }
@@ -401,7 +404,7 @@ impl Layout {
             Mode::empty(),
             ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_SYMLINKS,
         )
-        .map_err(|errno| UnpackError::write(self.on_disk(path), errno.into()))
+        .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))
     }
 
     /// Checks that another entry may be created. This limit also bounds the memory that the tree uses.

@@ -18,7 +18,7 @@ pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, 
     if let Some(entry) = root.entry("include") {
         return Err(Unknown(format!(
             "{file}:{}: `include` is not supported: {MERGE}",
-            entry.place.line
+            entry.position.line
         )));
     }
     let mut draft = Draft::new(name);
@@ -33,7 +33,7 @@ pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, 
         {
             draft.notice(format!(
                 "{}: `{}` is left out, because it has `profiles`",
-                service.why, entry.key
+                service.cause, entry.key
             ));
         } else {
             services.push(service);
@@ -88,11 +88,11 @@ fn connect(
         .any(|other| other.condition_for(service.name) == Some("service_completed_successfully"))
     {
         if let Some(first) = draft.release_type.replace(process.name.clone()) {
-            let why = format!(
+            let reason = format!(
                 "{}: `{first}` and `{}` must both complete first, but only one can",
-                service.why, service.name
+                service.cause, service.name
             );
-            return Err(Unknown(why + ": join their commands"));
+            return Err(Unknown(reason + ": join their commands"));
         }
         (process.is_worker, process.quantity) = (true, Some(0));
         return Ok(());
@@ -117,11 +117,11 @@ fn connect(
     // Behind a proxy of its own, which is configured by labels, a service publishes no port.
     let is_public =
         public.is_some() || service.has_proxy_labels() || all.len() == 1 && published.is_empty();
-    let is_awaited = others().any(|other| other.condition_for(service.name).is_some());
+    let is_dependency = others().any(|other| other.condition_for(service.name).is_some());
     let is_twin = service.node.get("command").is_some()
         && others().any(|other| other.origin() == service.origin());
     process.is_worker =
-        !is_public && port.is_none() && mentions.is_empty() && (is_twin || !is_awaited);
+        !is_public && port.is_none() && mentions.is_empty() && (is_twin || !is_dependency);
     if !process.is_worker {
         process.keys.extend(port.map(|port| ("port", port.into())));
         process
@@ -131,7 +131,7 @@ fn connect(
     for other in published.iter().filter(|other| Some(**other) != public) {
         draft.notice(format!(
             "{}: port {other} of `{}` is not reachable from outside: each type has one public port, which serves HTTP and is not only for 127.0.0.1",
-            service.why, service.name
+            service.cause, service.name
         ));
     }
     let after: Vec<String> = others()
@@ -170,7 +170,7 @@ fn may_be_public(service: &Service<'_>, all: &[Service<'_>]) -> bool {
 /// The texts of a list, the keys of a mapping, or a single text.
 pub(super) fn names_in(node: Option<&Node>) -> Vec<&str> {
     let node = node.into_iter();
-    let each = node.flat_map(|node| {
+    let names = node.flat_map(|node| {
         let keys = node.entries().iter().map(|entry| entry.key.as_str());
         node.items()
             .iter()
@@ -178,5 +178,5 @@ pub(super) fn names_in(node: Option<&Node>) -> Vec<&str> {
             .chain(keys)
             .chain(node.text())
     });
-    each.collect()
+    names.collect()
 }

@@ -13,10 +13,10 @@ use crate::draft::database::{Database, PARTS};
 const PUBLISHERS: [&str; 4] = ["", "library", "bitnami", "valkey"];
 
 /// Parts of the names of variables that belong to an SQL database …
-const OF_SQL: [&str; 6] = ["DB", "DATABASE", "POSTGRES", "PG", "SQL", "MARIA"];
+const SQL_KEYWORDS: [&str; 6] = ["DB", "DATABASE", "POSTGRES", "PG", "SQL", "MARIA"];
 
 /// … unless they have one of these.
-const OF_OTHERS: [&str; 10] = [
+const NON_SQL_KEYWORDS: [&str; 10] = [
     "ROOT", "PGADMIN", "REDIS", "MONGO", "INFLUX", "LDAP", "SMTP", "TEST", "HOST", "TABLE",
 ];
 
@@ -45,7 +45,7 @@ pub(super) fn add(
     users: &[Service<'_>],
     draft: &mut Draft,
 ) -> Result<(), Unknown> {
-    let has_one_for_sql = servers
+    let has_one_sql_server = servers
         .iter()
         .filter(|one| plugin(one) != Some(REDIS))
         .count()
@@ -54,7 +54,7 @@ pub(super) fn add(
         .iter()
         .filter_map(|server| Some((server, plugin(server)?)))
     {
-        let mut database = Database::new(server.name, plugin, &server.why);
+        let mut database = Database::new(server.name, plugin, &server.cause);
         for user in users {
             let values: Vec<_> = user
                 .values()
@@ -66,27 +66,27 @@ pub(super) fn add(
             }
             let uses_it =
                 user.condition_for(server.name).is_some() || !user.mentions(server).is_empty();
-            if uses_it && has_one_for_sql && plugin != REDIS {
+            if uses_it && has_one_sql_server && plugin != REDIS {
                 adopt_by_name(&mut database, user);
             }
         }
         add_implied(&mut database);
         check_addresses(&database, server, users, draft)?;
-        let (name, why) = (server.name, &server.why);
+        let (name, reason) = (server.name, &server.cause);
         if !database
             .env
             .values()
             .any(|template| template.contains("{password}") || template == "{url}")
         {
             draft.warn(format!(
-                "{why}: `{name}` gets another password, and no variable seems to pass it on: run `pm init`, and name the application's variables under `env` of the service"
+                "{reason}: `{name}` gets another password, and no variable seems to pass it on: run `pm init`, and name the application's variables under `env` of the service"
             ));
         }
         if super::application::names_in(server.node.get("volumes"))
             .iter()
             .any(|one| one.contains("initdb"))
         {
-            draft.warn(format!("{why}: the scripts that initialize `{name}` do not run: use `pm service import APP {name}`"));
+            draft.warn(format!("{reason}: the scripts that initialize `{name}` do not run: use `pm service import APP {name}`"));
         }
         draft.databases.push(database);
     }
@@ -130,13 +130,13 @@ fn check_addresses(
         {
             return Err(Unknown(format!(
                 "{}: `{variable}` of `{}` leads to another server than `{}`, but an application has one value for it: deploy that service from a separate compose file",
-                user.why, user.name, server.name
+                user.cause, user.name, server.name
             )));
         }
         paths.extend(parts.next().map(str::to_owned));
     }
     if paths.len() > 1 {
-        draft.warn(format!("{}: all URLs of `{}` lead to one database, although they name several: clearing one clears all", server.why, server.name));
+        draft.warn(format!("{}: all URLs of `{}` lead to one database, although they name several: clearing one clears all", server.cause, server.name));
     }
     Ok(())
 }
@@ -148,13 +148,13 @@ fn adopt_by_name(database: &mut Database, user: &Service<'_>) {
         let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
         // `TMDB_USER` is not about a database.
         let is_sql = name.split('_').any(|word| {
-            OF_SQL
+            SQL_KEYWORDS
                 .iter()
                 .any(|part| word.starts_with(part) || word == "MYSQL")
         });
-        let part = PARTS.iter().find(|(ending, _)| name.ends_with(ending));
+        let part = PARTS.iter().find(|(suffix, _)| name.ends_with(suffix));
         if let Some((_, template)) =
-            part.filter(|(ending, _)| is_sql && !has(&OF_OTHERS) && name != *ending)
+            part.filter(|(suffix, _)| is_sql && !has(&NON_SQL_KEYWORDS) && name != *suffix)
         {
             database.set(variable, template);
         }
@@ -181,8 +181,8 @@ fn add_implied(database: &mut Database) {
             database.set(&format!("{prefix}HOST_PASSWORD"), "{password}");
             continue;
         }
-        for (ending, template) in PARTS.iter().filter(|(ending, _)| IMPLIED.contains(ending)) {
-            database.set(&format!("{prefix}{ending}"), template);
+        for (suffix, template) in PARTS.iter().filter(|(suffix, _)| IMPLIED.contains(suffix)) {
+            database.set(&format!("{prefix}{suffix}"), template);
         }
     }
 }

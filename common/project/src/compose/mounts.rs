@@ -50,10 +50,10 @@ impl Mounts {
         for node in service.items("volumes") {
             let field = |key| {
                 node.get(key)
-                    .and_then(|value| service.filled(value))
+                    .and_then(|value| service.interpolate(value))
                     .unwrap_or_default()
             };
-            let short = service.filled(node).unwrap_or_default();
+            let short = service.interpolate(node).unwrap_or_default();
             let (source, target, is_read_only) =
                 match short.split(':').collect::<Vec<_>>().as_slice() {
                     _ if field("type") == "tmpfs" => continue,
@@ -71,7 +71,7 @@ impl Mounts {
                     ),
                     _ => (String::new(), short.clone(), false),
                 };
-            let why = format!("{}:{}", service.file, node.place.line);
+            let cause = format!("{}:{}", service.file, node.position.line);
             let written = node
                 .get("source")
                 .unwrap_or(node)
@@ -88,10 +88,10 @@ impl Mounts {
                         is_read_only,
                         name,
                     },
-                    &why,
+                    &cause,
                     draft,
                 )
-                .map_err(|reason| Unknown(format!("{why}: {reason}")))?;
+                .map_err(|reason| Unknown(format!("{cause}: {reason}")))?;
         }
         for (key, directory) in [("configs", "/"), ("secrets", "/run/secrets")] {
             for node in service.items(key) {
@@ -102,9 +102,9 @@ impl Mounts {
                     .unwrap_or_default();
                 let file = root
                     .get(key)
-                    .and_then(|all| relative(&service.filled(all.get(name)?.get("file")?)?));
+                    .and_then(|all| relative(&service.interpolate(all.get(name)?.get("file")?)?));
                 let Some(file) = file.filter(|file| service.source.has_anywhere(file)) else {
-                    let line = node.place.line;
+                    let line = node.position.line;
                     return Err(Unknown(format!(
                         "{}:{line}: `{name}` must be a `file` in the project",
                         service.file
@@ -127,7 +127,7 @@ impl Mounts {
             is_read_only,
             name,
         }: MountEntry<'_>,
-        why: &str,
+        reason: &str,
         draft: &mut Draft,
     ) -> Result<(), String> {
         if source.ends_with("docker.sock") || source.ends_with("podman.sock") {
@@ -146,30 +146,30 @@ impl Mounts {
             ));
         } else if TIME_ZONE.contains(&source) {
             draft.notice(format!(
-                "{why}: the time zone of the machine is not passed on: set the variable TZ"
+                "{reason}: the time zone of the machine is not passed on: set the variable TZ"
             ));
             return Ok(());
         }
         let target =
             absolute_path(target).ok_or_else(|| format!("`{target}` is not an absolute path"))?;
         let is_path = source.starts_with(['.', '/', '~']);
-        let own = relative(source).filter(|_| is_path);
-        let is_file = own
+        let local_path = relative(source).filter(|_| is_path);
+        let is_file = local_path
             .as_ref()
             .is_some_and(|path| service.source.has_anywhere(path));
         let has_files = is_file
-            || own
+            || local_path
                 .as_ref()
                 .is_some_and(|path| path == "." || (service.source.has_entries)(path));
-        if let Some(path) = own.as_ref().filter(|_| has_files) {
+        if let Some(path) = local_path.as_ref().filter(|_| has_files) {
             self.files.push(format!("{path}:{target}"));
             if is_file && !is_read_only {
-                draft.notice(format!("{why}: each version gets {path} from the source, so changes that the application makes to it are lost"));
+                draft.notice(format!("{reason}: each version gets {path} from the source, so changes that the application makes to it are lost"));
             }
             if is_file || is_read_only || path == "." {
                 return Ok(());
             }
-            draft.notice(format!("{why}: {target} persists, and starts with the files in {path}, unless .gitignore names them; add `:ro` to deploy them each time"));
+            draft.notice(format!("{reason}: {target} persists, and starts with the files in {path}, unless .gitignore names them; add `:ro` to deploy them each time"));
         } else if is_path
             && Path::new(source).extension().is_some_and(|end| end != "d")
             && Path::new(&target).extension().is_some()
@@ -177,9 +177,9 @@ impl Mounts {
             return Err(format!(
                 "the project has no file {source}: put it there, and name it with a relative path"
             ));
-        } else if is_path && own.is_none() {
+        } else if is_path && local_path.is_none() {
             draft.notice(format!(
-                "{why}: {source} of the machine is not used: {target} is a new volume"
+                "{reason}: {source} of the machine is not used: {target} is a new volume"
             ));
         }
         self.volumes

@@ -14,7 +14,7 @@ use super::mounts::Mounts;
 use super::variables::{Variables, read_file};
 
 /// Keys that cannot work here, and what they would need.
-const IMPOSSIBLE: [(&str, &str); 8] = [
+const UNSUPPORTED: [(&str, &str); 8] = [
     ("privileged", "all rights on the machine"),
     ("network_mode", "another network than its own"),
     ("devices", "devices of the machine"),
@@ -40,13 +40,13 @@ pub(super) struct Service<'a> {
     pub(super) node: &'a Node,
     pub(super) file: &'a str,
     /// The file and the line.
-    pub(super) why: String,
+    pub(super) cause: String,
     pub(super) source: &'a Source<'a>,
     variables: &'a Variables,
     /// The variables under `environment`, which may refer to settings.
     templates: BTreeMap<String, String>,
     /// The other variables of its `env_file`s.
-    of_files: BTreeMap<String, String>,
+    file_variables: BTreeMap<String, String>,
     /// The `env_file`s that the project lacks.
     missing_files: Vec<String>,
 }
@@ -57,8 +57,8 @@ pub(super) fn relative(path: &str) -> Option<String> {
         .split('/')
         .filter(|name| !["", "."].contains(name))
         .collect();
-    let is_below = !path.starts_with(['/', '~']) && !path.contains(':') && !names.contains(&"..");
-    is_below.then(|| {
+    let is_inside = !path.starts_with(['/', '~']) && !path.contains(':') && !names.contains(&"..");
+    is_inside.then(|| {
         if names.is_empty() {
             ".".to_owned()
         } else {
@@ -83,7 +83,7 @@ impl<'a> Service<'a> {
             )
         });
         let mut templates: BTreeMap<String, String> = templates.collect();
-        let (mut of_files, mut missing_files) = (BTreeMap::new(), Vec::new());
+        let (mut file_variables, mut missing_files) = (BTreeMap::new(), Vec::new());
         let listed = node
             .get("env_file")
             .into_iter()
@@ -91,7 +91,7 @@ impl<'a> Service<'a> {
         for path in listed.filter_map(|item| item.get("path").unwrap_or(item).text()) {
             let path = variables.fill(path).text;
             match read_file(source, &relative(&path).unwrap_or_default())? {
-                Some(found) => of_files.extend(found),
+                Some(found) => file_variables.extend(found),
                 None => missing_files.push(path),
             }
         }
@@ -99,28 +99,28 @@ impl<'a> Service<'a> {
         templates.retain(|name, template| {
             *template != format!("${{{name}:-}}") || !variables.fill(template).used.is_empty()
         });
-        of_files.retain(|name, _| !templates.contains_key(name));
-        let why = format!("{file}:{}", entry.place.line);
+        file_variables.retain(|name, _| !templates.contains_key(name));
+        let cause = format!("{file}:{}", entry.position.line);
         Ok(Self {
             name: &entry.key,
             node,
             file,
-            why,
+            cause,
             source,
             variables,
             templates,
-            of_files,
+            file_variables,
             missing_files,
         })
     }
 
     /// The text of a value, with the values of `.env`.
-    pub(super) fn filled(&self, node: &Node) -> Option<String> {
+    pub(super) fn interpolate(&self, node: &Node) -> Option<String> {
         Some(self.variables.fill(node.text()?).text)
     }
 
     pub(super) fn text(&self, key: &str) -> Option<String> {
-        self.filled(self.node.get(key)?)
+        self.interpolate(self.node.get(key)?)
     }
 
     pub(super) fn items(&self, key: &str) -> impl Iterator<Item = &'a Node> + use<'a> {
@@ -134,12 +134,12 @@ impl<'a> Service<'a> {
 
     /// All its variables, with their values.
     pub(super) fn values(&self) -> impl Iterator<Item = (&str, String)> {
-        let own = self
+        let declared = self
             .templates
             .iter()
             .map(|(name, template)| (name.as_str(), self.variables.fill(template).text));
-        own.chain(
-            self.of_files
+        declared.chain(
+            self.file_variables
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.clone())),
         )
@@ -147,7 +147,7 @@ impl<'a> Service<'a> {
 
     pub(super) fn value(&self, name: &str) -> Option<String> {
         self.values()
-            .find(|(own, _)| *own == name)
+            .find(|(declared, _)| *declared == name)
             .map(|(_, value)| value)
     }
 
@@ -202,11 +202,11 @@ impl<'a> Service<'a> {
 
     /// The condition under which it starts after another service; none if it does not wait for that.
     pub(super) fn condition_for(&self, other: &str) -> Option<&'a str> {
-        let awaited = self.node.get("depends_on");
-        let mut names = names_in(awaited)
+        let depends_on = self.node.get("depends_on");
+        let mut names = names_in(depends_on)
             .into_iter()
             .chain(names_in(self.node.get("links")));
-        let condition = awaited.and_then(|all| all.get(other)?.get("condition")?.text());
+        let condition = depends_on.and_then(|all| all.get(other)?.get("condition")?.text());
         names
             .any(|name| name.split(':').next() == Some(other))
             .then(|| condition.unwrap_or("service_started"))
@@ -217,7 +217,7 @@ impl<'a> Service<'a> {
         let tcp = self
             .items(key)
             .filter(|node| node.get("protocol").and_then(Node::text) != Some("udp"));
-        let texts = tcp.filter_map(|node| self.filled(node.get("target").unwrap_or(node)));
+        let texts = tcp.filter_map(|node| self.interpolate(node.get("target").unwrap_or(node)));
         texts
             .filter_map(|text| {
                 text.trim_end_matches("/tcp")
@@ -233,7 +233,7 @@ impl<'a> Service<'a> {
     pub(super) fn is_local(&self) -> bool {
         self.items("ports").all(|node| {
             let text = self
-                .filled(node.get("host_ip").unwrap_or(node))
+                .interpolate(node.get("host_ip").unwrap_or(node))
                 .unwrap_or_default();
             ["127.", "localhost", "[::1]", "::1"]
                 .iter()
@@ -256,7 +256,7 @@ impl<'a> Service<'a> {
             .node
             .get("build")
             .map(|build| build.get("context").unwrap_or(build));
-        self.text("image").or_else(|| self.filled(build?))
+        self.text("image").or_else(|| self.interpolate(build?))
     }
 
     /// A command, which is a text or a list of words, as a launch command.
@@ -269,9 +269,9 @@ impl<'a> Service<'a> {
             .items()
             .iter()
             .skip(skipped)
-            .map(|word| quoted(&self.filled(word).unwrap_or_default()));
+            .map(|word| quoted(&self.interpolate(word).unwrap_or_default()));
         let text = self
-            .filled(node)
+            .interpolate(node)
             .unwrap_or_else(|| words.collect::<Vec<_>>().join(" "));
         if text == "''" {
             String::new()
@@ -319,15 +319,14 @@ impl<'a> Service<'a> {
         keys.extend(
             (self.text("init").as_deref() == Some("true")).then_some(("init", true.into())),
         );
-        let mut process = Process::new(self.name, Program::Image(keys), &self.why);
+        let mut process = Process::new(self.name, Program::Image(keys), &self.cause);
         process.quantity = self
             .node
             .get("deploy")
-            .and_then(|deploy| self.filled(deploy.get("replicas")?)?.parse().ok());
-        let limit = self
-            .node
-            .get("deploy")
-            .and_then(|deploy| self.filled(deploy.get("resources")?.get("limits")?.get("memory")?));
+            .and_then(|deploy| self.interpolate(deploy.get("replicas")?)?.parse().ok());
+        let limit = self.node.get("deploy").and_then(|deploy| {
+            self.interpolate(deploy.get("resources")?.get("limits")?.get("memory")?)
+        });
         let memory = limit
             .or_else(|| self.text("mem_limit"))
             .map(|memory| memory.to_ascii_uppercase());
@@ -351,26 +350,34 @@ impl<'a> Service<'a> {
     }
 
     fn check_keys(&self, draft: &mut Draft) -> Result<(), Unknown> {
-        for Entry { key, place, value } in self.node.entries() {
-            let why = format!("{}:{}: `{key}` of `{}`", self.file, place.line, self.name);
-            self.variables.check(key, value, &why, draft)?;
+        for Entry {
+            key,
+            position,
+            value,
+        } in self.node.entries()
+        {
+            let reason = format!(
+                "{}:{}: `{key}` of `{}`",
+                self.file, position.line, self.name
+            );
+            self.variables.check(key, value, &reason, draft)?;
             let is_off = matches!(
-                self.filled(value).as_deref(),
+                self.interpolate(value).as_deref(),
                 Some("false" | "bridge" | "private")
             );
-            match IMPOSSIBLE.iter().find(|(name, _)| name == key) {
+            match UNSUPPORTED.iter().find(|(name, _)| name == key) {
                 _ if is_off => {}
                 Some((_, MERGE)) => {
-                    return Err(Unknown(format!("{why} is not supported: {MERGE}")));
+                    return Err(Unknown(format!("{reason} is not supported: {MERGE}")));
                 }
                 Some((_, needs)) => {
                     return Err(Unknown(format!(
-                        "{why} is not possible here: it needs {needs}"
+                        "{reason} is not possible here: it needs {needs}"
                     )));
                 }
                 None if key.starts_with("x-")
                     || HANDLED.split_whitespace().any(|one| one == key) => {}
-                None => draft.notice(format!("{why} has no effect here")),
+                None => draft.notice(format!("{reason} has no effect here")),
             }
         }
         Ok(())
@@ -378,7 +385,7 @@ impl<'a> Service<'a> {
 
     /// The parameter `build` or `image`. Adds the volumes of a Dockerfile to `mounts`.
     fn image(&self, mounts: &mut Mounts) -> Result<(&'static str, Value), Unknown> {
-        let refused = |reason: &str| Unknown(format!("{}: `{}` {reason}", self.why, self.name));
+        let refused = |reason: &str| Unknown(format!("{}: `{}` {reason}", self.cause, self.name));
         let Some(build) = self.node.get("build") else {
             let image = self
                 .text("image")
@@ -390,10 +397,10 @@ impl<'a> Service<'a> {
             }
             return Ok(("image", image.into()));
         };
-        let field = |key| self.filled(build.get(key)?);
+        let field = |key| self.interpolate(build.get(key)?);
         let context = relative(
             &self
-                .filled(build)
+                .interpolate(build)
                 .or_else(|| field("context"))
                 .unwrap_or_default(),
         );
@@ -437,17 +444,17 @@ impl<'a> Service<'a> {
 
     /// The parameter `healthcheck`; none if the image's command stays.
     fn health(&self, node: &Node) -> Option<Value> {
-        let field = |key| self.filled(node.get(key)?);
-        let of_shell = |line: String| format!("/bin/sh -c {}", quoted(&line)).replace('%', "%%");
+        let field = |key| self.interpolate(node.get(key)?);
+        let via_shell = |line: String| format!("/bin/sh -c {}", quoted(&line)).replace('%', "%%");
         let command = match node
             .get("test")
             .map(|test| (test, test.items().first().and_then(|kind| kind.text())))
         {
             _ if field("disable").as_deref() == Some("true") => String::new(),
             Some((test, Some("CMD"))) => self.launch_command(test, 1),
-            Some((test, Some("CMD-SHELL"))) => of_shell(self.filled(test.items().get(1)?)?),
+            Some((test, Some("CMD-SHELL"))) => via_shell(self.interpolate(test.items().get(1)?)?),
             Some((_, Some(_))) => String::new(),
-            _ => of_shell(field("test")?),
+            _ => via_shell(field("test")?),
         };
         let span = |key| field(key).as_deref().and_then(duration);
         let retries = field("retries")
@@ -464,41 +471,45 @@ impl<'a> Service<'a> {
     /// Adds the variables that no database replaces, and the settings that they need.
     fn add_variables(&self, process: &mut Process, draft: &mut Draft) {
         let databases = &draft.databases;
-        let is_own = |name: &str| {
+        let is_unmanaged = |name: &str| {
             !databases
                 .iter()
                 .any(|database| database.env.contains_key(name))
         };
-        for (name, template) in self.templates.iter().filter(|(name, _)| is_own(name)) {
-            self.variables.note(template, &mut draft.settings);
+        for (name, template) in self.templates.iter().filter(|(name, _)| is_unmanaged(name)) {
+            self.variables
+                .record_settings(template, &mut draft.settings);
             process.env.insert(name.clone(), template.clone());
         }
-        for (name, value) in &self.of_files {
+        for (name, value) in &self.file_variables {
             draft.settings.values.insert(
                 (Some(label(self.name)), name.clone()),
                 Secret::new(value.clone()),
             );
         }
-        draft.settings.values.retain(|(_, name), _| is_own(name));
+        draft
+            .settings
+            .values
+            .retain(|(_, name), _| is_unmanaged(name));
         for path in &self.missing_files {
-            draft.warn(format!("{}: the source has no {path}: `pm env import APP {path} --type {}` sets its variables", self.why, process.name));
+            draft.warn(format!("{}: the source has no {path}: `pm env import APP {path} --type {}` sets its variables", self.cause, process.name));
         }
     }
 
     /// Keeps its own value of a variable that has the name of a setting from `.env`, which would replace it.
     pub(super) fn shield_variables(&self, draft: &mut Draft) {
         for (name, template) in &self.templates {
-            let own = Secret::new(self.variables.fill(template).text);
+            let declared = Secret::new(self.variables.fill(template).text);
             if draft
                 .settings
                 .values
                 .get(&(None, name.clone()))
-                .is_some_and(|shared| *shared != own)
+                .is_some_and(|shared| *shared != declared)
             {
                 draft
                     .settings
                     .values
-                    .insert((Some(label(self.name)), name.clone()), own);
+                    .insert((Some(label(self.name)), name.clone()), declared);
             }
         }
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::application::image::interpolation::{Interpolated, interpolate};
 use common::manifest::is_reserved_variable;
 use common::manifest::tree::Node;
-use common::secret::{Secret, names_a_secret};
+use common::secret::{Secret, is_secret_name};
 
 use super::super::draft::Draft;
 use super::super::{Source, Unknown};
@@ -59,7 +59,7 @@ impl Variables {
         &self,
         key: &str,
         node: &Node,
-        why: &str,
+        reason: &str,
         draft: &mut Draft,
     ) -> Result<(), Unknown> {
         if !COPIED.contains(&key) {
@@ -68,32 +68,32 @@ impl Variables {
         let filled = self.fill(node.text().unwrap_or_default());
         if let Some(name) = filled.required.first() {
             return Err(Unknown(format!(
-                "{why} requires `{name}`: set it in {FILE}"
+                "{reason} requires `{name}`: set it in {FILE}"
             )));
         }
         if let Some(name) = filled
             .used
             .iter()
-            .find(|name| names_a_secret(name) && self.0.contains_key(*name))
+            .find(|name| is_secret_name(name) && self.0.contains_key(*name))
         {
             return Err(Unknown(format!(
-                "{why} would show the secret `{name}` to everyone who sees the application: pass it under `environment` and write `$${name}` in a shell's command, or mount it as a secret in a Dockerfile"
+                "{reason} would show the secret `{name}` to everyone who sees the application: pass it under `environment` and write `$${name}` in a shell's command, or mount it as a secret in a Dockerfile"
             )));
         }
         for name in filled.missing {
             draft.warn(format!(
-                "{why} uses `{name}`, which {FILE} does not set, so it is empty"
+                "{reason} uses `{name}`, which {FILE} does not set, so it is empty"
             ));
         }
         let mut inner = node
             .items()
             .iter()
             .chain(node.entries().iter().map(|entry| &entry.value));
-        inner.try_for_each(|inner| self.check(key, inner, why, draft))
+        inner.try_for_each(|inner| self.check(key, inner, reason, draft))
     }
 
     /// Records the settings that a variable of the manifest refers to.
-    pub(super) fn note(&self, template: &str, settings: &mut ComposeSettings) {
+    pub(super) fn record_settings(&self, template: &str, settings: &mut ComposeSettings) {
         let filled = self.fill(template);
         for (name, value) in filled
             .used
@@ -118,5 +118,5 @@ pub(super) fn read_file(
     let parsed = (source.read)(path)
         .map(|text| (source.parse_variables)(&text))
         .transpose();
-    parsed.map_err(|why| Unknown(format!("could not read {path}: {why}")))
+    parsed.map_err(|reason| Unknown(format!("could not read {path}: {reason}")))
 }

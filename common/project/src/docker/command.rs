@@ -15,7 +15,7 @@ const AFTER: [&str; 4] = [
 ];
 
 /// A `RUN` command without the parts that change the system, and whether nothing was removed.
-pub(super) fn carried(command: &str) -> (Option<String>, bool) {
+pub(super) fn translate_run(command: &str) -> (Option<String>, bool) {
     // Options for the builder, such as a cache, which builds have anyway.
     let command = command
         .split_whitespace()
@@ -26,17 +26,17 @@ pub(super) fn carried(command: &str) -> (Option<String>, bool) {
         .map(str::trim)
         .filter(|part| !part.is_empty())
         .collect();
-    let is_ours = |part: &&str| {
+    let is_portable = |part: &&str| {
         let first = part.split_whitespace().next().unwrap_or_default();
         !SYSTEM.contains(&first) && !AFTER.iter().any(|after| part.starts_with(after))
     };
-    let ours: Vec<&str> = parts.iter().copied().filter(is_ours).collect();
-    if ours.len() == parts.len() {
+    let portable: Vec<&str> = parts.iter().copied().filter(is_portable).collect();
+    if portable.len() == parts.len() {
         return (Some(command), true);
     }
     // Options of the shell have no effect without a command.
-    let is_something = ours.iter().any(|part| !part.starts_with("set "));
-    (is_something.then(|| ours.join(" && ")), false)
+    let has_effect = portable.iter().any(|part| !part.starts_with("set "));
+    (has_effect.then(|| portable.join(" && ")), false)
 }
 
 /// A command in either form: a list of words, or a line for a shell.
@@ -55,11 +55,11 @@ pub(in super::super) fn with_port(command: &str, port: &str) -> (String, bool) {
     while let Some(found) = rest.find(port).filter(|_| is_number) {
         let (before, after) = rest.split_at(found);
         let after = after.strip_prefix(port).unwrap_or_default();
-        let is_whole = before.ends_with([':', '=', ' '])
+        let is_delimited = before.ends_with([':', '=', ' '])
             && !after.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '.');
         text.push_str(before);
-        text.push_str(if is_whole { "$PORT" } else { port });
-        has_port |= is_whole;
+        text.push_str(if is_delimited { "$PORT" } else { port });
+        has_port |= is_delimited;
         rest = after;
     }
     (text + rest, has_port)
@@ -74,13 +74,13 @@ mod tests {
         let npm = || Some("npm ci".to_owned());
 
         assert_eq!(
-            carried("apt-get update && apt-get install -y x"),
+            translate_run("apt-get update && apt-get install -y x"),
             (None, false)
         );
-        assert_eq!(carried("apk add x && npm ci"), (npm(), false));
-        assert_eq!(carried("set -e; apt-get install x"), (None, false));
+        assert_eq!(translate_run("apk add x && npm ci"), (npm(), false));
+        assert_eq!(translate_run("set -e; apt-get install x"), (None, false));
         assert_eq!(shell(r#"["npm", "a b"]"#), "npm 'a b'");
-        assert_eq!(carried("--mount=type=cache npm ci"), (npm(), true));
+        assert_eq!(translate_run("--mount=type=cache npm ci"), (npm(), true));
     }
 
     #[test]

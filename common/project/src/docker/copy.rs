@@ -6,10 +6,16 @@ use super::super::Source;
 use super::super::draft::Draft;
 use super::layout::Layout;
 
-pub(super) fn add(rest: &str, layout: &Layout, source: &Source<'_>, draft: &mut Draft, why: &str) {
+pub(super) fn add(
+    rest: &str,
+    layout: &Layout,
+    source: &Source<'_>,
+    draft: &mut Draft,
+    reason: &str,
+) {
     if rest.starts_with("--from") || rest.starts_with("http") {
         draft.notice(format!(
-            "{why}: `{rest}` is not part of the source, and is not carried over"
+            "{reason}: `{rest}` is not part of the source, and is not carried over"
         ));
         return;
     }
@@ -22,7 +28,7 @@ pub(super) fn add(rest: &str, layout: &Layout, source: &Source<'_>, draft: &mut 
         return;
     };
     let to_directory = to.ends_with('/') || to.ends_with('.') || files.len() > 1;
-    let place = layout.resolve(to);
+    let destination = layout.resolve(to);
     for file in files {
         let file = file.trim_start_matches("./").trim_end_matches('/');
         if ["", "."].contains(&file) || file.contains('*') {
@@ -32,27 +38,29 @@ pub(super) fn add(rest: &str, layout: &Layout, source: &Source<'_>, draft: &mut 
         let is_directory = source.paths.iter().any(|path| path.starts_with(&inside));
         let name = file.rsplit('/').next().unwrap_or(file);
         let target = match to_directory && !is_directory {
-            true => format!("{place}/{name}"),
-            false => place.clone(),
+            true => format!("{destination}/{name}"),
+            false => destination.clone(),
         };
-        let (there, here) = (layout.moved(&target), layout.package_path(file));
-        if there == here {
+        let (target_path, source_path) = (layout.rewrite_paths(&target), layout.package_path(file));
+        if target_path == source_path {
             continue;
         }
-        let parent = there.rsplit_once('/').map_or("/", |(parent, _)| parent);
+        let parent = target_path
+            .rsplit_once('/')
+            .map_or("/", |(parent, _)| parent);
         let command = match is_directory {
             true => format!(
                 "mkdir -p {0} && cp -r {1}/. {0}",
-                quoted(&there),
+                quoted(&target_path),
                 quoted(file)
             ),
             false => format!(
                 "mkdir -p {} && cp {} {}",
                 quoted(parent),
                 quoted(file),
-                quoted(&there)
+                quoted(&target_path)
             ),
         };
-        draft.prepare(command, why);
+        draft.prepare(command, reason);
     }
 }

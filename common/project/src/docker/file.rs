@@ -15,7 +15,7 @@ pub(super) struct Instruction {
 /// All instructions, in order.
 pub(super) fn read(text: &str) -> Vec<Instruction> {
     let mut instructions: Vec<Instruction> = Vec::new();
-    let mut goes_on = false;
+    let mut is_continued = false;
     for (line, text) in (1..).zip(text.lines()) {
         let text = text.trim();
         if text.is_empty() || text.starts_with('#') {
@@ -26,7 +26,7 @@ pub(super) fn read(text: &str) -> Vec<Instruction> {
             None => (text, false),
         };
         match instructions.last_mut() {
-            Some(before) if goes_on => {
+            Some(before) if is_continued => {
                 before.rest.push(' ');
                 before.rest.push_str(part);
             }
@@ -39,7 +39,7 @@ pub(super) fn read(text: &str) -> Vec<Instruction> {
                 });
             }
         }
-        goes_on = continues;
+        is_continued = continues;
     }
     instructions
 }

@@ -5,7 +5,7 @@ use common::launch::quoted;
 use super::super::Source;
 use super::super::draft::{Command, Draft};
 use super::service::{Service, ServiceKind};
-use super::{inside, program};
+use super::{in_directory, program};
 
 /// Adds the build steps of all services, which share one package.
 pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
@@ -13,7 +13,7 @@ pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) 
         let hooks = services.iter().filter_map(move |service| {
             let command = service.text(key)?;
             let command = program(command, service, source);
-            Some(inside(&service.directory, &command, &service.why))
+            Some(in_directory(&service.directory, &command, &service.reason))
         });
         hooks.collect::<Vec<Command>>()
     };
@@ -22,7 +22,7 @@ pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) 
     for service in services {
         add_pear(service, source, draft);
         for command in installs(service, source) {
-            let command = inside(&service.directory, &command, &service.why);
+            let command = in_directory(&service.directory, &command, &service.reason);
             if !draft.prepare.iter().any(|known| known.text == command.text) {
                 draft.prepare.push(command);
             }
@@ -33,7 +33,9 @@ pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) 
             let variables: String = variables.collect();
             let script = quoted(&format!("./{}", script.trim_start_matches("./")));
             let command = format!("env {variables}{script}");
-            draft.prepare.push(inside("code", &command, &service.why));
+            draft
+                .prepare
+                .push(in_directory("code", &command, &service.reason));
         }
     }
     draft.prepare.extend(hook("postbuild"));
@@ -56,7 +58,7 @@ fn add_pear(service: &Service, source: &Source<'_>, draft: &mut Draft) {
             .trim_start_matches("pecl_")
             .replace('_', "-")
             .replace("phpredis", "redis");
-        super::super::apt::add(&format!("php-{name}"), &service.why, source, draft);
+        super::super::apt::add(&format!("php-{name}"), &service.reason, source, draft);
     }
 }
 
@@ -101,9 +103,9 @@ fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
     let services = services
         .iter()
         .filter(|service| service.kind == ServiceKind::Python);
-    let mut why = None;
+    let mut reason = None;
     for service in services {
-        why.get_or_insert_with(|| service.why.clone());
+        reason.get_or_insert_with(|| service.reason.clone());
         if source.has(&format!("{}requirements.txt", service.base)) {
             files.push(format!("{}/requirements.txt", service.directory));
         }
@@ -124,13 +126,13 @@ fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
             });
         packages.extend(named);
     }
-    let Some(why) = why else {
+    let Some(reason) = reason else {
         return;
     };
     files.dedup();
     packages.sort();
     packages.dedup();
-    draft.prepare("python3 -m venv .venv && ln -s .venv env", &why);
+    draft.prepare("python3 -m venv .venv && ln -s .venv env", &reason);
     let files: String = files
         .iter()
         .map(|file| format!(" -r {}", quoted(file)))
@@ -140,6 +142,6 @@ fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
         .map(|package| format!(" {}", quoted(package)))
         .collect();
     if !files.is_empty() || !packages.is_empty() {
-        draft.prepare(format!(".venv/bin/pip install{files}{packages}"), &why);
+        draft.prepare(format!(".venv/bin/pip install{files}{packages}"), &reason);
     }
 }

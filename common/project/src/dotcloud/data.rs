@@ -8,7 +8,7 @@ use crate::draft::database::Database;
 
 /// Adds a database, or names the variables for one that the cluster cannot run.
 pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
-    let Service { name, why, .. } = service;
+    let Service { name, reason, .. } = service;
     let variable = format!("DOTCLOUD_{}_{kind}", name.to_ascii_uppercase());
     let plugin = match kind {
         "SQL" => POSTGRES,
@@ -16,16 +16,16 @@ pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
         "REDIS" => REDIS,
         "SMTP" => {
             return draft.warn(format!(
-                "{why}: `{name}` sent mail: let the application use your own mail server"
+                "{reason}: `{name}` sent mail: let the application use your own mail server"
             ));
         }
         _ => {
             return draft.warn(format!(
-                "{why}: `{name}` was a service of dotCloud: set the address of yours with `pm env set APP {variable}_URL`, and {variable}_HOST, _PORT, _LOGIN and _PASSWORD if the application reads those"
+                "{reason}: `{name}` was a service of dotCloud: set the address of yours with `pm env set APP {variable}_URL`, and {variable}_HOST, _PORT, _LOGIN and _PASSWORD if the application reads those"
             ));
         }
     };
-    let mut database = Database::new(name, plugin, why);
+    let mut database = Database::new(name, plugin, reason);
     database.set_parts(&format!("{variable}_"), &["LOGIN", "PASSWORD"]);
     database.set(
         &format!("{variable}_URL"),
@@ -34,7 +34,7 @@ pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
     if plugin != REDIS {
         database.set(&format!("{variable}_DATABASE"), "{database}");
         draft.warn(format!(
-            "{why}: the application cannot create databases in `{name}`: let it use the one that {variable}_DATABASE names"
+            "{reason}: the application cannot create databases in `{name}`: let it use the one that {variable}_DATABASE names"
         ));
     }
     draft.databases.push(database);

@@ -8,7 +8,7 @@ use super::super::draft::{Draft, Language, Process, Program};
 use super::super::{Source, crontab, supervisord};
 use super::program;
 use super::service::{Service, ServiceKind};
-use crate::draft::write::taking_over;
+use crate::draft::write::with_exec;
 
 /// Adds the instance types of a service.
 pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
@@ -22,12 +22,12 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
     {
         draft.notice(format!(
             "{}: port `{port}` of `{}` is not reachable from outside: each type has one port, for HTTP",
-            service.why, service.name
+            service.reason, service.name
         ));
     }
     let mut all = processes(service, source, draft);
     if let Some(server) = server(service, source) {
-        all.insert(0, Process::new(&service.name, server, &service.why));
+        all.insert(0, Process::new(&service.name, server, &service.reason));
     }
     // The process that declares a port gets the requests.
     let is_server = |process: &Process| match &process.program {
@@ -40,7 +40,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
     if all.is_empty() {
         draft.notice(format!(
             "{}: `{}` names no process, and is left out: add one to the manifest that `pm init` writes",
-            service.why, service.name
+            service.reason, service.name
         ));
     }
     for (index, mut process) in all.into_iter().enumerate() {
@@ -50,7 +50,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
         process.quantity = process.quantity.or(instances).or(Some(1));
         process.language = language(service);
         process.env.extend(variables(service));
-        if service.kind != ServiceKind::Custom && source.is_recent() {
+        if service.kind != ServiceKind::Custom && source.is_recent_cluster() {
             process
                 .keys
                 .insert("directory", service.directory.as_str().into());
@@ -92,8 +92,8 @@ fn server(service: &Service, source: &Source<'_>) -> Option<Program> {
     if service.is_worker {
         return None;
     }
-    let option = |name: &str, usual: &str| {
-        let value = service.config.get(name).map_or(usual, String::as_str);
+    let option = |name: &str, default: &str| {
+        let value = service.config.get(name).map_or(default, String::as_str);
         value.to_owned()
     };
     let command = match service.kind {
@@ -119,7 +119,7 @@ fn server(service: &Service, source: &Source<'_>) -> Option<Program> {
 
 /// The programs that the service names itself, and those in its `supervisord.conf`.
 fn processes(service: &Service, source: &Source<'_>, draft: &mut Draft) -> Vec<Process> {
-    let place = if service.kind == ServiceKind::Custom {
+    let directory = if service.kind == ServiceKind::Custom {
         "~"
     } else {
         "~/current"
@@ -131,22 +131,22 @@ fn processes(service: &Service, source: &Source<'_>, draft: &mut Draft) -> Vec<P
         .map(|port| format!("export PORT_{}=$PORT; ", port.to_ascii_uppercase()))
         .collect();
     let shell =
-        |command: &str| Program::Shell(format!("{ports}cd {place} && {}", taking_over(command)));
+        |command: &str| Program::Shell(format!("{ports}cd {directory} && {}", with_exec(command)));
     let mut all = Vec::new();
-    let is_alone = server(service, source).is_none();
+    let has_no_server = server(service, source).is_none();
     if let Some(command) = service.text("process") {
         // It needs another name than the service's own server.
-        let end = if is_alone { "" } else { "-process" };
+        let end = if has_no_server { "" } else { "-process" };
         let name = format!("{}{end}", service.name);
-        all.push(Process::new(&name, shell(command), &service.why));
+        all.push(Process::new(&name, shell(command), &service.reason));
     }
-    let is_only = service.processes.len() == 1 && is_alone;
+    let is_only = service.processes.len() == 1 && has_no_server;
     for (name, command) in &service.processes {
         let name = match is_only {
             true => service.name.clone(),
             false => format!("{}-{name}", service.name),
         };
-        all.push(Process::new(&name, shell(command), &service.why));
+        all.push(Process::new(&name, shell(command), &service.reason));
     }
     let file = format!("{}supervisord.conf", service.base);
     if let Some(text) = source.text(&file) {
@@ -161,7 +161,7 @@ fn processes(service: &Service, source: &Source<'_>, draft: &mut Draft) -> Vec<P
         }));
     }
     if all.is_empty() && service.kind == ServiceKind::Custom {
-        all.push(Process::new(&service.name, shell("~/run"), &service.why));
+        all.push(Process::new(&service.name, shell("~/run"), &service.reason));
     }
     all
 }
@@ -176,7 +176,7 @@ fn language(service: &Service) -> Option<Language> {
             return None;
         }
     };
-    Some(Language::latest(plugin, &service.why))
+    Some(Language::latest(plugin, &service.reason))
 }
 
 /// In the order of a push: first the files with the variables, then the hook.
@@ -187,16 +187,16 @@ fn add_hooks(
     process: &mut Process,
     is_first: bool,
 ) {
-    let why = &service.why;
+    let reason = &service.reason;
     process.startup(
         format!("ln -sfn {} current; mkdir -p data", service.directory),
-        why,
+        reason,
     );
     process.startup(
         "environment_file environment.json environment.yml environment.yaml",
-        why,
+        reason,
     );
-    let usual = format!("{}postinstall", service.base);
+    let default = format!("{}postinstall", service.base);
     let (file, command) = match service.text("postinstall") {
         Some(hook) => {
             let file = format!("{}{}", service.base, hook.trim_start_matches("./"));
@@ -205,9 +205,9 @@ fn add_hooks(
                 format!("(cd current && {})", program(hook, service, source)),
             )
         }
-        None if source.has(&usual) => {
+        None if source.has(&default) => {
             let command = "[ ! -x current/postinstall ] || (cd current && ./postinstall)";
-            (usual, command.to_owned())
+            (default, command.to_owned())
         }
         None => return,
     };

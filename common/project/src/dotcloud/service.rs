@@ -51,7 +51,7 @@ pub(super) struct Service {
     /// Its part of the source, as a prefix of paths: empty, or `…/`.
     pub(super) base: String,
     /// The file and the line.
-    pub(super) why: String,
+    pub(super) reason: String,
     pub(super) texts: BTreeMap<&'static str, String>,
     pub(super) requirements: Vec<String>,
     pub(super) processes: Vec<(String, String)>,
@@ -63,7 +63,7 @@ pub(super) struct Service {
 }
 
 /// The line, and what is wrong with it.
-type Wrong = (u32, String);
+type LineError = (u32, String);
 
 impl Service {
     /// Reads a service. Returns none if its type cannot run here, which is reported.
@@ -72,17 +72,17 @@ impl Service {
         entry: &Entry,
         source: &Source<'_>,
         draft: &mut Draft,
-    ) -> Result<Option<Self>, Wrong> {
+    ) -> Result<Option<Self>, LineError> {
         let (name, node) = (entry.key.as_str(), &*entry.value);
-        let line = entry.place.line;
+        let line = entry.position.line;
         check(name, node, line)?;
-        let base = base(name, node).map_err(|why| (line, why))?;
+        let base = base(name, node).map_err(|reason| (line, reason))?;
         let kind = match node.get("type").and_then(Node::text) {
             Some(kind) => kind.to_owned(),
-            None if file == "dotcloud_build.yml" => guessed(name, &base, source).to_owned(),
+            None if file == "dotcloud_build.yml" => guess_kind(name, &base, source).to_owned(),
             None => return Err((line, format!("`{name}` needs a `type`"))),
         };
-        let Some((kind, is_worker)) = known(&kind) else {
+        let Some((kind, is_worker)) = parse_kind(&kind) else {
             draft.notice(format!(
                 "{file}:{line}: `{name}` is left out: `{kind}` cannot run here"
             ));
@@ -94,7 +94,7 @@ impl Service {
             is_worker,
             directory: format!("code/{base}").trim_end_matches('/').to_owned(),
             base,
-            why: format!("{file}:{line}"),
+            reason: format!("{file}:{line}"),
             texts: KEYS
                 .iter()
                 .filter_map(|key| Some((*key, node.get(key)?.text()?.to_owned())))
@@ -107,14 +107,14 @@ impl Service {
             build_variables: variables("SERVICE", node),
         };
         for package in texts(node.get("systempackages")) {
-            crate::apt::add(&package, &service.why, source, draft);
+            crate::apt::add(&package, &service.reason, source, draft);
         }
-        service.tell(file, node, draft);
+        service.warn_unsupported(file, node, draft);
         Ok(Some(service))
     }
 
     /// Reports what is not carried over.
-    fn tell(&self, file: &str, node: &Node, draft: &mut Draft) {
+    fn warn_unsupported(&self, file: &str, node: &Node, draft: &mut Draft) {
         let name = &self.name;
         for entry in node
             .entries()
@@ -124,15 +124,15 @@ impl Service {
             if self.kind != ServiceKind::Custom && entry.key != "exclude_bundler_groups" {
                 draft.notice(format!(
                     "{file}:{}: `{}` of `{name}` had no effect on dotCloud, and has none here",
-                    entry.place.line, entry.key
+                    entry.position.line, entry.key
                 ));
             }
         }
         let config = node.get("config").map(Node::entries).unwrap_or_default();
         for entry in config.iter().filter(|_| self.kind != ServiceKind::Custom) {
-            let (place, key) = (entry.place.line, entry.key.as_str());
+            let (line, key) = (entry.position.line, entry.key.as_str());
             let value = entry.value.text().unwrap_or_default();
-            let why = match key {
+            let reason = match key {
                 "uwsgi_processes" | "uwsgi_harakiri" | "rack-env" => continue,
                 _ if ["false", "False", ""].contains(&value) => continue,
                 _ if key.ends_with("version") => {
@@ -147,7 +147,7 @@ impl Service {
                 _ => "it is not carried over",
             };
             draft.notice(format!(
-                "{file}:{place}: `{key}: {value}` of `{name}`: {why}"
+                "{file}:{line}: `{key}: {value}` of `{name}`: {reason}"
             ));
         }
         let environment = node
@@ -162,7 +162,7 @@ impl Service {
             {
                 draft.notice(format!(
                     "{file}:{}: `{}` stays `{text}`; dotCloud converted it to a boolean or a number",
-                    entry.place.line, entry.key
+                    entry.position.line, entry.key
                 ));
             }
         }
@@ -180,46 +180,46 @@ impl Service {
 }
 
 /// Checks for what dotCloud refused.
-fn check(name: &str, node: &Node, line: u32) -> Result<(), Wrong> {
-    let is_usual = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '_';
-    if name.is_empty() || name.len() > 16 || !name.chars().all(is_usual) {
-        let why =
+fn check(name: &str, node: &Node, line: u32) -> Result<(), LineError> {
+    let is_allowed = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '_';
+    if name.is_empty() || name.len() > 16 || !name.chars().all(is_allowed) {
+        let reason =
             format!("`{name}` is not a valid name for a service: use up to 16 of a-z, 0-9 and _");
-        return Err((line, why));
+        return Err((line, reason));
     }
     if node.entries().is_empty() {
         let found = node.text().unwrap_or("nothing");
-        let why = format!(
+        let reason = format!(
             "`{name}` needs a mapping with a `type`, not `{found}`: put a space after each colon"
         );
-        return Err((line, why));
+        return Err((line, reason));
     }
     for (key, is_list) in SHAPES {
         let Some(entry) = node.entry(key).filter(|entry| !is_empty(&entry.value)) else {
             continue;
         };
-        let (is_right, expected) = match is_list {
+        let (is_valid, expected) = match is_list {
             true => (!entry.value.items().is_empty(), "a list"),
             false => (!entry.value.entries().is_empty(), "a mapping"),
         };
-        if !is_right {
-            let why = format!("`{key}` of `{name}` must be {expected}");
-            return Err((entry.place.line, why));
+        if !is_valid {
+            let reason = format!("`{key}` of `{name}` must be {expected}");
+            return Err((entry.position.line, reason));
         }
     }
     if node.get("process").is_some() && node.get("processes").is_some() {
-        let why = format!("`{name}` has both `process` and `processes`: only one is allowed");
-        return Err((line, why));
+        let reason = format!("`{name}` has both `process` and `processes`: only one is allowed");
+        return Err((line, reason));
     }
     let ports = pairs(node.get("ports"));
-    let mut wrong = ports
+    let mut invalid = ports
         .iter()
         .filter(|(_, kind)| !["http", "tcp", "udp"].contains(&kind.as_str()));
-    match wrong.next() {
+    match invalid.next() {
         Some((port, kind)) => {
-            let why =
+            let reason =
                 format!("port `{port}` of `{name}` is `{kind}`, which is not http, tcp or udp");
-            Err((line, why))
+            Err((line, reason))
         }
         None => Ok(()),
     }
@@ -267,7 +267,7 @@ fn was_changed(text: &str) -> bool {
 }
 
 /// The type with this name, and whether it has no web server.
-fn known(kind: &str) -> Option<(ServiceKind, bool)> {
+fn parse_kind(kind: &str) -> Option<(ServiceKind, bool)> {
     let (kind, is_worker) = match kind.strip_suffix("-worker") {
         Some(kind) => (kind, true),
         None => (kind, false),
@@ -293,7 +293,7 @@ fn known(kind: &str) -> Option<(ServiceKind, bool)> {
 }
 
 /// In its first year, dotCloud got the type from the command line.
-fn guessed(name: &str, base: &str, source: &Source<'_>) -> &'static str {
+fn guess_kind(name: &str, base: &str, source: &Source<'_>) -> &'static str {
     let has = |file: &str| source.has(&format!("{base}{file}"));
     match name {
         "mysql" => "mysql",
@@ -329,7 +329,7 @@ fn pairs(node: Option<&Node>) -> Vec<(String, String)> {
 }
 
 /// Every value, named by its path of keys: `SERVICE_CONFIG_PORT`.
-fn variables(above: &str, node: &Node) -> BTreeMap<String, String> {
+fn variables(prefix: &str, node: &Node) -> BTreeMap<String, String> {
     // Builds do not send mail, and passwords must not appear in commands.
     let entries = node
         .entries()
@@ -337,7 +337,7 @@ fn variables(above: &str, node: &Node) -> BTreeMap<String, String> {
         .filter(|entry| !entry.key.starts_with("smtp_"));
     let entries = entries.flat_map(|entry| {
         let name = format!(
-            "{above}_{}",
+            "{prefix}_{}",
             entry.key.to_ascii_uppercase().replace('-', "_")
         );
         match entry.value.text() {

@@ -33,17 +33,17 @@ pub(crate) struct Database {
     /// False if the file does not show that the application uses it.
     pub(crate) is_used: bool,
     /// The file that it comes from.
-    pub(crate) why: String,
+    pub(crate) reason: String,
 }
 
 impl Database {
-    pub(crate) fn new(name: &str, plugin: &'static str, why: &str) -> Self {
+    pub(crate) fn new(name: &str, plugin: &'static str, reason: &str) -> Self {
         Self {
             name: name.to_owned(),
             plugin,
             env: BTreeMap::new(),
             is_used: true,
-            why: why.to_owned(),
+            reason: reason.to_owned(),
         }
     }
 
@@ -64,13 +64,13 @@ impl Database {
     }
 
     /// Sets `HOST`, `PORT` and these other endings after a prefix.
-    pub(crate) fn set_parts(&mut self, prefix: &str, endings: &[&str]) {
+    pub(crate) fn set_parts(&mut self, prefix: &str, suffixes: &[&str]) {
         self.set(&format!("{prefix}HOST"), "{hostname}");
-        for (ending, template) in PARTS
+        for (suffix, template) in PARTS
             .iter()
-            .filter(|(ending, _)| *ending == "PORT" || endings.contains(ending))
+            .filter(|(suffix, _)| *suffix == "PORT" || suffixes.contains(suffix))
         {
-            self.set(&format!("{prefix}{ending}"), template);
+            self.set(&format!("{prefix}{suffix}"), template);
         }
     }
 
@@ -140,7 +140,7 @@ impl Database {
         for (variable, _) in variables {
             let part = PARTS
                 .iter()
-                .find(|(ending, _)| variable.strip_prefix(prefix) == Some(ending));
+                .find(|(suffix, _)| variable.strip_prefix(prefix) == Some(suffix));
             if let Some((_, template)) =
                 part.filter(|(_, template)| self.plugin != REDIS || *template != "{database}")
             {
@@ -162,11 +162,14 @@ impl Database {
 }
 
 /// Leaves out databases that would do harm, and gives the others the names of services.
-pub(crate) fn settle(draft: &mut Draft) {
+pub(crate) fn finalize(draft: &mut Draft) {
     for mut database in std::mem::take(&mut draft.databases) {
         database.name = label(&database.name);
         let Database {
-            name, plugin, why, ..
+            name,
+            plugin,
+            reason,
+            ..
         } = &database;
         // With a database, its files would not be kept, although it may never use that.
         let has_own_data = !database.is_used && *plugin != REDIS && !draft.keep.is_empty();
@@ -174,7 +177,7 @@ pub(crate) fn settle(draft: &mut Draft) {
             || draft.databases.iter().any(|other| other.name == *name);
         if has_own_data || is_surplus {
             draft.notice(format!(
-                "{why}: `{name}` is left out; if the application needs it, run `pm service create APP {name} --plugin {plugin}`"
+                "{reason}: `{name}` is left out; if the application needs it, run `pm service create APP {name} --plugin {plugin}`"
             ));
         } else {
             draft.databases.push(database);

@@ -37,20 +37,20 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
     if let Some(home) = &draft.home {
         writeln!(text, "  home: {}", quoted(home))?;
     }
-    if let Some((_, why)) = draft.keep.first() {
+    if let Some((_, reason)) = draft.keep.first() {
         let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string()));
         let paths = paths.collect::<Vec<String>>().join(", ");
         writeln!(
             text,
-            "{KEEP}{paths}]   # {why}; runs on one machine, and pauses at each deployment"
+            "{KEEP}{paths}]   # {reason}; runs on one machine, and pauses at each deployment"
         )?;
     }
     variables(text, "  ", &draft.env)?;
     if !draft.apt.is_empty() {
         writeln!(text, "  apt:")?;
     }
-    for (name, why) in &draft.apt {
-        writeln!(text, "    - {}   # {why}", quoted(name))?;
+    for (name, reason) in &draft.apt {
+        writeln!(text, "    - {}   # {reason}", quoted(name))?;
     }
     if let Some(name) = &draft.release_type {
         writeln!(text, "  release: {{instance: {}}}", quoted(name))?;
@@ -60,13 +60,13 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
         if let Some(Language {
             plugin,
             version,
-            why,
+            reason,
         }) = &draft.language
         {
             let version = quoted(version);
             writeln!(
                 text,
-                "    runtime: {{plugin: {plugin}, version: {version}}}   # {why}"
+                "    runtime: {{plugin: {plugin}, version: {version}}}   # {reason}"
             )?;
         }
         writeln!(text, "    commands:")?;
@@ -82,8 +82,8 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
 fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
     writeln!(text, "instances:")?;
     for process in &draft.processes {
-        let Process { name, why, .. } = process;
-        writeln!(text, "  - name: {name}   # {why}")?;
+        let Process { name, reason, .. } = process;
+        writeln!(text, "  - name: {name}   # {reason}")?;
         if let Some(quantity) = process.quantity {
             writeln!(text, "    quantity: {quantity}")?;
         }
@@ -109,13 +109,13 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
         for Cron {
             runspec,
             command,
-            why,
+            reason,
         } in &process.crons
         {
-            let command = quoted(&launched(command));
+            let command = quoted(&launch_command(command));
             writeln!(
                 text,
-                "      - runspec: {}   # {why}\n        command: {command}",
+                "      - runspec: {}   # {reason}\n        command: {command}",
                 quoted(runspec)
             )?;
         }
@@ -134,13 +134,13 @@ fn services(text: &mut String, draft: &Draft) -> fmt::Result {
         name,
         plugin,
         env,
-        why,
+        reason,
         ..
     } in &draft.databases
     {
         writeln!(
             text,
-            "  - name: {}   # {why}\n    plugin: {plugin}",
+            "  - name: {}   # {reason}\n    plugin: {plugin}",
             quoted(name)
         )?;
         variables(text, "    ", env)?;
@@ -150,14 +150,14 @@ fn services(text: &mut String, draft: &Draft) -> fmt::Result {
 
 fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fmt::Result {
     let program = &process.program;
-    let (own, parameter, value) = match program {
+    let (extra_runtime, parameter, value) = match program {
         Program::Files(root) => (Some((runtime::STATIC, "1")), "document_root", root.clone()),
         Program::Pages(root) => {
             let is_php = language.is_some_and(|language| language.plugin == runtime::PHP);
-            let own = (!is_php).then_some((runtime::PHP, runtime::LATEST));
-            (own, "document_root", root.clone())
+            let extra_runtime = (!is_php).then_some((runtime::PHP, runtime::LATEST));
+            (extra_runtime, "document_root", root.clone())
         }
-        Program::Shell(command) => (None, "launch_command", launched(command)),
+        Program::Shell(command) => (None, "launch_command", launch_command(command)),
         Program::Image(keys) => {
             writeln!(
                 text,
@@ -170,7 +170,7 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
         }
     };
     let language = language.map(|language| (language.plugin, language.version.as_str()));
-    let (plugin, version) = own.or(language).unwrap_or((runtime::SHELL, "1"));
+    let (plugin, version) = extra_runtime.or(language).unwrap_or((runtime::SHELL, "1"));
     writeln!(
         text,
         "    runtime:\n      plugin: {plugin}\n      version: {}",
@@ -188,27 +188,31 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
     )
 }
 
-fn variables(text: &mut String, margin: &str, all: &BTreeMap<String, String>) -> fmt::Result {
+fn variables(text: &mut String, indent: &str, all: &BTreeMap<String, String>) -> fmt::Result {
     if !all.is_empty() {
-        writeln!(text, "{margin}env:")?;
+        writeln!(text, "{indent}env:")?;
     }
     for (name, value) in all {
-        writeln!(text, "{margin}  {}: {}", quoted_name(name), quoted(value))?;
+        writeln!(text, "{indent}  {}: {}", quoted_name(name), quoted(value))?;
     }
     Ok(())
 }
 
-fn script(text: &mut String, margin: &str, plugin: &str, all: &[Command]) -> fmt::Result {
+fn script(text: &mut String, indent: &str, plugin: &str, all: &[Command]) -> fmt::Result {
     writeln!(
         text,
-        "{margin}- plugin: {plugin}\n{margin}  parameters:\n{margin}    commands:"
+        "{indent}- plugin: {plugin}\n{indent}  parameters:\n{indent}    commands:"
     )?;
-    commands(text, &format!("{margin}      "), all)
+    commands(text, &format!("{indent}      "), all)
 }
 
-fn commands(text: &mut String, margin: &str, all: &[Command]) -> fmt::Result {
-    for Command { text: command, why } in all {
-        writeln!(text, "{margin}- {}   # {why}", quoted(command))?;
+fn commands(text: &mut String, indent: &str, all: &[Command]) -> fmt::Result {
+    for Command {
+        text: command,
+        reason,
+    } in all
+    {
+        writeln!(text, "{indent}- {}   # {reason}", quoted(command))?;
     }
     Ok(())
 }
@@ -228,15 +232,13 @@ fn quoted_name(name: &str) -> String {
 }
 
 /// Converts a command for a shell to a launch command.
-fn launched(command: &str) -> String {
-    let escaped = taking_over(command)
-        .replace('\'', r"'\''")
-        .replace('%', "%%");
+fn launch_command(command: &str) -> String {
+    let escaped = with_exec(command).replace('\'', r"'\''").replace('%', "%%");
     format!("bash -c '{escaped}'")
 }
 
 /// Lets a simple command replace the shell, so that it receives signals directly.
-pub(crate) fn taking_over(command: &str) -> String {
+pub(crate) fn with_exec(command: &str) -> String {
     let first = command.split_whitespace().next().unwrap_or_default();
     let is_simple = !first.contains('=')
         && !["exec", "cd", "."].contains(&first)

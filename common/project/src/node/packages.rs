@@ -143,15 +143,15 @@ fn lock_and_version<'a>(
         .unwrap_or_default();
     let mut present = locks.into_iter().filter(|file| source.has(file));
     // Lock files of another manager are often left over.
-    let own = present
+    let matching = present
         .clone()
         .find(|file| !name.is_empty() && file.starts_with(name));
-    let lock = own.or_else(|| present.next());
+    let lock = matching.or_else(|| present.next());
     let is_version = !version.is_empty()
         && version
             .chars()
             .all(|one| one.is_ascii_alphanumeric() || ".-".contains(one));
-    let version = Some(version).filter(|_| own.is_some() && is_version);
+    let version = Some(version).filter(|_| matching.is_some() && is_version);
     (lock, version)
 }
 

@@ -18,7 +18,7 @@ pub(super) struct WebServer {
     /// The package that the command needs, if any.
     pub(super) package: &'static str,
     /// The file that it comes from.
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
 /// An application in a module.
@@ -42,7 +42,7 @@ pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
                     quoted(&format!("{project}.wsgi"))
                 ),
                 package: "gunicorn",
-                why: format!("{project}/wsgi.py"),
+                reason: format!("{project}/wsgi.py"),
             });
         }
         return None;
@@ -77,7 +77,7 @@ pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
         Some(WebServer {
             command: format!("python {file}"),
             package: "",
-            why: (*file).to_owned(),
+            reason: (*file).to_owned(),
         })
     })
 }
@@ -119,7 +119,7 @@ fn in_file(source: &Source<'_>, file: &str) -> Option<WebServer> {
     Some(WebServer {
         command,
         package,
-        why: file.to_owned(),
+        reason: file.to_owned(),
     })
 }
 

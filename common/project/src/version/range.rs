@@ -29,18 +29,18 @@ pub(super) fn allows(range: &str, tilde: Tilde, version: &[u32]) -> bool {
             None => alternative.to_owned(),
         };
         let mut operator = "";
-        let mut words = text
+        let mut terms = text
             .split([' ', ',', '"', '\''])
             .filter(|word| !word.is_empty());
-        words.all(|word| {
-            let own = OPERATORS
+        terms.all(|word| {
+            let explicit = OPERATORS
                 .iter()
                 .find(|operator| word.starts_with(**operator));
-            operator = own.copied().unwrap_or(operator);
+            operator = explicit.copied().unwrap_or(operator);
             let bound = word.strip_prefix(operator).unwrap_or(word);
             // An operator may stand apart from its version.
             bound.is_empty()
-                || holds(
+                || satisfies(
                     std::mem::take(&mut operator),
                     &numbers(bound),
                     version,
@@ -50,9 +50,9 @@ pub(super) fn allows(range: &str, tilde: Tilde, version: &[u32]) -> bool {
     })
 }
 
-fn holds(operator: &str, bound: &[u32], version: &[u32], tilde: Tilde) -> bool {
+fn satisfies(operator: &str, bound: &[u32], version: &[u32], tilde: Tilde) -> bool {
     let order = version.iter().take(bound.len()).cmp(bound);
-    let shares = |count: usize| {
+    let shares_prefix = |count: usize| {
         version
             .iter()
             .zip(bound)
@@ -66,9 +66,11 @@ fn holds(operator: &str, bound: &[u32], version: &[u32], tilde: Tilde) -> bool {
         ("<=", _) => order.is_le(),
         ("<", _) => order.is_lt(),
         ("!=", _) => order.is_ne(),
-        ("^", _) => order.is_ge() && shares(1),
-        ("~", Tilde::SameMinor) => order.is_ge() && shares(2),
-        ("~" | "~>" | "~=", _) => order.is_ge() && shares(bound.len().saturating_sub(1).max(1)),
+        ("^", _) => order.is_ge() && shares_prefix(1),
+        ("~", Tilde::SameMinor) => order.is_ge() && shares_prefix(2),
+        ("~" | "~>" | "~=", _) => {
+            order.is_ge() && shares_prefix(bound.len().saturating_sub(1).max(1))
+        }
         _ => order.is_eq(),
     }
 }

@@ -4,17 +4,17 @@ use common::application::VersionSpec;
 use common::manifest;
 use project::{Approach, DetectedProject};
 
-use crate::projects::taken_as;
+use crate::projects::detect_as;
 
 /// Recognizes a compose file with these services, next to a `.env`.
-fn composed(services: &str, env: &str) -> Result<DetectedProject, String> {
+fn detect_compose(services: &str, env: &str) -> Result<DetectedProject, String> {
     let text = format!("services:\n{services}");
     let files = [
         ("compose.yaml", &*text),
         (".env", env),
         ("conf/site.conf", ""),
     ];
-    taken_as(&files, &[], Approach::Best).map_err(|error| error.to_string())
+    detect_as(&files, &[], Approach::Best).map_err(|error| error.to_string())
 }
 
 fn spec(project: &DetectedProject) -> VersionSpec {
@@ -24,7 +24,7 @@ fn spec(project: &DetectedProject) -> VersionSpec {
 }
 
 fn public(services: &str) -> Vec<String> {
-    let types = spec(&composed(services, "").unwrap())
+    let types = spec(&detect_compose(services, "").unwrap())
         .instance_types
         .into_iter();
     types
@@ -35,7 +35,7 @@ fn public(services: &str) -> Vec<String> {
 
 fn volumes(mounts: &str, env: &str) -> Vec<String> {
     let spec =
-        spec(&composed(&format!("  web: {{image: a:1, volumes: [{mounts}]}}"), env).unwrap());
+        spec(&detect_compose(&format!("  web: {{image: a:1, volumes: [{mounts}]}}"), env).unwrap());
     spec.images()
         .flat_map(|image| &image.volumes)
         .map(|volume| volume.name.clone())
@@ -78,7 +78,8 @@ fn different_directories_become_different_volumes() {
 
 #[test]
 fn the_working_directory_is_the_project() {
-    let project = composed("  web: {image: a:1, volumes: ['${PWD}/conf:/conf:ro']}", "").unwrap();
+    let project =
+        detect_compose("  web: {image: a:1, volumes: ['${PWD}/conf:/conf:ro']}", "").unwrap();
 
     assert!(
         project.manifest.contains("\"conf:/conf\""),
@@ -91,7 +92,10 @@ fn the_working_directory_is_the_project() {
 fn a_setting_does_not_replace_another_value_of_the_same_name() {
     let services = "  a: {image: a:1, environment: {URL: '${URL}'}}\n  b: {image: b:1, environment: {URL: 'https://${URL}'}}";
 
-    let values = composed(services, "URL=shop").unwrap().settings.values;
+    let values = detect_compose(services, "URL=shop")
+        .unwrap()
+        .settings
+        .values;
 
     let found: Vec<_> = values
         .iter()
@@ -110,7 +114,7 @@ fn a_setting_does_not_replace_another_value_of_the_same_name() {
 fn an_administration_tool_keeps_its_own_password() {
     let services = "  db: {image: postgres}\n  tool: {image: a:1, depends_on: [db], environment: {PGADMIN_DEFAULT_PASSWORD: x, DB_PASSWORD: y}}";
 
-    let spec = spec(&composed(services, "").unwrap());
+    let spec = spec(&detect_compose(services, "").unwrap());
 
     assert_eq!(
         Vec::from_iter(spec.instance_types[0].env.keys()),
@@ -144,7 +148,7 @@ fn what_cannot_work_is_refused_with_its_line() {
             "3: `DATABASE_URL` of `b` leads to another server",
         ),
     ] {
-        let refusal = composed(services, "TOKEN=hunter2").unwrap_err();
+        let refusal = detect_compose(services, "TOKEN=hunter2").unwrap_err();
 
         assert!(
             refusal.starts_with(&format!("compose.yaml:{expected}")),
@@ -168,7 +172,7 @@ fn only_new_projects_of_dotcloud_and_divio_get_their_fixed_port() {
         ("Procfile", "web: start web"),
     ];
     let port = |files, approach| {
-        spec(&taken_as(files, &[], approach).unwrap()).instance_types[0]
+        spec(&detect_as(files, &[], approach).unwrap()).instance_types[0]
             .sandbox
             .port
     };

@@ -3,11 +3,11 @@
 use common::manifest;
 use project::without_suggestions;
 
-use crate::projects::taken;
+use crate::projects::detect_files;
 
 /// Each service of a project as `name plugin VARIABLE=template …`.
 fn services(files: &[(&str, &str)]) -> Vec<String> {
-    let text = taken(files).unwrap().manifest;
+    let text = detect_files(files).unwrap().manifest;
     assert_eq!(
         manifest::parse(&without_suggestions(&text))
             .unwrap()
@@ -66,7 +66,7 @@ fn variables_that_lead_to_a_container_lead_to_its_service() {
             "queue redis BROKER={url}",
         ]
     );
-    let notices = taken(&files).unwrap().notices;
+    let notices = detect_files(&files).unwrap().notices;
     assert!(
         notices[0].contains("`LICENSE`") && notices[1].contains("`volumes`"),
         "{notices:?}"

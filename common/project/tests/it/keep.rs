@@ -3,7 +3,7 @@
 use common::manifest;
 use project::without_suggestions;
 
-use crate::projects::taken;
+use crate::projects::detect_files;
 
 #[test]
 fn django_keeps_its_sqlite_database_and_its_uploads() {
@@ -22,13 +22,13 @@ fn django_keeps_its_sqlite_database_and_its_uploads() {
             ("shop/settings.py", settings),
         ];
 
-        let text = taken(&files).unwrap().manifest;
+        let text = detect_files(&files).unwrap().manifest;
 
-        let kept = manifest::parse(&text).unwrap().spec.keep;
-        let kept: Vec<String> = kept.iter().map(ToString::to_string).collect();
-        assert_eq!(kept, expected);
-        let without = manifest::parse(&without_suggestions(&text)).unwrap().spec;
-        assert!(without.keep.is_empty() && without.services.is_empty());
+        let kept_paths = manifest::parse(&text).unwrap().spec.keep;
+        let kept_paths: Vec<String> = kept_paths.iter().map(ToString::to_string).collect();
+        assert_eq!(kept_paths, expected);
+        let plain_spec = manifest::parse(&without_suggestions(&text)).unwrap().spec;
+        assert!(plain_spec.keep.is_empty() && plain_spec.services.is_empty());
     }
 }
 
@@ -46,7 +46,7 @@ fn every_database_of_a_python_project_is_kept() {
     ] {
         let files = [("Procfile", "web: x"), ("manage.py", ""), (file, text)];
 
-        let manifest = taken(&files).unwrap().manifest;
+        let manifest = detect_files(&files).unwrap().manifest;
 
         assert!(manifest.contains(expected), "{manifest}");
     }

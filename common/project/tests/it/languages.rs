@@ -3,7 +3,7 @@
 use common::api::runtimes::RuntimeView;
 use common::manifest;
 
-use crate::projects::{drawn, has_all, launched, taken_on};
+use crate::projects::{detect_on, has_all, launch_command, render};
 
 #[test]
 fn applications_are_found_in_packages_and_factories() {
@@ -24,7 +24,7 @@ fn applications_are_found_in_packages_and_factories() {
         ),
     ] {
         has_all(
-            &launched(&[("requirements.txt", ""), (file, text)]),
+            &launch_command(&[("requirements.txt", ""), (file, text)]),
             &[expected],
         );
     }
@@ -55,7 +55,7 @@ fn generated_sites_are_built_and_not_served_by_their_tools() {
         ),
     ] {
         has_all(
-            &drawn(&[(file, text)]),
+            &render(&[(file, text)]),
             &[build, &format!("document_root: \"{root}\"")],
         );
     }
@@ -81,7 +81,7 @@ fn compiled_languages_run_what_they_build() {
             "deno task start",
         ),
     ] {
-        has_all(&launched(&[(file, text)]), &[expected]);
+        has_all(&launch_command(&[(file, text)]), &[expected]);
     }
 }
 
@@ -100,10 +100,10 @@ fn package_managers_follow_their_lock_files() {
         ),
         (("bun.lock", ""), "bun@1 install --frozen-lockfile"),
     ] {
-        has_all(&drawn(&[("package.json", plain), lock]), &[expected]);
+        has_all(&render(&[("package.json", plain), lock]), &[expected]);
     }
 
-    let text = drawn(&[
+    let text = render(&[
         ("package.json", pinned),
         ("package-lock.json", ""),
         ("pnpm-lock.yaml", ""),
@@ -124,28 +124,28 @@ fn the_newest_version_of_the_cluster_that_a_project_allows_is_used() {
             version: version.to_owned(),
             nodes: 1,
         });
-    let chosen = |pinned: &str, range: &str| {
+    let version_for = |pinned: &str, range: &str| {
         let package =
             format!(r#"{{"scripts": {{"start": "x"}}, "engines": {{"node": "{range}"}}}}"#);
-        match taken_on(&[("package.json", &package), (".nvmrc", pinned)], &runtimes) {
+        match detect_on(&[("package.json", &package), (".nvmrc", pinned)], &runtimes) {
             Ok(project) => [project.reasons, project.notices].concat().join("\n"),
-            Err(why) => why.to_string(),
+            Err(reason) => reason.to_string(),
         }
     };
 
-    has_all(&chosen("", "20.x || 22.x"), &["version 20"]);
-    has_all(&chosen("", ">=16 <20"), &["version 18"]);
-    has_all(&chosen("v18.2.0", ">=18"), &["version 18"]);
-    has_all(&chosen("lts/*", "*"), &["version 20"]);
+    has_all(&version_for("", "20.x || 22.x"), &["version 20"]);
+    has_all(&version_for("", ">=16 <20"), &["version 18"]);
+    has_all(&version_for("v18.2.0", ">=18"), &["version 18"]);
+    has_all(&version_for("lts/*", "*"), &["version 20"]);
     has_all(
-        &chosen("22", ">=18"),
+        &version_for("22", ">=18"),
         &["version 20", ".nvmrc asks for node 22"],
     );
     for range in ["^22.12", ">=22.12.0", "21.x || 22.x", ">=21 <=22", "22.3.0"] {
-        has_all(&chosen("", range), &["version 22"]);
+        has_all(&version_for("", range), &["version 22"]);
     }
     has_all(
-        &chosen("", "8.x"),
+        &version_for("", "8.x"),
         &["have 20.20.2, 18.19.1", "mise install node@8"],
     );
 }
@@ -165,15 +165,15 @@ fn leftover_files_and_tools_do_not_replace_the_program() {
         ("config.toml", "databaseUrl = 'x'"),
     ];
 
-    has_all(&launched(&node), &["node server.js"]);
-    has_all(&launched(&python), &["python app.py"]);
+    has_all(&launch_command(&node), &["node server.js"]);
+    has_all(&launch_command(&python), &["python app.py"]);
 }
 
 #[test]
 fn pear_and_pecl_become_debian_packages_whose_layer_is_not_moved() {
     let service = "www: {type: php, requirements: [phpredis, pear/Mail_Mime]}";
 
-    let text = drawn(&[("dotcloud.yml", service), ("index.php", "")]);
+    let text = render(&[("dotcloud.yml", service), ("index.php", "")]);
 
     has_all(&text, &["php-redis", "php-mail-mime", "|.pm-apt|"]);
     assert!(!text.contains("composer"), "{text}");

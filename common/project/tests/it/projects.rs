@@ -6,18 +6,18 @@ use common::api::runtimes::RuntimeView;
 use common::manifest;
 use project::{Approach, DetectedProject, Source, Unknown, recognise};
 
-pub(crate) fn taken(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
-    taken_on(files, &[])
+pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
+    detect_on(files, &[])
 }
 
-pub(crate) fn taken_on(
+pub(crate) fn detect_on(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
 ) -> Result<DetectedProject, Unknown> {
-    taken_as(files, runtimes, Approach::Language)
+    detect_as(files, runtimes, Approach::Language)
 }
 
-pub(crate) fn taken_as(
+pub(crate) fn detect_as(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
     approach: Approach,
@@ -42,11 +42,11 @@ pub(crate) fn taken_as(
 }
 
 /// What runs as the first type, once the manifest has passed every check.
-pub(crate) fn launched(files: &[(&str, &str)]) -> String {
-    let taken = taken(files).unwrap();
-    let checked = manifest::parse(&taken.manifest);
-    let checked = checked.unwrap_or_else(|faults| panic!("{faults:?}\n{}", taken.manifest));
-    assert_eq!(checked.notices, [], "{}", taken.manifest);
+pub(crate) fn launch_command(files: &[(&str, &str)]) -> String {
+    let detected = detect_files(files).unwrap();
+    let checked = manifest::parse(&detected.manifest);
+    let checked = checked.unwrap_or_else(|faults| panic!("{faults:?}\n{}", detected.manifest));
+    assert_eq!(checked.notices, [], "{}", detected.manifest);
     assert_eq!(checked.spec.application.as_str(), "My-shop");
     format!("{:?}", checked.spec.instance_types[0].runtime.program)
 }
@@ -54,7 +54,7 @@ pub(crate) fn launched(files: &[(&str, &str)]) -> String {
 #[test]
 fn each_framework_is_served_by_what_it_wants() {
     let flask = "from flask import Flask\napp = Flask(__name__)\n";
-    let fast = "api = FastAPI()\n";
+    let fastapi = "api = FastAPI()\n";
     let start = r#"{"scripts": {"start": "node x.js", "build": "tsc"}}"#;
     let vite = r#"{"devDependencies": {"vite": "6"}, "scripts": {"build": "vite build"}}"#;
     let main = r#"{"main": "./bot.js"}"#;
@@ -65,7 +65,7 @@ fn each_framework_is_served_by_what_it_wants() {
             "gunicorn --preload --bind 0.0.0.0:$PORT app:app",
         ),
         (
-            &[("requirements.txt", "fastapi"), ("main.py", fast)],
+            &[("requirements.txt", "fastapi"), ("main.py", fastapi)],
             "uvicorn main:api --host 0.0.0.0 --port $PORT",
         ),
         (
@@ -118,7 +118,7 @@ fn each_framework_is_served_by_what_it_wants() {
         ),
     ];
     for (files, expected) in cases {
-        let program = launched(files);
+        let program = launch_command(files);
         assert!(program.contains(expected), "{program} is not {expected}");
     }
 }
@@ -135,10 +135,10 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
         ("Dockerfile", "FROM x"),
     ];
 
-    assert!(launched(&files).contains("exec gunicorn app -w 4 --name"));
+    assert!(launch_command(&files).contains("exec gunicorn app -w 4 --name"));
 
-    let taken = taken(&files).unwrap();
-    let spec = manifest::parse(&taken.manifest).unwrap().spec;
+    let detected = detect_files(&files).unwrap();
+    let spec = manifest::parse(&detected.manifest).unwrap().spec;
     let types: Vec<(&str, u32, bool)> = spec
         .instance_types
         .iter()
@@ -148,7 +148,7 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
     assert_eq!(spec.instance_types[0].runtime.version, "3.11");
     assert_eq!(spec.instance_types[0].env["N"], "3");
     assert_eq!(spec.release.unwrap().script.commands, ["python migrate.py"]);
-    for said in [
+    for output in [
         "`???`",
         "pm scale My-shop worker-a=1",
         "Dockerfile",
@@ -156,12 +156,15 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
         "add-on `sendgrid`",
     ] {
         assert!(
-            taken.notices.iter().any(|notice| notice.contains(said)),
-            "{said}: {taken:?}"
+            detected
+                .notices
+                .iter()
+                .any(|notice| notice.contains(output)),
+            "{output}: {detected:?}"
         );
     }
     assert!(
-        taken
+        detected
             .reasons
             .iter()
             .any(|reason| reason.starts_with("runtime.txt: python, version 3.11"))
@@ -170,27 +173,27 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
 
 #[test]
 fn what_says_nothing_is_refused_with_what_was_looked_for() {
-    let why = |files: &[(&str, &str)]| taken(files).unwrap_err().to_string();
+    let reason = |files: &[(&str, &str)]| detect_files(files).unwrap_err().to_string();
 
-    assert!(why(&[("README", "")]).contains("Procfile, requirements.txt"));
-    assert!(why(&[("requirements.txt", "")]).contains("which program to run"));
-    assert!(why(&[("Procfile", "web: bin/shop"), ("build.sbt", "")]).contains("this is Scala"));
-    assert!(why(&[("package.json", "{\n\"a\": 1,\n}")]).starts_with("package.json:3: "));
+    assert!(reason(&[("README", "")]).contains("Procfile, requirements.txt"));
+    assert!(reason(&[("requirements.txt", "")]).contains("which program to run"));
+    assert!(reason(&[("Procfile", "web: bin/shop"), ("build.sbt", "")]).contains("this is Scala"));
+    assert!(reason(&[("package.json", "{\n\"a\": 1,\n}")]).starts_with("package.json:3: "));
     let both = [("backend/go.mod", ""), ("frontend/package.json", "{}")];
     assert!(
-        why(&both)
+        reason(&both)
             .contains("`backend` and `frontend` look like applications: run `pm deploy backend`")
     );
     let compose = "web: {build: ., ports: [80]}\njobs: {build: ., command: x}\n";
-    assert!(why(&[("compose.yml", compose)]).contains("which program `web` runs"));
-    assert!(why(&[("dotcloud.yml", ""), ("requirements.txt", "")]).contains("dotcloud.yml"));
+    assert!(reason(&[("compose.yml", compose)]).contains("which program `web` runs"));
+    assert!(reason(&[("dotcloud.yml", ""), ("requirements.txt", "")]).contains("dotcloud.yml"));
 }
 
 /// The manifest and what is said beside it.
-pub(crate) fn drawn(files: &[(&str, &str)]) -> String {
-    launched(files);
-    let taken = taken(files).unwrap();
-    format!("{}\n{}", taken.manifest, taken.notices.join("\n"))
+pub(crate) fn render(files: &[(&str, &str)]) -> String {
+    launch_command(files);
+    let detected = detect_files(files).unwrap();
+    format!("{}\n{}", detected.manifest, detected.notices.join("\n"))
 }
 
 #[track_caller]
@@ -206,7 +209,7 @@ fn dockerfile_of_an_official_image_is_carried_over() {
                 COPY . .\nRUN pip install -r requirements.txt\nEXPOSE 8000\nCMD [\"gunicorn\", \"--bind\", \"0.0.0.0:8000\", \"shop:app\"]\n";
     let compose = "services:\n  web: {build: ., ports: ['80:8000']}\n  jobs: {build: ., command: python jobs.py, environment: [SPEED=9, KEY]}\n  db: {image: postgres}\n";
 
-    let text = drawn(&[
+    let text = render(&[
         ("Dockerfile", file),
         ("compose.yaml", compose),
         ("requirements.txt", ""),
@@ -230,7 +233,7 @@ fn dockerfile_of_an_official_image_is_carried_over() {
         ("index.html", ""),
     ];
     has_all(
-        &drawn(&several),
+        &render(&several),
         &["Dockerfile:2 is not carried over", "runtime.static"],
     );
 }
@@ -240,7 +243,7 @@ fn processes_and_variables_of_fly_are_carried_over() {
     let file = "app = 'shop'\n[env]\nPORT = '8080'\nLEVEL = 3\n[processes]\napp = 'node web.js'\njobs = 'node jobs.js'\n\
                 [deploy]\nrelease_command = 'node migrate.js'\n[mounts]\nsource = 'x'\n";
 
-    let text = drawn(&[("fly.toml", file), ("package.json", "{}")]);
+    let text = render(&[("fly.toml", file), ("package.json", "{}")]);
 
     has_all(
         &text,
@@ -254,7 +257,7 @@ fn processes_and_variables_of_fly_are_carried_over() {
     );
     assert!(!text.contains("8080"), "{text}");
     has_all(
-        &drawn(&[("fly.toml", "a = \n"), ("index.html", "")]),
+        &render(&[("fly.toml", "a = \n"), ("index.html", "")]),
         &["fly.toml:1: "],
     );
 }
@@ -262,7 +265,7 @@ fn processes_and_variables_of_fly_are_carried_over() {
 #[test]
 fn versions_are_where_tools_keep_them() {
     let version = |files: &[(&str, &str)]| {
-        let spec = manifest::parse(&taken(files).unwrap().manifest)
+        let spec = manifest::parse(&detect_files(files).unwrap().manifest)
             .unwrap()
             .spec;
         spec.instance_types[0].runtime.version.clone()
@@ -298,7 +301,7 @@ fn files_of_images_lie_where_commands_look_for_them() {
                 COPY . .\nCOPY deploy/prod.txt ./requirements.txt\nWORKDIR /src/web\nRUN [\"pip\", \"install\", \"x\"]\nEXPOSE\n\
                 CMD python lib/src/main.py /src/x\n";
 
-    let text = drawn(&[("Dockerfile", file), ("deploy/prod.txt", "")]);
+    let text = render(&[("Dockerfile", file), ("deploy/prod.txt", "")]);
 
     has_all(
         &text,
@@ -312,7 +315,7 @@ fn files_of_images_lie_where_commands_look_for_them() {
         ],
     );
     assert!(!text.contains("PORT:"), "{text}");
-    let alpine = drawn(&[("Dockerfile", "FROM node:alpine3.18\nCMD node a.js -p 80\n")]);
+    let alpine = render(&[("Dockerfile", "FROM node:alpine3.18\nCMD node a.js -p 80\n")]);
     has_all(&alpine, &["version: \"latest\"", "node a.js -p $PORT"]);
 }
 
@@ -321,7 +324,7 @@ fn services_of_a_compose_file_keep_their_names() {
     let compose = "web:\n  build: .\n  command: gunicorn -b :8000 site\n  ports: ['80:8000']\n\
                    flower: {build: ., command: celery flower, ports: [5555]}\napi: {build: ./api}\n";
 
-    let text = drawn(&[("docker-compose.yml", compose), ("requirements.txt", "")]);
+    let text = render(&[("docker-compose.yml", compose), ("requirements.txt", "")]);
 
     has_all(
         &text,
@@ -339,7 +342,7 @@ fn fly_says_itself_who_serves() {
                 [processes]\nserver = 'gunicorn -b :8080 a'\njobs = 'python jobs.py'\n";
     let image = ("Dockerfile", "FROM python:3\nCMD python a.py\n");
 
-    let text = drawn(&[("fly.toml", file), image]);
+    let text = render(&[("fly.toml", file), image]);
 
     has_all(
         &text,
@@ -350,15 +353,16 @@ fn fly_says_itself_who_serves() {
 
 #[test]
 fn equal_names_and_odd_schedules_are_told() {
-    let why = taken(&[("Procfile", "web: a\nmail_worker: b\nmail-worker: c\n")]);
+    let reason = detect_files(&[("Procfile", "web: a\nmail_worker: b\nmail-worker: c\n")]);
     assert!(
-        why.unwrap_err()
+        reason
+            .unwrap_err()
             .to_string()
             .contains("both be called `mail-worker`")
     );
 
     let app = r#"{"formation": {"my_worker": {"quantity": 2}}, "healthchecks": {}, "cron": [{"schedule": "5 25 * * *", "command": "x"}]}"#;
-    let text = drawn(&[
+    let text = render(&[
         (
             "Procfile",
             "web: heroku-php-apache2 -F fpm.conf public/\nmy_worker: b\nrelease: c\nmigrate: d\n",
@@ -382,7 +386,7 @@ fn processes_of_30loops_are_all_there() {
     let file = "[environment]\ngunicorn = False\n[app:processes]\nmailer = python mail.py\nserver = gunicorn app:app\n\
                 [variables]\nUP = $MEDIA_ROOT/up\n";
 
-    let text = drawn(&[("thirty.ini", file)]);
+    let text = render(&[("thirty.ini", file)]);
 
     has_all(
         &text,
@@ -403,7 +407,7 @@ fn packages_are_installed_anew_when_any_of_their_files_changes() {
         ("wsgi.py", "app = create_app()"),
     ];
 
-    let text = drawn(&files);
+    let text = render(&files);
 
     has_all(
         &text,
@@ -416,7 +420,7 @@ fn packages_are_installed_anew_when_any_of_their_files_changes() {
 
 #[test]
 fn configurations_of_servers_are_named() {
-    let text = drawn(&[("index.html", ""), ("nginx.conf", ""), ("netlify.toml", "")]);
+    let text = render(&[("index.html", ""), ("nginx.conf", ""), ("netlify.toml", "")]);
 
     has_all(
         &text,

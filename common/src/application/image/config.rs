@@ -10,7 +10,7 @@ use crate::application::StopSignal;
 use crate::time::Span;
 
 /// The ports that most likely serve HTTP, the most likely first.
-const USUAL_PORTS: [u16; 5] = [80, 8080, 3000, 8000, 5000];
+const COMMON_PORTS: [u16; 5] = [80, 8080, 3000, 8000, 5000];
 
 /// The ports of other protocols that images often have: SSH, mail, DNS, HTTPS, MQTT, databases and queues.
 const OTHER_PORTS: [u16; 19] = [
@@ -99,10 +99,10 @@ impl ImageConfig {
         entrypoint: Option<Vec<String>>,
         command: Option<Vec<String>>,
     ) -> Vec<String> {
-        let own_command = self
+        let image_command = self
             .field(|config| &config.cmd)
             .filter(|_| entrypoint.as_ref().is_none_or(Vec::is_empty));
-        let command = command.or_else(|| own_command.cloned());
+        let command = command.or_else(|| image_command.cloned());
         let entrypoint = entrypoint.or_else(|| self.field(|config| &config.entrypoint).cloned());
         let words = entrypoint.into_iter().chain(command).flatten();
         words.skip_while(String::is_empty).collect()
@@ -159,8 +159,8 @@ impl ImageConfig {
             .and_then(|(_, port)| port.parse().ok())
             .filter(|port| *port != 0);
         let rank = |port: &u16| {
-            let usual = USUAL_PORTS.iter().position(|usual| usual == port);
-            (usual.unwrap_or(usize::MAX), !is_http_port(*port), *port)
+            let standard = COMMON_PORTS.iter().position(|standard| standard == port);
+            (standard.unwrap_or(usize::MAX), !is_http_port(*port), *port)
         };
         named.or_else(|| self.ports().min_by_key(rank))
     }
@@ -176,17 +176,17 @@ impl ImageConfig {
             }
             _ => return None,
         };
-        let usual = HealthCommand::default();
+        let standard = HealthCommand::default();
         // More than one check per second would only keep the node busy.
         let span = |nanoseconds: u64| {
             (nanoseconds > 0).then_some(Span((nanoseconds / 1_000_000).max(1000)))
         };
         Some(HealthCommand {
             arguments,
-            interval: span(check.interval).unwrap_or(usual.interval),
-            timeout: span(check.timeout).unwrap_or(usual.timeout),
+            interval: span(check.interval).unwrap_or(standard.interval),
+            timeout: span(check.timeout).unwrap_or(standard.timeout),
             retries: if check.retries == 0 {
-                usual.retries
+                standard.retries
             } else {
                 check.retries
             },

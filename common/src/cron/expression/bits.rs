@@ -60,7 +60,7 @@ fn days_by_month(cron: &Cron) -> [u32; MONTH_KINDS] {
     let read = &cron.pattern;
     // Only days counted from the end of a month depend on its length.
     let depends_on_length = read.days.has_modifiers() || read.days_of_week.has_modifiers();
-    let weekdays = || successive(Weekday::Sunday).take(7);
+    let weekdays = || weekdays_from(Weekday::Sunday).take(7);
     if depends_on_length {
         let kinds = LENGTHS
             .into_iter()
@@ -76,8 +76,8 @@ fn days_by_month(cron: &Cron) -> [u32; MONTH_KINDS] {
 
 fn table(rows: impl Iterator<Item = u32>) -> [u32; MONTH_KINDS] {
     let mut table = [0; MONTH_KINDS];
-    for (place, row) in table.iter_mut().zip(rows) {
-        *place = row;
+    for (slot, row) in table.iter_mut().zip(rows) {
+        *slot = row;
     }
     table
 }
@@ -85,7 +85,7 @@ fn table(rows: impl Iterator<Item = u32>) -> [u32; MONTH_KINDS] {
 /// The matching days of a month that begins on this day of the week.
 fn month_days(cron: &Cron, (year, month): (i32, u32), first: Weekday) -> u32 {
     (0..days_in_month(year, month))
-        .zip(successive(first))
+        .zip(weekdays_from(first))
         .filter(|(day, weekday)| {
             let day = day.saturating_add(1);
             let matches = cron.pattern.day_match(year, month, day, *weekday);
@@ -96,6 +96,6 @@ fn month_days(cron: &Cron, (year, month): (i32, u32), first: Weekday) -> u32 {
 }
 
 /// The day of the week, followed by the days after it.
-fn successive(first: Weekday) -> impl Iterator<Item = Weekday> {
+fn weekdays_from(first: Weekday) -> impl Iterator<Item = Weekday> {
     std::iter::successors(Some(first), |weekday| Some(weekday.shift(1)))
 }

@@ -22,9 +22,9 @@ fn wrapped(entry: &str, field: &Field) -> Option<String> {
         return None;
     }
     // Sunday is both 0 and 7, and is counted only once.
-    let most = if field.of_week { 6 } else { field.most };
-    let values: Vec<String> = (first..=most)
-        .chain(field.least..=last)
+    let max = if field.is_weekday { 6 } else { field.max };
+    let values: Vec<String> = (first..=max)
+        .chain(field.min..=last)
         .step_by(step)
         .map(|value| value.to_string())
         .collect();

@@ -1,17 +1,17 @@
 //! Checks the parts with keys of the user's choice: variables, tags, and parameters.
 
 use super::super::excerpt::excerpt;
-use super::super::fault::found;
+use super::super::fault::describe_node;
 use super::super::limits::{LABEL_MAX_BYTES, TEXT_MAX_BYTES, VARIABLES_MAX};
 use super::super::rule::VARIABLE;
 use super::super::tree::{Content, Scalar};
 use super::{Checker, LocatedValue};
 
 impl Checker<'_> {
-    pub(super) fn variables(&mut self, spot: &LocatedValue<'_>) {
-        let Content::Map(entries) = &spot.node.content else {
-            return self.no_mapping(
-                spot,
+    pub(super) fn variables(&mut self, located: &LocatedValue<'_>) {
+        let Content::Map(entries) = &located.node.content else {
+            return self.expected_mapping(
+                located,
                 "a mapping from variables to values, such as `LOG_LEVEL: info`",
             );
         };
@@ -20,14 +20,15 @@ impl Checker<'_> {
                 "{} variables; at most {VARIABLES_MAX} are allowed",
                 entries.len()
             );
-            self.faults.push(spot.node.place, &spot.path, message);
+            self.faults
+                .push(located.node.position, &located.path, message);
             return;
         }
         for entry in entries {
-            let inner = spot.entry(entry);
+            let inner = located.entry(entry);
             if let Err(reason) = variable_name(&entry.key) {
                 let message = format!("the name {} {reason}", excerpt(&entry.key));
-                self.faults.push(entry.place, &inner.path, message);
+                self.faults.push(entry.position, &inner.path, message);
             }
             if inner.node.is_null() {
                 self.unexpected(&inner, "text, or \"\" for an empty value");
@@ -37,55 +38,57 @@ impl Checker<'_> {
         }
     }
 
-    pub(super) fn free_map(&mut self, spot: &LocatedValue<'_>) {
-        if !matches!(spot.node.content, Content::Map(_)) {
-            return self.unexpected(spot, "a mapping");
+    pub(super) fn free_form_map(&mut self, located: &LocatedValue<'_>) {
+        if !matches!(located.node.content, Content::Map(_)) {
+            return self.unexpected(located, "a mapping");
         }
-        self.free(spot);
+        self.free_form(located);
     }
 
-    fn free(&mut self, spot: &LocatedValue<'_>) {
-        match &spot.node.content {
+    fn free_form(&mut self, located: &LocatedValue<'_>) {
+        match &located.node.content {
             Content::List(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.free(&LocatedValue {
+                    self.free_form(&LocatedValue {
                         node: item,
-                        path: spot.path.index(index),
-                        key: item.place,
+                        path: located.path.index(index),
+                        key: item.position,
                     });
                 }
             }
             Content::Map(entries) => {
                 for entry in entries {
-                    let inner = spot.entry(entry);
+                    let inner = located.entry(entry);
                     if entry.key.len() > LABEL_MAX_BYTES {
                         let message = format!(
                             "a key of {} bytes; at most {LABEL_MAX_BYTES} are allowed",
                             entry.key.len()
                         );
-                        self.faults.push(entry.place, &inner.path, message);
+                        self.faults.push(entry.position, &inner.path, message);
                     }
-                    self.is_clean(&entry.key, entry.place, &inner.path);
-                    self.free(&inner);
+                    self.is_clean(&entry.key, entry.position, &inner.path);
+                    self.free_form(&inner);
                 }
             }
-            Content::Scalar(scalar) => self.free_scalar(spot, scalar),
+            Content::Scalar(scalar) => self.free_form_scalar(located, scalar),
         }
     }
 
-    fn free_scalar(&mut self, spot: &LocatedValue<'_>, scalar: &Scalar) {
+    fn free_form_scalar(&mut self, located: &LocatedValue<'_>, scalar: &Scalar) {
         if let Err(reason) = scalar.json() {
-            let message = format!("found {}; {reason}", found(spot.node));
-            self.faults.push(spot.node.place, &spot.path, message);
+            let message = format!("found {}; {reason}", describe_node(located.node));
+            self.faults
+                .push(located.node.position, &located.path, message);
         }
         if scalar.text.len() > TEXT_MAX_BYTES {
             let message = format!(
                 "a text of {} bytes; at most {TEXT_MAX_BYTES} are allowed",
                 scalar.text.len()
             );
-            self.faults.push(spot.node.place, &spot.path, message);
+            self.faults
+                .push(located.node.position, &located.path, message);
         }
-        self.is_clean(&scalar.text, spot.node.place, &spot.path);
+        self.is_clean(&scalar.text, located.node.position, &located.path);
     }
 }
 

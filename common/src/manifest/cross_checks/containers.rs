@@ -17,7 +17,7 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
     let check_name = |node: &Node, path: &Path, faults: &mut Faults| {
         if let Some(name) = node.text().filter(|name| !names.contains(name)) {
             let message = format!("there is no instance type {}", excerpt(name));
-            faults.push(node.place, path, message);
+            faults.push(node.position, path, message);
         }
     };
     for (index, instance) in instances.iter().enumerate() {
@@ -38,15 +38,15 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         check_name(name, &path.key("release").key("instance"), faults);
     }
     let has_only_images = !instances.is_empty() && instances.iter().all(|one| is_image(one));
-    for (key, instead) in [
+    for (key, hint) in [
         ("keep", "list them under `volumes`"),
         ("apt", "install them in a Dockerfile"),
     ] {
         if let Some(entry) = application.entry(key).filter(|_| has_only_images) {
             faults.push(
-                entry.place,
+                entry.position,
                 &path.key(key),
-                format!("this does not apply to images: {instead}"),
+                format!("this does not apply to images: {hint}"),
             );
         }
     }
@@ -70,7 +70,7 @@ pub(super) fn is_image(instance: &Node) -> bool {
 fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
     let mut refuse = |key, is_wrong: bool, message: &str| {
         if let Some(entry) = instance.entry(key).filter(|_| is_wrong) {
-            faults.push(entry.place, &path.key(key), message);
+            faults.push(entry.position, &path.key(key), message);
         }
     };
     let has_network = is_image(instance) || instance.get("port").is_some();

@@ -40,12 +40,12 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
                 } else {
                     continue;
                 };
-            faults.push(entry.place, &path.key(key), message);
+            faults.push(entry.position, &path.key(key), message);
         }
         let redirects = instance.one_or_more("redirects").filter_map(Node::text);
         if redirects.flat_map(str::lines).count() > REDIRECTS_MAX {
             faults.push(
-                instance.place,
+                instance.position,
                 &path.key("redirects"),
                 format!("at most {REDIRECTS_MAX} lines are allowed"),
             );
@@ -83,7 +83,7 @@ fn check_routes(instance: &Node, all: &[Rc<Node>], path: &Path, faults: &mut Fau
             }
             Some(_) => continue,
         };
-        faults.push(route.place, &path.index(index), message);
+        faults.push(route.position, &path.index(index), message);
     }
 }
 
@@ -94,14 +94,14 @@ fn check_ports(instance: &Node, taken: &mut BTreeSet<u16>, path: &Path, faults: 
         };
         if !taken.insert(service.port) {
             faults.push(
-                node.place,
+                node.position,
                 path,
                 format!("port {} is already in use", service.port),
             );
         }
         if service.to.is_some() && !is_image(instance) && instance.get("port").is_none() {
             faults.push(
-                node.place,
+                node.position,
                 path,
                 "only images and types with a `port` have ports of their own: add `port`",
             );
@@ -111,7 +111,7 @@ fn check_ports(instance: &Node, taken: &mut BTreeSet<u16>, path: &Path, faults: 
             .is_some_and(|access| access.get("login").is_some())
         {
             faults.notice(
-                node.place,
+                node.position,
                 path,
                 "a login does not protect TCP ports, but `access.networks` does",
             );

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::super::check::whole_number;
+use super::super::check::parse_integer;
 use super::super::fault::Faults;
 use super::super::path::Path;
 use super::super::rule::DOCUMENT_ROOT;
@@ -24,7 +24,7 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
             .chain(other_rules(instance, instances))
         {
             if let Some(entry) = instance.entry(key).filter(|_| is_broken) {
-                faults.push(entry.place, &path.key(key), message);
+                faults.push(entry.position, &path.key(key), message);
             }
         }
         if let Some(files) = instance.get("static") {
@@ -43,7 +43,7 @@ fn is_hidden(instance: &Node) -> bool {
 fn scale_rules(instance: &Node, all: &[Rc<Node>]) -> [KeyRule; 5] {
     let value = |key| instance.get("scale").and_then(|scale| scale.get(key));
     let has = |key| value(key).is_some();
-    let number = |key| value(key).and_then(Node::text).and_then(whole_number);
+    let number = |key| value(key).and_then(Node::text).and_then(parse_integer);
     let is_worker = is_hidden(instance);
     [
         (
@@ -111,7 +111,7 @@ fn check_files(files: &Node, path: &Path, faults: &mut Faults) {
     if !(1..=STATIC_MAX).contains(&files.entries().len()) {
         let message =
             format!("expected 1 to {STATIC_MAX} directories, such as {{/static: public/assets}}");
-        return faults.push(files.place, path, message);
+        return faults.push(files.position, path, message);
     }
     let is_name = |name: &str| {
         !name.is_empty()
@@ -124,19 +124,20 @@ fn check_files(files: &Node, path: &Path, faults: &mut Faults) {
         let prefix = entry.key.trim_end_matches('/').strip_prefix('/');
         if !prefix.is_some_and(|prefix| prefix.split('/').all(is_name)) {
             faults.push(
-                entry.place,
+                entry.position,
                 path,
                 "expected the beginning of a URL's path, such as /static",
             );
         }
         let directory = entry.value.text().unwrap_or_default();
-        let inside = directory
+        let relative = directory
             .strip_prefix(DIRECTORIES)
             .and_then(|rest| rest.strip_prefix('/'))
             .unwrap_or(directory);
-        if (DOCUMENT_ROOT.check)(inside).is_err() || inside.trim_matches(['.', '/']).is_empty() {
+        if (DOCUMENT_ROOT.check)(relative).is_err() || relative.trim_matches(['.', '/']).is_empty()
+        {
             let message = "expected a directory below the package's top, such as public/assets, or of a service, such as /data/uploads";
-            faults.push(entry.value.place, path, message);
+            faults.push(entry.value.position, path, message);
         }
     }
 }

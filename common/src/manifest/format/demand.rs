@@ -2,14 +2,14 @@
 
 use super::super::limits::QUANTITY_MAX;
 use super::super::quantity;
-use super::super::rule::{self, Rule, because};
+use super::super::rule::{self, Rule, require};
 use super::super::shape::{Key, Shape, Table};
 use crate::application::SLEEP_MIN;
 
 /// The load of one instance: more than any program manages.
 const LOAD: Shape = Shape::Whole {
-    least: 1,
-    most: 1_000_000,
+    min: 1,
+    max: 1_000_000,
 };
 
 pub(super) static SCALE: Table = Table {
@@ -18,16 +18,16 @@ pub(super) static SCALE: Table = Table {
             "min",
             "The fewest instances; 1 by default.",
             Shape::Whole {
-                least: 0,
-                most: QUANTITY_MAX,
+                min: 0,
+                max: QUANTITY_MAX,
             },
         ),
         Key::required(
             "max",
             "The most instances.",
             Shape::Whole {
-                least: 1,
-                most: QUANTITY_MAX,
+                min: 1,
+                max: QUANTITY_MAX,
             },
         ),
         Key::optional(
@@ -65,18 +65,18 @@ pub(super) static SCALE: Table = Table {
 
 pub(super) static SLEEP: Rule = Rule {
     expected: "a length of time from 5s to 1y, such as 30m or 6h",
-    check: |text| because(quantity::span_within(text, SLEEP_MIN.0, 365 * 86_400_000)),
+    check: |text| require(quantity::span_within(text, SLEEP_MIN.0, 365 * 86_400_000)),
     pattern: Some(quantity::SPAN_PATTERN),
 };
 
 static LATENCY: Rule = Rule {
     expected: "a length of time from 1ms to 1m, such as 500ms",
-    check: |text| because(quantity::span_within(text, 1, 60_000)),
+    check: |text| require(quantity::span_within(text, 1, 60_000)),
     pattern: Some(quantity::SPAN_PATTERN),
 };
 
 static PERCENT: Rule = Rule {
     expected: "a share from 1% to 100%, such as 70%",
-    check: |text| because(quantity::percent(text).is_some()),
+    check: |text| require(quantity::percent(text).is_some()),
     pattern: Some("^[0-9]{1,3} ?%?$"),
 };

@@ -1,7 +1,7 @@
 //! The parameters of the image runtime, and the other keys that came with containers.
 
 use super::super::limits::INSTANCE_TYPES_MAX;
-use super::super::rule::{self, Rule, because};
+use super::super::rule::{self, Rule, require};
 use super::super::runtime::{LAUNCH_COMMAND, STANDALONE_WAIT};
 use super::super::shape::{Key, List, Shape, Table};
 use crate::application::image::{VOLUMES_MAX, Volume, absolute_path, is_reference};
@@ -135,48 +135,45 @@ static HEALTHCHECK: Table = Table {
         Key::optional(
             "retries",
             "How many checks must fail in a row; 3 by default.",
-            Shape::Whole {
-                least: 1,
-                most: 1000,
-            },
+            Shape::Whole { min: 1, max: 1000 },
         ),
     ],
 };
 
 static VOLUMES: List = List {
     of: Shape::Text(&VOLUME),
-    least: 0,
-    most: VOLUMES_MAX,
+    min: 0,
+    max: VOLUMES_MAX,
 };
 static PATHS: List = List {
     of: Shape::Text(&PATH),
-    least: 0,
-    most: VOLUMES_MAX,
+    min: 0,
+    max: VOLUMES_MAX,
 };
 static FILES: List = List {
     of: Shape::Text(&FILE),
-    least: 0,
-    most: VOLUMES_MAX,
+    min: 0,
+    max: VOLUMES_MAX,
 };
 pub(super) static APT: List = List {
     of: Shape::Text(&PACKAGE),
-    least: 0,
-    most: APT_MAX,
+    min: 0,
+    max: APT_MAX,
 };
 pub(super) static ALIASES: List = List {
     of: Shape::Text(&rule::SERVICE_NAME),
-    least: 0,
-    most: ALIASES_MAX,
+    min: 0,
+    max: ALIASES_MAX,
 };
 pub(super) static AFTER: List = List {
     of: Shape::Text(&rule::INSTANCE_TYPE_NAME),
-    least: 0,
-    most: INSTANCE_TYPES_MAX,
+    min: 0,
+    max: INSTANCE_TYPES_MAX,
 };
 
 static REFERENCE: Rule = Rule {
     expected: "the name of an image, such as nginx:1 or ghcr.io/acme/shop:v2",
-    check: |text| because(is_reference(text)),
+    check: |text| require(is_reference(text)),
     pattern: None,
 };
 
@@ -195,7 +192,7 @@ static COMMAND_OR_NONE: Rule = Rule {
 static USER: Rule = Rule {
     expected: "a user of the image, or USER:GROUP, as names or numbers",
     check: |text| {
-        because(
+        require(
             text.splitn(2, ':')
                 .all(|name| (rule::SERVICE_NAME.check)(name).is_ok()),
         )
@@ -205,20 +202,20 @@ static USER: Rule = Rule {
 
 static DIRECTORY: Rule = Rule {
     expected: "an absolute path, such as /app",
-    check: |text| because(text == "/" || absolute_path(text).is_some()),
+    check: |text| require(text == "/" || absolute_path(text).is_some()),
     pattern: Some("^/"),
 };
 
 static PATH: Rule = Rule {
     expected: "an absolute path, such as /data",
-    check: |text| because(absolute_path(text).is_some()),
+    check: |text| require(absolute_path(text).is_some()),
     pattern: Some("^/"),
 };
 
 static VOLUME: Rule = Rule {
     expected: "an absolute path such as /data, or a name and a path such as uploads:/srv/uploads",
     check: |text| {
-        because(InstanceTypeName::parse("web").is_ok_and(|any| Volume::parse(text, &any).is_some()))
+        require(InstanceTypeName::parse("web").is_ok_and(|any| Volume::parse(text, &any).is_some()))
     },
     pattern: None,
 };
@@ -236,7 +233,7 @@ static FILE: Rule = Rule {
 static PACKAGE: Rule = Rule {
     expected: "the name of a Debian package, such as libvips42",
     check: |text| {
-        because(crate::application::is_debian_package(
+        require(crate::application::is_debian_package(
             text.strip_suffix('?').unwrap_or(text),
         ))
     },

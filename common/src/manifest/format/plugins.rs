@@ -16,7 +16,7 @@ pub(in super::super) const PLACEMENT_DEFAULT: &str = "paasmaker.placement.defaul
 pub(in super::super) const PYTHON_PACKAGES: &str = "paasmaker.prepare.pythonpip";
 
 /// The plugin that keeps directories of the package across versions.
-pub(in super::super) const LASTING_DIRECTORIES: &str = "paasmaker.startup.filesystemlinker";
+pub(in super::super) const PERSISTENT_DIRECTORIES: &str = "paasmaker.startup.filesystemlinker";
 
 const NAME: Key = Key::optional("name", "A label for users.", Shape::Text(&rule::LABEL));
 const PLUGIN: Key = Key::required(
@@ -66,7 +66,7 @@ pub(in super::super) static SCRIPT: Plugin = Plugin {
             parameters: Parameters::Table(&PACKAGES_PARAMETERS),
         },
         KnownPlugin {
-            name: LASTING_DIRECTORIES,
+            name: PERSISTENT_DIRECTORIES,
             parameters: Parameters::Table(&DIRECTORIES_PARAMETERS),
         },
     ],
@@ -137,8 +137,8 @@ static SERVICE_TABLE: Table = Table {
 
 static EXTENSION_NAMES: List = List {
     of: Shape::Word(EXTENSIONS),
-    least: 0,
-    most: EXTENSIONS.len(),
+    min: 0,
+    max: EXTENSIONS.len(),
 };
 
 static SCRIPT_PARAMETERS: Table = Table {
@@ -174,8 +174,8 @@ static DIRECTORIES_PARAMETERS: Table = Table {
 
 static DIRECTORIES: List = List {
     of: Shape::Text(&rule::DOCUMENT_ROOT),
-    least: 1,
-    most: COMMANDS.most,
+    min: 1,
+    max: COMMANDS.max,
 };
 
 static PLACEMENT_PARAMETERS: Table = Table {

@@ -2,7 +2,7 @@
 
 use super::super::limits::{LABEL_MAX_BYTES, REDIRECTS_MAX};
 use super::super::quantity;
-use super::super::rule::{self, Rule, because};
+use super::super::rule::{self, Rule, require};
 use super::super::shape::{Key, List, Shape, Table};
 use crate::network::Network;
 use crate::rules::NETWORKS_MAX;
@@ -20,8 +20,8 @@ pub(super) const QUEUE_MAX: u64 = 1000;
 
 pub(super) static ROUTES: List = List {
     of: Shape::Map(&ROUTE),
-    least: 0,
-    most: ROUTES_MAX,
+    min: 0,
+    max: ROUTES_MAX,
 };
 
 static ROUTE: Table = Table {
@@ -59,7 +59,7 @@ static PREFIX: Rule = Rule {
                     .all(|one| one.is_ascii_alphanumeric() || "-._~@".contains(one))
         };
         let names = text.trim_end_matches('/').strip_prefix('/');
-        because(
+        require(
             text.len() <= LABEL_MAX_BYTES
                 && names.is_some_and(|names| names.split('/').all(is_name)),
         )
@@ -69,28 +69,28 @@ static PREFIX: Rule = Rule {
 
 pub(super) static APPLICATIONS: List = List {
     of: Shape::Text(&rule::APPLICATION_NAME),
-    least: 0,
-    most: ROUTES_MAX,
+    min: 0,
+    max: ROUTES_MAX,
 };
 
 pub(super) static REDIRECTS: List = List {
     of: Shape::Text(&REDIRECT_LINES),
-    least: 0,
-    most: REDIRECTS_MAX,
+    min: 0,
+    max: REDIRECTS_MAX,
 };
 
 static REDIRECT_LINES: Rule = Rule {
     expected: "a path, its target, and perhaps a status, such as `/old/* /new/:splat 301`",
     check: |text| {
         for (number, line) in (1..).zip(text.lines()) {
-            let why = match Redirect::parse(line) {
-                Ok(Some(one)) if !one.is_redirection() => {
+            let reason = match Redirect::parse(line) {
+                Ok(Some(one)) if !one.is_redirect() => {
                     "serves a file, which only a site's own `_redirects` can do"
                 }
                 Ok(_) => continue,
-                Err(why) => why,
+                Err(reason) => reason,
             };
-            return Err(format!("its line {number} {why}"));
+            return Err(format!("its line {number} {reason}"));
         }
         Ok(())
     },
@@ -114,20 +114,20 @@ pub(super) static ACCESS: Table = Table {
 
 static NETWORKS: List = List {
     of: Shape::Text(&NETWORK),
-    least: 1,
-    most: NETWORKS_MAX,
+    min: 1,
+    max: NETWORKS_MAX,
 };
 
 static NETWORK: Rule = Rule {
     expected: "an address, or a range such as 10.0.0.0/8 or fd00::/8",
-    check: |text| because(text.parse::<Network>().is_ok()),
+    check: |text| require(text.parse::<Network>().is_ok()),
     pattern: None,
 };
 
 pub(super) static TCP: List = List {
     of: Shape::Text(&TCP_PORT),
-    least: 0,
-    most: PORTS_MAX,
+    min: 0,
+    max: PORTS_MAX,
 };
 
 static TCP_PORT: Rule = Rule {
@@ -138,12 +138,12 @@ static TCP_PORT: Rule = Rule {
 
 pub(super) static RATE: Rule = Rule {
     expected: "requests per second, minute or hour, such as 100/s or 600/m",
-    check: |text| because(quantity::rate(text).is_some()),
+    check: |text| require(quantity::rate(text).is_some()),
     pattern: None,
 };
 
 pub(super) static BODY: Rule = Rule {
     expected: "a size above 0, such as 64K or 10M",
-    check: |text| because(quantity::memory_bytes(text).is_some_and(|bytes| bytes > 0)),
+    check: |text| require(quantity::memory_bytes(text).is_some_and(|bytes| bytes > 0)),
     pattern: rule::MEMORY.pattern,
 };

@@ -20,7 +20,7 @@ struct Value<'a> {
 
 /// The mistake in the value at which the parser stopped.
 pub(super) fn find(line: &Line<'_>, stop: Position, kind: &ErrorKind) -> Option<Mistake> {
-    let value = around(line, stop.column);
+    let value = value_at(line, stop.column);
     if stop.column < value.column {
         return None;
     }
@@ -30,12 +30,12 @@ pub(super) fn find(line: &Line<'_>, stop: Position, kind: &ErrorKind) -> Option<
         Reason::Anchor(name) => format!(
             "`*{name}` refers to `&{name}`, which does not appear above; text that begins with `*` must be in quotation marks"
         ),
-        Reason::Quotes(why, text) => {
+        Reason::Quotes(cause, text) => {
             let quoted = quoted(text);
-            let meant = value
+            let corrected = value
                 .key
                 .map_or_else(|| quoted.clone(), |key| format!("{key}: {quoted}"));
-            format!("{why}; write {}", advice(&meant))
+            format!("{cause}; write {}", advice(&corrected))
         }
     };
     Some(line.mistake_at(value.column, message))
@@ -66,7 +66,7 @@ fn reason<'a>(text: &'a str, kind: &ErrorKind) -> Option<Reason<'a>> {
     let is_special = SPECIAL.contains(&first) || text.starts_with("- ") || text.starts_with("? ");
     // A list or a mapping that ends together with the text is probably intended as one.
     let is_collection = ['[', '{'].contains(&first) && text.ends_with([']', '}']);
-    let why = if is_special && !is_collection {
+    let reason = if is_special && !is_collection {
         format!("text that begins with `{first}` must be in quotation marks")
     } else if text.contains(": ") || text.ends_with(':') {
         "text with a colon before a space must be in quotation marks".to_owned()
@@ -75,7 +75,7 @@ fn reason<'a>(text: &'a str, kind: &ErrorKind) -> Option<Reason<'a>> {
     } else {
         return None;
     };
-    Some(Reason::Quotes(why, text))
+    Some(Reason::Quotes(reason, text))
 }
 
 /// The fault in a text that begins with a quotation mark.
@@ -84,13 +84,13 @@ fn in_quotes(text: &str, mark: char) -> Option<Reason<'_>> {
     match after.trim() {
         "," => Some(Reason::Comma),
         "" if mark == '"' && inner.contains('\\') => {
-            let why = "a backslash in double quotation marks must be doubled";
-            Some(Reason::Quotes(why.to_owned(), inner))
+            let reason = "a backslash in double quotation marks must be doubled";
+            Some(Reason::Quotes(reason.to_owned(), inner))
         }
         "" => None,
         _ => {
-            let why = "the quotation marks must enclose the whole text";
-            Some(Reason::Quotes(why.to_owned(), text))
+            let reason = "the quotation marks must enclose the whole text";
+            Some(Reason::Quotes(reason.to_owned(), text))
         }
     }
 }
@@ -105,7 +105,7 @@ fn quoted(text: &str) -> String {
 }
 
 /// The value at a column: the rest of the line, or the part between commas and brackets.
-fn around<'a>(line: &Line<'a>, stop: u32) -> Value<'a> {
+fn value_at<'a>(line: &Line<'a>, stop: u32) -> Value<'a> {
     let before = usize::try_from(stop.saturating_sub(line.column)).unwrap_or_default();
     let nesting = Nesting::of(line.text.chars().take(before));
     let (start, text) = if nesting.open.is_empty() {
@@ -141,7 +141,7 @@ fn around<'a>(line: &Line<'a>, stop: u32) -> Value<'a> {
 
 /// The last quotation mark or bracket that is opened but not closed in a line, with the number of characters before
 /// it.
-pub(super) fn left_open(text: &str) -> Option<(usize, char)> {
+pub(super) fn find_unclosed(text: &str) -> Option<(usize, char)> {
     Nesting::of(text.chars()).open.pop()
 }
 
@@ -157,34 +157,34 @@ impl Nesting {
     fn of(text: impl Iterator<Item = char>) -> Self {
         let mut nesting = Self::default();
         // These characters are special only at the beginning of a value.
-        let mut begins = true;
+        let mut at_start = true;
         for (at, character) in text.enumerate() {
-            let quotation = nesting.open.last().map(|(_, mark)| *mark);
-            if let Some(mark @ ('"' | '\'')) = quotation {
+            let open_mark = nesting.open.last().map(|(_, mark)| *mark);
+            if let Some(mark @ ('"' | '\'')) = open_mark {
                 if character == mark {
                     nesting.open.pop();
                 }
-                begins = false;
+                at_start = false;
                 continue;
             }
             match character {
                 ' ' | '\t' => {}
-                '"' | '\'' if begins => nesting.open.push((at, character)),
-                '[' | '{' if begins => {
+                '"' | '\'' if at_start => nesting.open.push((at, character)),
+                '[' | '{' if at_start => {
                     nesting.open.push((at, character));
                     nesting.part = at.saturating_add(1);
                 }
                 ']' | '}' => {
                     nesting.open.pop();
-                    begins = false;
+                    at_start = false;
                 }
                 ',' if !nesting.open.is_empty() => {
                     nesting.part = at.saturating_add(1);
-                    begins = true;
+                    at_start = true;
                 }
-                ':' => begins = true,
+                ':' => at_start = true,
                 '-' if at == 0 => {}
-                _ => begins = false,
+                _ => at_start = false,
             }
         }
         nesting

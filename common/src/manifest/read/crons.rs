@@ -9,10 +9,10 @@ use crate::secret::Secret;
 
 use super::super::format::default;
 use super::super::tree::Node;
-use super::{Read, UnreadableValue, items, name, need, span, text, whole};
+use super::{Read, UnreadableValue, integer, items, name, require, span, text};
 
 /// Bytes of a uri or command to use in a generated name. The rest of the name is for a distinguishing number.
-const NAMING_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
+const STEM_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
 
 /// Returns the crons in the order of the manifest, with unique names.
 pub(super) fn crons(instance: &Node) -> Read<Vec<CronSpec>> {
@@ -27,46 +27,45 @@ pub(super) fn crons(instance: &Node) -> Read<Vec<CronSpec>> {
 
 fn cron(node: &Node, taken: &mut BTreeSet<String>) -> Read<CronSpec> {
     let command = node.get("command");
-    let done = match command {
+    let target = match command {
         Some(command) => command,
-        None => need(node, "uri")?,
+        None => require(node, "uri")?,
     };
     let name = match node.get("name") {
         Some(chosen) => name(chosen, CronName::parse)?,
-        None => name_after(done, taken)?,
+        None => name_after(target, taken)?,
     };
     Ok(CronSpec {
         name,
-        runspec: parsed(need(node, "runspec")?, "an expression", |text| {
+        runspec: parsed(require(node, "runspec")?, "an expression", |text| {
             Schedule::parse(text).ok()
         })?,
         uri: match command {
             Some(_) => String::new(),
-            None => text(done)?,
+            None => text(target)?,
         },
         command: command.map(text).transpose()?,
         username: optional_text(node, "username")?,
         password: optional_text(node, "password")?.map(Secret::new),
-        method: word(node, "method", CronMethod::Get, method)?,
+        method: keyword(node, "method", CronMethod::Get, method)?,
         timezone: match node.get("timezone") {
             None => Zone::utc(),
             Some(zone) => parsed(zone, "a time zone", |text| Zone::parse(text).ok())?,
         },
         timeout: span(node, "timeout", default::CRON_TIMEOUT)?,
-        overlap: word(node, "overlap", Overlap::Forbid, overlap)?,
-        missed: word(node, "missed", MissedPolicy::Skip, missed)?,
-        retries: whole(node, "retries", default::CRON_RETRIES)?,
+        overlap: keyword(node, "overlap", Overlap::Forbid, overlap)?,
+        missed: keyword(node, "missed", MissedPolicy::Skip, missed)?,
+        retries: integer(node, "retries", default::CRON_RETRIES)?,
     })
 }
 
 /// The uri or command on one line, with a number if another cron already has that name: `/clean`, `/clean#2`.
-fn name_after(done: &Node, taken: &mut BTreeSet<String>) -> Read<CronName> {
-    let text = text(done)?;
-    let words = text.split(|found: char| found.is_whitespace() || found.is_control());
-    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-    let line = words.join(" ");
-    let fits =
-        |(at, found): &(usize, char)| at.saturating_add(found.len_utf8()) <= NAMING_MAX_BYTES;
+fn name_after(target: &Node, taken: &mut BTreeSet<String>) -> Read<CronName> {
+    let text = text(target)?;
+    let parts = text.split(|found: char| found.is_whitespace() || found.is_control());
+    let parts: Vec<&str> = parts.filter(|word| !word.is_empty()).collect();
+    let line = parts.join(" ");
+    let fits = |(at, found): &(usize, char)| at.saturating_add(found.len_utf8()) <= STEM_MAX_BYTES;
     let stem: String = line
         .char_indices()
         .take_while(fits)
@@ -79,7 +78,7 @@ fn name_after(done: &Node, taken: &mut BTreeSet<String>) -> Read<CronName> {
         .find(|candidate| taken.insert(candidate.clone()))
         .and_then(|name| CronName::parse(&name).ok())
         .ok_or(UnreadableValue {
-            place: done.place,
+            position: target.position,
             expected: "a uri or a command",
         })
 }
@@ -113,7 +112,7 @@ fn missed(word: &str) -> Option<MissedPolicy> {
     }
 }
 
-fn word<T>(node: &Node, key: &str, default: T, read: fn(&str) -> Option<T>) -> Read<T> {
+fn keyword<T>(node: &Node, key: &str, default: T, read: fn(&str) -> Option<T>) -> Read<T> {
     node.get(key).map_or(Ok(default), |value| {
         parsed(value, "one of the allowed words", read)
     })
@@ -128,7 +127,7 @@ fn optional_text(node: &Node, key: &str) -> Read<Option<String>> {
 
 fn parsed<T>(node: &Node, expected: &'static str, read: impl Fn(&str) -> Option<T>) -> Read<T> {
     node.text().and_then(read).ok_or(UnreadableValue {
-        place: node.place,
+        position: node.position,
         expected,
     })
 }

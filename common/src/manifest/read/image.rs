@@ -2,7 +2,7 @@
 
 use super::super::runtime::LAUNCH_COMMAND;
 use super::super::tree::Node;
-use super::{Read, boolean, each, items, name, need, span, text, whole};
+use super::{Read, boolean, integer, items, name, parse_list, require, span, text};
 use crate::application::SandboxSpec;
 use crate::application::image::{HealthCommand, ImageSource, ImageSpec, Volume, absolute_path};
 use crate::id::InstanceTypeName;
@@ -19,7 +19,7 @@ pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSp
         source: match parameters.get("build") {
             Some(build) => dockerfile(build)?,
             None => ImageSource::Registry {
-                reference: text(need(parameters, "image")?)?,
+                reference: text(require(parameters, "image")?)?,
                 digest: None,
             },
         },
@@ -27,9 +27,9 @@ pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSp
         command: optional(LAUNCH_COMMAND)?,
         user: optional("user")?,
         directory: optional("directory")?,
-        volumes: each(parameters, "volumes", |text| Volume::parse(text, owner))?,
-        ephemeral: each(parameters, "ephemeral", absolute_path)?,
-        files: each(parameters, "files", file)?.into_iter().collect(),
+        volumes: parse_list(parameters, "volumes", |text| Volume::parse(text, owner))?,
+        ephemeral: parse_list(parameters, "ephemeral", absolute_path)?,
+        files: parse_list(parameters, "files", file)?.into_iter().collect(),
         health: parameters.get("healthcheck").map(health).transpose()?,
         has_init: boolean(parameters, "init")?,
         interpolates: boolean(parameters, "interpolate")?,
@@ -38,9 +38,10 @@ pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSp
 }
 
 fn dockerfile(build: &Node) -> Read<ImageSource> {
-    let or = |key, default: &'static str| build.get(key).and_then(Node::text).unwrap_or(default);
-    let context = or("context", ".").trim_end_matches('/');
-    let file = format!("{context}/{}", or("dockerfile", "Dockerfile"));
+    let text_or =
+        |key, default: &'static str| build.get(key).and_then(Node::text).unwrap_or(default);
+    let context = text_or("context", ".").trim_end_matches('/');
+    let file = format!("{context}/{}", text_or("dockerfile", "Dockerfile"));
     let arguments = build
         .get("args")
         .map(Node::entries)
@@ -57,20 +58,20 @@ fn dockerfile(build: &Node) -> Read<ImageSource> {
 }
 
 fn health(node: &Node) -> Read<HealthCommand> {
-    let usual = HealthCommand::default();
+    let defaults = HealthCommand::default();
     Ok(HealthCommand {
         // Of the checked commands, only the empty one has no words.
-        arguments: launch::arguments(&text(need(node, "command")?)?, None).unwrap_or_default(),
-        interval: span(node, "interval", usual.interval)?,
-        timeout: span(node, "timeout", usual.timeout)?,
-        retries: whole(node, "retries", usual.retries)?,
+        arguments: launch::arguments(&text(require(node, "command")?)?, None).unwrap_or_default(),
+        interval: span(node, "interval", defaults.interval)?,
+        timeout: span(node, "timeout", defaults.timeout)?,
+        retries: integer(node, "retries", defaults.retries)?,
     })
 }
 
 /// Reads `port`, `public`, `aliases` and `after`.
 pub(super) fn sandbox(instance: &Node) -> Read<SandboxSpec> {
     Ok(SandboxSpec {
-        port: u16::try_from(whole(instance, "port", 0)?)
+        port: u16::try_from(integer(instance, "port", 0)?)
             .ok()
             .filter(|port| *port != 0),
         is_private: instance.get("public").is_some() && !boolean(instance, "public")?,

@@ -2,7 +2,7 @@
 
 use super::super::quantity;
 use super::super::tree::Node;
-use super::{Read, amount, boolean, each, items, name, need, text, whole};
+use super::{Read, amount, boolean, integer, items, name, parse_list, require, text};
 use crate::id::{ApplicationName, InstanceTypeName};
 use crate::rules::tcp::TcpService;
 use crate::rules::{BackendProtocol, Forwarding, PathRoute, RequestLimits, RulesSpec};
@@ -12,10 +12,10 @@ const QUEUE: u32 = 100;
 
 pub(super) fn rules(instance: &Node) -> Read<RulesSpec> {
     let access = instance.get("access");
-    let networks = access.map(|access| each(access, "networks", |text| text.parse().ok()));
+    let networks = access.map(|access| parse_list(access, "networks", |text| text.parse().ok()));
     let redirects = instance.one_or_more("redirects").filter_map(Node::text);
-    let mut tcp = each(instance, "tcp", |text| TcpService::parse(text).ok())?;
-    let own_port = whole(instance, "port", 0)?;
+    let mut tcp = parse_list(instance, "tcp", |text| TcpService::parse(text).ok())?;
+    let own_port = integer(instance, "port", 0)?;
     let is_tcp = tcp
         .iter()
         .any(|one| one.to.is_none_or(|to| u32::from(to) == own_port));
@@ -44,7 +44,7 @@ pub(super) fn rules(instance: &Node) -> Read<RulesSpec> {
                 .unwrap_or_default(),
             sticky: boolean(instance, "sticky")?,
             compress: boolean(instance, "compress")?,
-            routes_from: each(instance, "routes_from", |text| {
+            routes_from: parse_list(instance, "routes_from", |text| {
                 ApplicationName::parse(text).ok()
             })?,
         },
@@ -53,8 +53,10 @@ pub(super) fn rules(instance: &Node) -> Read<RulesSpec> {
 
 fn route(node: &Node) -> Read<PathRoute> {
     Ok(PathRoute {
-        path: text(need(node, "path")?)?.trim_end_matches('/').to_owned(),
-        to: name(need(node, "to")?, InstanceTypeName::parse)?,
+        path: text(require(node, "path")?)?
+            .trim_end_matches('/')
+            .to_owned(),
+        to: name(require(node, "to")?, InstanceTypeName::parse)?,
         application: node
             .get("application")
             .map(|node| name(node, ApplicationName::parse))
@@ -64,11 +66,11 @@ fn route(node: &Node) -> Read<PathRoute> {
 }
 
 fn limits(node: &Node) -> Read<RequestLimits> {
-    let concurrent = Some(whole(node, "concurrent", 0)?).filter(|count| *count > 0);
+    let concurrent = Some(integer(node, "concurrent", 0)?).filter(|count| *count > 0);
     Ok(RequestLimits {
         rate: amount(node, "requests", quantity::rate)?,
         body: amount(node, "body", quantity::memory_bytes)?,
         concurrent,
-        queue: whole(node, "queue", concurrent.map_or(0, |_| QUEUE))?,
+        queue: integer(node, "queue", concurrent.map_or(0, |_| QUEUE))?,
     })
 }

@@ -3,18 +3,18 @@
 use crate::application::{Program, RuntimeSpec};
 use crate::id::{InstanceTypeName, PluginName};
 
-use super::super::runtime::{self, DOCUMENT_ROOT, LAUNCH_COMMAND, takes};
+use super::super::runtime::{self, DOCUMENT_ROOT, LAUNCH_COMMAND, has_parameter};
 use super::super::tree::Node;
-use super::{Read, name, need, text};
+use super::{Read, name, require, text};
 
 /// Reads the runtime of an instance type.
 pub(super) fn program(node: &Node, owner: &InstanceTypeName) -> Read<RuntimeSpec> {
-    let plugin = text(need(node, "plugin")?)?;
+    let plugin = text(require(node, "plugin")?)?;
     let parameters = node.get("parameters");
-    let parameter = |key| parameters.filter(|_| takes(&plugin, key))?.get(key);
+    let parameter = |key| parameters.filter(|_| has_parameter(&plugin, key))?.get(key);
     let program = if plugin == runtime::IMAGE {
         Program::Image(Box::new(super::image::image(
-            need(node, "parameters")?,
+            require(node, "parameters")?,
             owner,
         )?))
     } else if let Some(command) = parameter(LAUNCH_COMMAND) {
@@ -32,18 +32,20 @@ pub(super) fn program(node: &Node, owner: &InstanceTypeName) -> Read<RuntimeSpec
 }
 
 fn runtime(node: &Node, program: Program) -> Read<RuntimeSpec> {
-    let plugin = need(node, "plugin")?;
-    let version = text(need(node, "version")?)?;
+    let plugin = require(node, "plugin")?;
+    let version = text(require(node, "version")?)?;
     Ok(RuntimeSpec {
         version: runtime::version(&text(plugin)?, &version).to_owned(),
-        plugin: name(plugin, |text| PluginName::parse(runtime::today(text)))?,
+        plugin: name(plugin, |text| {
+            PluginName::parse(runtime::current_name(text))
+        })?,
         program,
     })
 }
 
 /// Reads a runtime that only provides its environment; `None` if no plugin is named.
 pub(super) fn environment(node: &Node) -> Read<Option<RuntimeSpec>> {
-    let plugin = need(node, "plugin")?;
+    let plugin = require(node, "plugin")?;
     if plugin.is_null() {
         return Ok(None);
     }

@@ -2,7 +2,7 @@
 
 use super::super::quantity;
 use super::super::tree::Node;
-use super::{Read, UnreadableValue, amount, optional_span, span, text, whole};
+use super::{Read, UnreadableValue, amount, integer, optional_span, span, text};
 use crate::application::{InstanceTypeSpec, SandboxSpec, ScaleSpec, StaticFiles, StopSpec};
 use crate::id::InstanceTypeName;
 use crate::rules::RulesSpec;
@@ -22,13 +22,13 @@ pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
         .iter()
         .any(|key| node.get(key).is_some());
     Ok(ScaleSpec {
-        min: whole(node, "min", 1)?,
-        max: whole(node, "max", 1)?,
-        requests: Some(whole(node, "requests", 0)?).filter(|rate| *rate > 0),
+        min: integer(node, "min", 1)?,
+        max: integer(node, "max", 1)?,
+        requests: Some(integer(node, "requests", 0)?).filter(|rate| *rate > 0),
         latency: optional_span(Some(node), "latency")?,
         cpu: amount(node, "cpu", quantity::percent)?.or_else(|| (!has_load).then_some(CPU_PERCENT)),
         url: node.get("url").map(text).transpose()?,
-        backlog: whole(node, "backlog", 1)?,
+        backlog: integer(node, "backlog", 1)?,
         cooldown: span(node, "cooldown", COOLDOWN)?,
     })
 }
@@ -37,7 +37,7 @@ pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
 pub(super) fn file_server(node: &Node, of: &InstanceTypeSpec) -> Read<InstanceTypeSpec> {
     let name =
         InstanceTypeName::parse(&format!("{}-static", of.name)).map_err(|_| UnreadableValue {
-            place: node.place,
+            position: node.position,
             expected: "a shorter name of the instance type, because `-static` is added to it",
         })?;
     let directories = node.entries().iter().map(|entry| {

@@ -1,6 +1,6 @@
 //! MySQL and MariaDB.
 
-use super::{ADMINISTRATOR, ClientPrograms, Copies, DatabaseKind, Server, ServiceKind};
+use super::{ADMINISTRATOR, ClientPrograms, DatabaseKind, ExportedData, Server, ServiceKind};
 use crate::application::StopSignal;
 
 /// A database on a MySQL or MariaDB server.
@@ -14,8 +14,8 @@ pub(super) const KIND: ServiceKind = ServiceKind {
     database: Some(DatabaseKind {
         title: "MySQL",
         extension: "sql",
-        copies: Copies::Beginning,
-        imports_beside: true,
+        exported_data: ExportedData::Beginning,
+        stages_imports: true,
         client: CLIENT,
         server: Some(Server {
             managed: "paasmaker.service.managedmysql",

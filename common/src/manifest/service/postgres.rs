@@ -1,6 +1,6 @@
 //! PostgreSQL.
 
-use super::{ADMINISTRATOR, ClientPrograms, Copies, DatabaseKind, Server, ServiceKind};
+use super::{ADMINISTRATOR, ClientPrograms, DatabaseKind, ExportedData, Server, ServiceKind};
 use crate::application::StopSignal;
 
 /// A database on a PostgreSQL server.
@@ -14,8 +14,8 @@ pub(super) const KIND: ServiceKind = ServiceKind {
     database: Some(DatabaseKind {
         title: "PostgreSQL",
         extension: "sql",
-        copies: Copies::Nothing,
-        imports_beside: false,
+        exported_data: ExportedData::Nothing,
+        stages_imports: false,
         client: CLIENT,
         server: Some(Server {
             managed: "paasmaker.service.managedpostgres",

@@ -1,6 +1,6 @@
 //! Redis.
 
-use super::{ClientPrograms, Copies, DatabaseKind, Server, ServiceKind};
+use super::{ClientPrograms, DatabaseKind, ExportedData, Server, ServiceKind};
 use crate::application::StopSignal;
 
 /// Keys with their own prefix on a Redis server.
@@ -14,8 +14,8 @@ pub(super) const KIND: ServiceKind = ServiceKind {
     database: Some(DatabaseKind {
         title: "Redis",
         extension: "redis",
-        copies: Copies::All,
-        imports_beside: false,
+        exported_data: ExportedData::All,
+        stages_imports: false,
         client: CLIENT,
         server: Some(Server {
             managed: "paasmaker.service.managedredis",
@@ -38,8 +38,8 @@ const CLIENT: ClientPrograms = ClientPrograms {
         let options = [("-h", "hostname"), ("-p", "port"), ("--user", "username")];
         let options = options.map(|(option, name)| [option.to_owned(), credential(name)]);
         // Servers outside the platform may have no accounts.
-        let given = options.into_iter().filter(|[_, value]| !value.is_empty());
-        given.flatten().collect()
+        let non_empty = options.into_iter().filter(|[_, value]| !value.is_empty());
+        non_empty.flatten().collect()
     },
     shell: &["redis-cli"],
     query: &[],

@@ -30,28 +30,30 @@ pub(in super::super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node
     let mut builder = Builder::new(faults);
     for event in Parser::new_from_str_with_options(text, options) {
         let outcome = match event {
-            Ok((event, span)) => builder.event(event, place(&span.start)),
-            Err(error) => Err(not_yaml(&error, text)),
+            Ok((event, span)) => builder.event(event, position_of(&span.start)),
+            Err(error) => Err(syntax_error(&error, text)),
         };
         if let Err(stop) = outcome {
-            builder.faults.push(stop.place, &Path::root(), stop.message);
+            builder
+                .faults
+                .push(stop.position, &Path::root(), stop.message);
             return None;
         }
     }
-    for (place, path) in std::mem::take(&mut builder.marked).into_values() {
+    for (position, path) in std::mem::take(&mut builder.marked).into_values() {
         let message = "`&` defines an anchor that nothing refers to; text that begins with `&` must be in quotation marks";
-        builder.faults.notice(place, &path, message);
+        builder.faults.notice(position, &path, message);
     }
     builder.root
 }
 
 /// A fault that ends the work.
-struct Stop {
-    place: Position,
+struct FatalFault {
+    position: Position,
     message: String,
 }
 
-fn not_yaml(error: &ScanError, text: &str) -> Stop {
+fn syntax_error(error: &ScanError, text: &str) -> FatalFault {
     let kind = error.kind();
     let is_tab = matches!(
         kind,
@@ -61,21 +63,21 @@ fn not_yaml(error: &ScanError, text: &str) -> Stop {
             | ErrorKind::TabInIndentation
             | ErrorKind::TabInPlainScalar
     );
-    if is_tab && let Some(place) = indenting_tab(text, error.marker().line()) {
-        return Stop {
-            place,
+    if is_tab && let Some(position) = indenting_tab(text, error.marker().line()) {
+        return FatalFault {
+            position,
             message: "this is not YAML: a tab indents this line; indent with spaces".to_owned(),
         };
     }
     if matches!(kind, ErrorKind::RecursionLimitExceeded) {
-        return Stop {
-            place: place(error.marker()),
+        return FatalFault {
+            position: position_of(error.marker()),
             message: too_deep(),
         };
     }
-    let mistake = mistake::find(text, place(error.marker()), kind);
-    Stop {
-        place: mistake.place,
+    let mistake = mistake::find(text, position_of(error.marker()), kind);
+    FatalFault {
+        position: mistake.position,
         message: format!("this is not YAML: {}", mistake.message),
     }
 }
@@ -101,20 +103,20 @@ fn too_deep() -> String {
     format!("mappings and lists are nested more than {DEPTH_MAX} levels deep")
 }
 
-fn place(marker: &Marker) -> Position {
-    let cut = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+fn position_of(marker: &Marker) -> Position {
+    let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     Position {
-        line: cut(marker.line().max(1)),
-        column: cut(marker.col().saturating_add(1)),
+        line: to_u32(marker.line().max(1)),
+        column: to_u32(marker.col().saturating_add(1)),
     }
 }
 
 /// A mapping or list whose end has not been reached.
 struct Frame {
-    place: Position,
+    position: Position,
     anchor: usize,
     cost: Cost,
-    inside: OpenCollection,
+    collection: OpenCollection,
 }
 
 enum OpenCollection {
@@ -160,13 +162,13 @@ impl<'faults> Builder<'faults> {
         }
     }
 
-    fn event(&mut self, event: Event<'_>, place: Position) -> Result<(), Stop> {
+    fn event(&mut self, event: Event<'_>, position: Position) -> Result<(), FatalFault> {
         match event {
-            Event::DocumentStart(..) => self.document(place),
+            Event::DocumentStart(..) => self.document(position),
             Event::Scalar(text, style, anchor, tag) => {
-                let tag = self.core_tag(tag.as_deref(), place);
+                let tag = self.core_tag(tag.as_deref(), position);
                 if anchor != 0 {
-                    self.marked.insert(anchor, (place, self.path()));
+                    self.marked.insert(anchor, (position, self.path()));
                 }
                 let scalar = Scalar {
                     text: text.into_owned(),
@@ -177,11 +179,11 @@ impl<'faults> Builder<'faults> {
                     bytes: scalar.text.len(),
                     height: 0,
                 };
-                self.spend(cost, place)?;
+                self.spend(cost, position)?;
                 let content = Content::Scalar(scalar);
-                self.place_new(
+                self.insert_new(
                     Node {
-                        place,
+                        position,
                         content,
                         cost,
                     },
@@ -190,21 +192,21 @@ impl<'faults> Builder<'faults> {
                 Ok(())
             }
             Event::SequenceStart(_, anchor, tag) => {
-                self.core_tag(tag.as_deref(), place);
-                self.push(place, anchor, OpenCollection::List(Vec::new()))
+                self.core_tag(tag.as_deref(), position);
+                self.push(position, anchor, OpenCollection::List(Vec::new()))
             }
             Event::MappingStart(_, anchor, tag) => {
-                self.core_tag(tag.as_deref(), place);
-                let inside = OpenCollection::Map {
+                self.core_tag(tag.as_deref(), position);
+                let collection = OpenCollection::Map {
                     entries: Vec::new(),
                     lines: BTreeMap::new(),
                     key: None,
                     merges: Vec::new(),
                 };
-                self.push(place, anchor, inside)
+                self.push(position, anchor, collection)
             }
             Event::SequenceEnd | Event::MappingEnd => self.pop(),
-            Event::Alias(anchor) => self.alias(anchor, place),
+            Event::Alias(anchor) => self.alias(anchor, position),
             // The last arm is for events that are disabled, and for those that later releases of the parser may add.
             Event::StreamStart | Event::StreamEnd | Event::DocumentEnd | _ => Ok(()),
         }
@@ -214,7 +216,7 @@ impl<'faults> Builder<'faults> {
     fn path(&self) -> Path {
         self.open
             .iter()
-            .fold(Path::root(), |path, frame| match &frame.inside {
+            .fold(Path::root(), |path, frame| match &frame.collection {
                 OpenCollection::List(items) => path.index(items.len()),
                 OpenCollection::Map {
                     key: Some(Key::Named(key, _)),
@@ -225,19 +227,19 @@ impl<'faults> Builder<'faults> {
     }
 
     /// Reports an unknown tag.
-    fn core_tag(&mut self, tag: Option<&Tag>, place: Position) -> CoreTag {
+    fn core_tag(&mut self, tag: Option<&Tag>, position: Position) -> CoreTag {
         CoreTag::read(tag).unwrap_or_else(|message| {
             let path = self.path();
-            self.faults.push(place, &path, message);
+            self.faults.push(position, &path, message);
             CoreTag::Text
         })
     }
 
-    fn document(&mut self, place: Position) -> Result<(), Stop> {
+    fn document(&mut self, position: Position) -> Result<(), FatalFault> {
         self.documents = self.documents.saturating_add(1);
         if self.documents > 1 {
-            return Err(Stop {
-                place,
+            return Err(FatalFault {
+                position,
                 message: "a second document begins here, but only one is allowed; remove `---` and the other document".to_owned(),
             });
         }
@@ -245,9 +247,9 @@ impl<'faults> Builder<'faults> {
     }
 
     /// Adds to the total cost, and fails if that exceeds a limit.
-    fn spend(&mut self, cost: Cost, place: Position) -> Result<(), Stop> {
-        self.spent = self.spent.beside(cost);
-        let stop = |message| Err(Stop { place, message });
+    fn spend(&mut self, cost: Cost, position: Position) -> Result<(), FatalFault> {
+        self.spent = self.spent.with_sibling(cost);
+        let stop = |message| Err(FatalFault { position, message });
         if self.open.len().saturating_add(cost.height) > DEPTH_MAX {
             return stop(too_deep());
         }
@@ -264,28 +266,33 @@ impl<'faults> Builder<'faults> {
         Ok(())
     }
 
-    fn push(&mut self, place: Position, anchor: usize, inside: OpenCollection) -> Result<(), Stop> {
+    fn push(
+        &mut self,
+        position: Position,
+        anchor: usize,
+        collection: OpenCollection,
+    ) -> Result<(), FatalFault> {
         let cost = Cost {
             nodes: 1,
             bytes: 0,
             height: 1,
         };
-        self.spend(cost, place)?;
+        self.spend(cost, position)?;
         self.open.push(Frame {
-            place,
+            position,
             anchor,
             cost,
-            inside,
+            collection,
         });
         Ok(())
     }
 
-    fn pop(&mut self) -> Result<(), Stop> {
+    fn pop(&mut self) -> Result<(), FatalFault> {
         let Some(frame) = self.open.pop() else {
             return Ok(());
         };
         let mut cost = frame.cost;
-        let content = match frame.inside {
+        let content = match frame.collection {
             OpenCollection::List(items) => Content::List(items),
             OpenCollection::Map {
                 mut entries,
@@ -294,16 +301,20 @@ impl<'faults> Builder<'faults> {
                 key: _,
             } => {
                 for merged in &merges {
-                    cost =
-                        cost.beside(self.merge(merged, &mut entries, &mut lines, frame.place)?);
+                    cost = cost.with_sibling(self.merge(
+                        merged,
+                        &mut entries,
+                        &mut lines,
+                        frame.position,
+                    )?);
                 }
                 Content::Map(entries)
             }
         };
-        let place = frame.place;
-        self.place_new(
+        let position = frame.position;
+        self.insert_new(
             Node {
-                place,
+                position,
                 content,
                 cost,
             },
@@ -318,36 +329,36 @@ impl<'faults> Builder<'faults> {
         merged: &Rc<Node>,
         entries: &mut Vec<Entry>,
         lines: &mut BTreeMap<String, u32>,
-        place: Position,
-    ) -> Result<Cost, Stop> {
+        position: Position,
+    ) -> Result<Cost, FatalFault> {
         let mut cost = Cost::default();
         let sources = match &merged.content {
             Content::List(items) => items.iter().collect(),
             Content::Map(_) | Content::Scalar(_) => vec![merged],
         };
         for source in sources {
-            let Content::Map(given) = &source.content else {
+            let Content::Map(source_entries) = &source.content else {
                 self.faults.push(
-                    source.place,
+                    source.position,
                     &self.path(),
                     "`<<` takes a mapping or a list of mappings",
                 );
                 continue;
             };
-            for entry in given {
+            for entry in source_entries {
                 if let Slot::Vacant(slot) = lines.entry(entry.key.clone()) {
-                    slot.insert(entry.place.line);
+                    slot.insert(entry.position.line);
                     let copied = Cost {
                         nodes: 1,
                         bytes: entry.key.len(),
                         height: 0,
                     }
-                    .around(entry.value.cost);
-                    self.spend(copied, place)?;
-                    cost = cost.beside(copied);
+                    .with_child(entry.value.cost);
+                    self.spend(copied, position)?;
+                    cost = cost.with_sibling(copied);
                     entries.push(Entry {
                         key: entry.key.clone(),
-                        place: entry.place,
+                        position: entry.position,
                         value: Rc::clone(&entry.value),
                     });
                 }
@@ -356,35 +367,35 @@ impl<'faults> Builder<'faults> {
         Ok(cost)
     }
 
-    fn alias(&mut self, anchor: usize, place: Position) -> Result<(), Stop> {
+    fn alias(&mut self, anchor: usize, position: Position) -> Result<(), FatalFault> {
         let Some(node) = self.anchors.get(&anchor).map(Rc::clone) else {
-            return Err(Stop {
-                place,
+            return Err(FatalFault {
+                position,
                 message: "an alias refers to a value that contains it".to_owned(),
             });
         };
         self.marked.remove(&anchor);
-        self.spend(node.cost, place)?;
-        self.place_node(node);
+        self.spend(node.cost, position)?;
+        self.insert_node(node);
         Ok(())
     }
 
-    fn place_new(&mut self, node: Node, anchor: usize) {
+    fn insert_new(&mut self, node: Node, anchor: usize) {
         let node = Rc::new(node);
         if anchor != 0 {
             self.anchors.insert(anchor, Rc::clone(&node));
         }
-        self.place_node(node);
+        self.insert_node(node);
     }
 
     /// Adds a complete node in its place: as the root, an item, a key, or a value.
-    fn place_node(&mut self, node: Rc<Node>) {
+    fn insert_node(&mut self, node: Rc<Node>) {
         let Some(frame) = self.open.last_mut() else {
             self.root = Some(node);
             return;
         };
-        frame.cost = frame.cost.around(node.cost);
-        match &mut frame.inside {
+        frame.cost = frame.cost.with_child(node.cost);
+        match &mut frame.collection {
             OpenCollection::List(items) => items.push(node),
             OpenCollection::Map {
                 entries,
@@ -401,9 +412,9 @@ impl<'faults> Builder<'faults> {
                 },
                 Some(Key::Merge) => merges.push(node),
                 Some(Key::Faulty) => {}
-                Some(Key::Named(key, place)) => entries.push(Entry {
+                Some(Key::Named(key, position)) => entries.push(Entry {
                     key,
-                    place,
+                    position,
                     value: node,
                 }),
             },
@@ -415,7 +426,7 @@ impl<'faults> Builder<'faults> {
         let path = key
             .scalar()
             .map_or_else(|| path.clone(), |key| path.key(&key.text));
-        self.faults.push(key.place, &path, message);
+        self.faults.push(key.position, &path, message);
     }
 }
 
@@ -429,8 +440,8 @@ fn new_key(node: &Node, lines: &mut BTreeMap<String, u32>) -> Result<Key, String
     }
     match lines.entry(scalar.text.clone()) {
         Slot::Vacant(slot) => {
-            slot.insert(node.place.line);
-            Ok(Key::Named(scalar.text.clone(), node.place))
+            slot.insert(node.position.line);
+            Ok(Key::Named(scalar.text.clone(), node.position))
         }
         Slot::Occupied(first) => Err(format!(
             "the key {} appears twice in this mapping, first on line {}",

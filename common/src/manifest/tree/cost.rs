@@ -10,7 +10,7 @@ pub(super) struct Cost {
 
 impl Cost {
     /// The cost of two nodes next to each other.
-    pub(super) fn beside(self, other: Self) -> Self {
+    pub(super) fn with_sibling(self, other: Self) -> Self {
         Self {
             nodes: self.nodes.saturating_add(other.nodes),
             bytes: self.bytes.saturating_add(other.bytes),
@@ -19,8 +19,8 @@ impl Cost {
     }
 
     /// The cost of this node with `inner` in it.
-    pub(super) fn around(self, inner: Self) -> Self {
-        self.beside(Self {
+    pub(super) fn with_child(self, inner: Self) -> Self {
+        self.with_sibling(Self {
             height: inner.height.saturating_add(1),
             ..inner
         })

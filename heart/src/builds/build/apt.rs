@@ -11,7 +11,7 @@ use std::{fs, io};
 use common::application::ShellScript;
 use common::assignment::AssignedBuild;
 use common::instance::Failure;
-use host::{own, remove_if_present};
+use host::{remove_if_present, set_owner};
 use tokio_util::sync::CancellationToken;
 
 use super::{Scripts, Shared, blocking};
@@ -22,7 +22,7 @@ use crate::process::shim::Secrets;
 use crate::sandbox::{APT_LAYER, Files, ImageRoot, UserRange};
 
 /// The changes that stay out of the layer, because they would hide later changes of the node.
-const LEFT_OUT: [&str; 8] = [
+const EXCLUDED: [&str; 8] = [
     "etc/passwd",
     "etc/passwd-",
     "etc/group",
@@ -82,7 +82,7 @@ fn make_root(root: &Path, user: Option<u32>) -> io::Result<()> {
     for name in ["", "var", "var/lib", "var/cache", "run"] {
         fs::create_dir_all(root.join(name))?;
         fs::set_permissions(root.join(name), fs::Permissions::from_mode(0o755))?;
-        own(&root.join(name), user)?;
+        set_owner(&root.join(name), user)?;
     }
     for name in ["bin", "sbin", "lib", "lib64"] {
         symlink(Path::new("usr").join(name), root.join(name))?;
@@ -96,25 +96,25 @@ fn keep_changes(changes: &Path, layer: &Path, user: Option<u32>) -> io::Result<(
     remove_if_present(&changes.join("var"))?;
     prune(changes, Path::new(""), user)?;
     fs::set_permissions(changes, fs::Permissions::from_mode(0o755))?;
-    own(changes, user)?;
+    set_owner(changes, user)?;
     fs::rename(changes, layer)
 }
 
 /// Removes what is private, such as a changed `/etc/shadow`, and the marks of deleted files.
-fn prune(root: &Path, inside: &Path, user: Option<u32>) -> io::Result<()> {
-    for entry in fs::read_dir(root.join(inside))?.collect::<io::Result<Vec<_>>>()? {
-        let (path, metadata) = (inside.join(entry.file_name()), entry.metadata()?);
+fn prune(root: &Path, relative: &Path, user: Option<u32>) -> io::Result<()> {
+    for entry in fs::read_dir(root.join(relative))?.collect::<io::Result<Vec<_>>>()? {
+        let (path, metadata) = (relative.join(entry.file_name()), entry.metadata()?);
         let is_public = metadata.is_symlink()
             || metadata.is_file() && metadata.mode() & 0o004 != 0
             || metadata.is_dir() && metadata.mode() & 0o005 == 0o005;
-        if !is_public || LEFT_OUT.iter().any(|one| path == Path::new(one)) {
+        if !is_public || EXCLUDED.iter().any(|one| path == Path::new(one)) {
             remove_if_present(&entry.path())?;
             continue;
         }
         if metadata.is_dir() {
             prune(root, &path, user)?;
         }
-        own(&entry.path(), user)?;
+        set_owner(&entry.path(), user)?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ const LIBRARIES: [(&str, &str); 8] = [
 ];
 
 /// Parts of the sentences with which our own build commands stop.
-const OWN: [&str; 2] = [" on this node: it needs ", "could not fetch "];
+const PLATFORM_ERRORS: [&str; 2] = [" on this node: it needs ", "could not fetch "];
 
 /// The reason for a failure, if the output shows a known one.
 pub(super) fn reason(output: &str) -> Option<String> {
@@ -24,16 +24,18 @@ pub(super) fn reason(output: &str) -> Option<String> {
             .map(str::trim)
             .filter(|line| !line.starts_with("paasmaker:") && !line.contains("echo "))
     };
-    if let Some(own) = lines().find(|line| line.contains(OWN[0]) || line.starts_with(OWN[1])) {
-        return Some(own.to_owned());
+    if let Some(platform_error) = lines()
+        .find(|line| line.contains(PLATFORM_ERRORS[0]) || line.starts_with(PLATFORM_ERRORS[1]))
+    {
+        return Some(platform_error.to_owned());
     }
-    let lacks_version = output.contains("No matching distribution found")
+    let is_version_missing = output.contains("No matching distribution found")
         || output.contains("requires a different Python");
     let wanted = output
         .split("Requires-Python >=")
         .skip(1)
         .filter_map(|rest| rest.split([';', ',', ' ', '\n']).next());
-    if let Some(version) = wanted.last().filter(|_| lacks_version) {
+    if let Some(version) = wanted.last().filter(|_| is_version_missing) {
         return Some(format!(
             "a package may need Python {version}: if the build used an older one, write that version to .python-version"
         ));
@@ -48,7 +50,7 @@ pub(super) fn reason(output: &str) -> Option<String> {
     }
     let library = LIBRARIES
         .iter()
-        .find(|(sign, _)| lines().any(|line| line.contains(sign)));
+        .find(|(marker, _)| lines().any(|line| line.contains(marker)));
     if let Some((_, package)) = library {
         return Some(format!(
             "this node seems to lack a library: it needs apt install {package}"

@@ -16,7 +16,7 @@ use pacemaker_client::registry::{RegistryError, RemoteImage};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::{Scripts, Shared, blocking, given_up};
+use super::{Scripts, Shared, aborted, blocking};
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{IMAGES, MANIFEST, StoredImage, blob_name, needs_sandbox, unusable};
@@ -24,7 +24,7 @@ use crate::process::shim::Secrets;
 use crate::sandbox::UserRange;
 
 /// The number of layers to download at once.
-const DOWNLOADS_AT_ONCE: usize = 3;
+const DOWNLOADS_MAX: usize = 3;
 
 impl Shared {
     /// Puts all images of a version into its package. Returns the length of the job's log.
@@ -37,11 +37,11 @@ impl Shared {
         self.planner
             .home(assigned.home.as_deref())
             .ok_or_else(needs_sandbox)?;
-        let own = assigned
+        let registry_vars = assigned
             .env
             .iter()
             .filter(|(name, _)| name.starts_with(REGISTRY_PREFIX));
-        let registries: Vec<RegistryAccess> = own
+        let registries: Vec<RegistryAccess> = registry_vars
             .filter_map(|(_, text)| serde_json::from_str(text).ok())
             .collect();
         // The images are collected where neither the source nor its commands can change them.
@@ -64,10 +64,10 @@ impl Shared {
             if let ImageSource::Registry { reference, digest } = source {
                 let pulling = pull(reference, digest.as_deref(), &registries, &target);
                 let pulling = tokio::time::timeout(assigned.timeout.duration(), pulling);
-                let why = match cancelled
+                let reason = match cancelled
                     .run_until_cancelled(pulling)
                     .await
-                    .ok_or_else(given_up)?
+                    .ok_or_else(aborted)?
                 {
                     Ok(Ok(())) => continue,
                     Ok(Err(error)) => host::error_chain(&error),
@@ -75,7 +75,7 @@ impl Shared {
                 };
                 return Err(failure(
                     FailureCode::FetchFailed,
-                    format!("could not pull {source}: {why}"),
+                    format!("could not pull {source}: {reason}"),
                 ));
             }
             let scripts = self.buildah(assigned, directory, source, &registries)?;
@@ -95,9 +95,11 @@ impl Shared {
                 .await?;
             fs::rename(directory.temporary().join("image"), target).map_err(disk)?;
         }
-        let (code, place) = (directory.code(), directory.code().join(IMAGES));
-        blocking(move || remove_if_present(&place).and_then(|()| fs::rename(collected, place)))
-            .await?;
+        let (code, images_dir) = (directory.code(), directory.code().join(IMAGES));
+        blocking(move || {
+            remove_if_present(&images_dir).and_then(|()| fs::rename(collected, images_dir))
+        })
+        .await?;
         assigned
             .images
             .iter()
@@ -192,7 +194,7 @@ async fn pull(
         image.download(&blob, &mut file).await
     });
     downloads
-        .buffer_unordered(DOWNLOADS_AT_ONCE)
+        .buffer_unordered(DOWNLOADS_MAX)
         .try_collect::<()>()
         .await?;
     let text = json!(manifest).to_string();
@@ -204,12 +206,12 @@ async fn pull(
 /// Refuses an image that could not run here, or would lose data.
 fn check(package: &Path, image: &ImageSpec) -> io::Result<()> {
     let config = StoredImage::open(package, image)?.config()?;
-    let own = std::env::consts::ARCH
+    let node_arch = std::env::consts::ARCH
         .replace("x86_64", "amd64")
         .replace("aarch64", "arm64");
-    if !["", &own].contains(&config.architecture.as_str()) {
+    if !["", &node_arch].contains(&config.architecture.as_str()) {
         return Err(io::Error::other(format!(
-            "it is for {:.32?}, but this node has an {own} processor",
+            "it is for {:.32?}, but this node has an {node_arch} processor",
             config.architecture
         )));
     }
@@ -232,12 +234,12 @@ fn logins(registries: &[RegistryAccess]) -> String {
 
 /// The mirrors in the format of `registries.conf`. Names without a host mean Docker Hub, as in Docker.
 fn mirrors(registries: &[RegistryAccess]) -> String {
-    let each = registries.iter().map(|access| {
+    let entries = registries.iter().map(|access| {
         let (prefix, location, insecure) = (&access.registry, access.host(), access.is_local());
         format!("[[registry]]\nprefix = \"{prefix}\"\nlocation = \"{location}\"\ninsecure = {insecure}\n")
     });
     format!(
         "unqualified-search-registries = [\"docker.io\"]\n{}",
-        each.collect::<String>()
+        entries.collect::<String>()
     )
 }

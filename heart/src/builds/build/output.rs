@@ -15,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 use crate::process::shim::log;
 
 /// How often to check for output: often enough that it flows for a user who follows it.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The most output to send in one request.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 /// How long to keep sending the rest of the output after the commands have ended.
-const FINISH_WITHIN: Duration = Duration::from_secs(10);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Forwards the output of one build.
 #[derive(Debug)]
@@ -35,12 +35,12 @@ pub(super) struct Forwarder {
     written: u64,
     /// A piece that may not have been stored. It is sent again unchanged: if only the response was lost, the log's
     /// length shows that it has the piece, so nothing is duplicated.
-    pending: Option<Piece>,
+    pending: Option<OutputChunk>,
 }
 
 /// A piece of output to send.
 #[derive(Debug)]
-struct Piece {
+struct OutputChunk {
     bytes: Bytes,
     /// The offset of the output after it.
     next: u64,
@@ -65,38 +65,38 @@ impl Forwarder {
     }
 
     /// Continues after what the job's log already has.
-    pub(super) async fn behind_the_rest(mut self) -> Self {
+    pub(super) async fn appending(mut self) -> Self {
         self.append(&Bytes::new()).await;
         self
     }
 
-    /// Forwards output until `over`, then the rest. Returns the length of the job's log.
-    pub(super) async fn run(mut self, over: CancellationToken) -> u64 {
-        let mut looks = tokio::time::interval(LOOK_EVERY);
-        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        while !over.is_cancelled() {
+    /// Forwards output until `finished`, then the rest. Returns the length of the job's log.
+    pub(super) async fn run(mut self, finished: CancellationToken) -> u64 {
+        let mut ticker = tokio::time::interval(POLL_INTERVAL);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while !finished.is_cancelled() {
             tokio::select! {
-                _ = looks.tick() => {}
-                () = over.cancelled() => break,
+                _ = ticker.tick() => {}
+                () = finished.cancelled() => break,
             }
-            self.send_some().await;
+            self.send_chunk().await;
         }
         let rest = async {
-            while self.send_some().await != SendOutcome::Everything {
-                looks.tick().await;
+            while self.send_chunk().await != SendOutcome::Everything {
+                ticker.tick().await;
             }
         };
-        if tokio::time::timeout(FINISH_WITHIN, rest).await.is_err() {
+        if tokio::time::timeout(FINISH_TIMEOUT, rest).await.is_err() {
             tracing::warn!(job = %self.job, "could not send the end of a build's output in time");
         }
         self.written
     }
 
-    async fn send_some(&mut self) -> SendOutcome {
-        let piece = match self.pending.take() {
-            Some(piece) => piece,
-            None => match self.next_piece() {
-                Ok(Some(piece)) => piece,
+    async fn send_chunk(&mut self) -> SendOutcome {
+        let chunk = match self.pending.take() {
+            Some(chunk) => chunk,
+            None => match self.next_chunk() {
+                Ok(Some(chunk)) => chunk,
                 Ok(None) => return SendOutcome::Everything,
                 Err(error) => {
                     tracing::warn!(job = %self.job, %error, "could not read a build's output");
@@ -104,28 +104,28 @@ impl Forwarder {
                 }
             },
         };
-        if self.append(&piece.bytes).await {
-            self.read = piece.next;
+        if self.append(&chunk.bytes).await {
+            self.read = chunk.next;
             SendOutcome::Some
         } else {
-            self.pending = Some(piece);
+            self.pending = Some(chunk);
             SendOutcome::Nothing
         }
     }
 
-    fn next_piece(&self) -> std::io::Result<Option<Piece>> {
+    fn next_chunk(&self) -> std::io::Result<Option<OutputChunk>> {
         let chunk = log::read(&self.log_directory, self.read, CHUNK_BYTES)?;
         if chunk.bytes.is_empty() {
             return Ok(None);
         }
-        let begin = chunk.next_offset - chunk.bytes.len() as u64;
-        let missing = begin.saturating_sub(self.read);
+        let start = chunk.next_offset - chunk.bytes.len() as u64;
+        let missing = start.saturating_sub(self.read);
         let mut bytes = chunk.bytes;
         if missing > 0 {
             let marker = format!("\n[{missing} bytes of output were dropped]\n");
             bytes.splice(0..0, marker.into_bytes());
         }
-        Ok(Some(Piece {
+        Ok(Some(OutputChunk {
             bytes: Bytes::from(bytes),
             next: chunk.next_offset,
         }))

@@ -17,7 +17,7 @@ use crate::instances::keep;
 use crate::machine::directories::WorkDirectory;
 
 /// How long to keep these records; pacemakers have long received the result by then.
-const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
+const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 
 impl Shared {
     /// Runs the commands in the application's package, unless they have run before.
@@ -28,7 +28,7 @@ impl Shared {
     ) -> Result<PackageReference, Failure> {
         let record = self.directories.release(assigned.job);
         let path = record.clone();
-        match blocking_with(move || known(&path)).await? {
+        match blocking_with(move || previous_state(&path)).await? {
             None => {}
             Some(BuildState::Succeeded { package }) => return Ok(package),
             Some(BuildState::Failed { failure }) => return Err(failure),
@@ -38,22 +38,22 @@ impl Shared {
         let outcome = async {
             self.copy_source(assigned, &directory, cancelled).await?;
             let path = record.clone();
-            let began = blocking_with(move || {
+            let started = blocking_with(move || {
                 write(&path, &BuildState::Running)?;
                 fs::metadata(&path)?.modified()
             });
-            let began = began.await?;
+            let started = started.await?;
             tracing::info!(job = %assigned.job, "release or one-off commands started");
-            let done = self.run_commands(assigned, &directory, cancelled).await;
+            let result = self.run_commands(assigned, &directory, cancelled).await;
             // Commands that fail may have replaced kept files too.
             let written = directory.clone();
             keep::blocking(move || keep::save_replaced(&written)).await?;
             // When the agent shuts down, it ends the commands.
-            done.map_err(|failure| match self.shutdown.is_cancelled() {
+            result.map_err(|failure| match self.shutdown.is_cancelled() {
                 true => interrupted(assigned),
                 false => failure,
             })?;
-            check_written(assigned, directory.clone(), began).await
+            check_written(assigned, directory.clone(), started).await
         };
         let outcome = outcome.await.map(|()| assigned.source.clone());
         remove(assigned.job, directory.root().to_owned()).await;
@@ -77,12 +77,12 @@ impl Shared {
 async fn check_written(
     assigned: &AssignedBuild,
     directory: WorkDirectory,
-    began: SystemTime,
+    started: SystemTime,
 ) -> Result<(), Failure> {
     let subject = assigned.is_release.then(|| assigned.subject.clone());
     let checked = keep::blocking(move || {
         Ok(subject.map_or(Ok(()), |subject| {
-            keep::check_no_lost_database(&directory, began, &subject)
+            keep::check_no_lost_database(&directory, started, &subject)
         }))
     });
     checked.await?
@@ -108,16 +108,16 @@ fn interrupted(assigned: &AssignedBuild) -> Failure {
 async fn blocking_with<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    let done = tokio::task::spawn_blocking(work).await;
-    let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
-    done.map_err(|error| {
+    let result = tokio::task::spawn_blocking(work).await;
+    let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
+    result.map_err(|error| {
         let text = format!("could not record that the commands run: {error}");
         failure(FailureCode::Disk, text)
     })
 }
 
 /// The state of an earlier run; none if this is the first.
-fn known(path: &Path) -> io::Result<Option<BuildState>> {
+fn previous_state(path: &Path) -> io::Result<Option<BuildState>> {
     match fs::read(path) {
         Ok(text) => return Ok(Some(serde_json::from_slice(&text)?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -125,7 +125,7 @@ fn known(path: &Path) -> io::Result<Option<BuildState>> {
     }
     if let Some(directory) = path.parent() {
         fs::create_dir_all(directory)?;
-        forget_old(directory)?;
+        remove_expired(directory)?;
     }
     Ok(None)
 }
@@ -135,11 +135,11 @@ fn write(path: &Path, state: &BuildState) -> io::Result<()> {
     host::write_private(path, &serde_json::to_vec(state)?)
 }
 
-fn forget_old(directory: &Path) -> io::Result<()> {
+fn remove_expired(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let age = SystemTime::now().duration_since(entry.metadata()?.modified()?);
-        if age.is_ok_and(|age| age > KEPT) {
+        if age.is_ok_and(|age| age > RETENTION) {
             fs::remove_file(entry.path())?;
         }
     }
@@ -152,16 +152,16 @@ mod tests {
 
     #[test]
     fn commands_begin_once() {
-        let place = tempfile::tempdir().unwrap();
-        let path = place.path().join("releases/7");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("releases/7");
 
-        assert_eq!(known(&path).unwrap(), None);
+        assert_eq!(previous_state(&path).unwrap(), None);
         write(&path, &BuildState::Running).unwrap();
-        assert_eq!(known(&path).unwrap(), Some(BuildState::Running));
+        assert_eq!(previous_state(&path).unwrap(), Some(BuildState::Running));
         let ended = BuildState::Failed {
             failure: failure(FailureCode::ReleaseFailed, "no"),
         };
         write(&path, &ended).unwrap();
-        assert_eq!(known(&path).unwrap(), Some(ended));
+        assert_eq!(previous_state(&path).unwrap(), Some(ended));
     }
 }

@@ -7,14 +7,14 @@ use std::path::Path;
 use std::{fs, io};
 
 /// A beginning that the shell reads as a command, and Python as a string.
-const MOVABLE: &str =
+const RELOCATABLE: &str =
     "#!/bin/sh\n'''exec' \"$(dirname \"$(realpath \"$0\")\")/python\" \"$0\" \"$@\"\n' '''\n";
 
 /// The largest script that is changed. Larger files are compiled programs.
 const SCRIPT_MAX_BYTES: u64 = 1 << 20;
 
 /// Changes the scripts of the environments at the top of `code`. Links are not followed.
-pub(super) fn make_movable(code: &Path) -> io::Result<()> {
+pub(super) fn make_relocatable(code: &Path) -> io::Result<()> {
     for entry in fs::read_dir(code)? {
         let entry = entry?;
         let programs = entry.path().join("bin");
@@ -34,7 +34,7 @@ pub(super) fn make_movable(code: &Path) -> io::Result<()> {
                 && let Ok(script) = String::from_utf8(fs::read(program.path())?)
                 && let Some(body) = body(&script, &interpreter)
             {
-                fs::write(program.path(), format!("{MOVABLE}{body}"))?;
+                fs::write(program.path(), format!("{RELOCATABLE}{body}"))?;
             }
         }
     }
@@ -70,7 +70,7 @@ mod tests {
                 .status();
             assert!(created.unwrap().success());
 
-            make_movable(&built).unwrap();
+            make_relocatable(&built).unwrap();
             fs::rename(&built, &moved).unwrap();
 
             let output = Command::new(moved.join(".venv/bin/pip"))

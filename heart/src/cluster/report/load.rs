@@ -21,7 +21,7 @@ pub fn read(data_directory: &Path) -> Load {
         |machine: u64, group: Option<u64>| group.map_or(machine, |group| group.min(machine));
     Load {
         memory_total: bounded(memory_field(&memory, "MemTotal:"), group.limit),
-        memory_available: bounded(memory_field(&memory, "MemAvailable:"), group.left),
+        memory_available: bounded(memory_field(&memory, "MemAvailable:"), group.available),
         cpus: std::thread::available_parallelism()
             .map_or(1, |count| u32::try_from(count.get()).unwrap_or(u32::MAX)),
         load_milli: load_milli(&load),
@@ -40,10 +40,10 @@ fn memory_field(text: &str, name: &str) -> u64 {
 /// The one-minute average, `0.42 …`, times 1000.
 fn load_milli(text: &str) -> u64 {
     let first = text.split_ascii_whitespace().next().unwrap_or("0");
-    let (whole, part) = first.split_once('.').unwrap_or((first, "0"));
-    let milli: String = part.chars().chain("000".chars()).take(3).collect();
-    let whole: u64 = whole.parse().unwrap_or(0);
-    whole
+    let (integer, fraction) = first.split_once('.').unwrap_or((first, "0"));
+    let milli: String = fraction.chars().chain("000".chars()).take(3).collect();
+    let integer: u64 = integer.parse().unwrap_or(0);
+    integer
         .saturating_mul(1000)
         .saturating_add(milli.parse().unwrap_or(0))
 }

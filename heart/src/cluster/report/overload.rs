@@ -15,7 +15,7 @@ use crate::machine::listening::ports_with_full_queues;
 
 /// An instance stays overloaded this long after its queue was last full. A queue has room for a moment after each
 /// accepted connection, and routers take up to four seconds to notice that connecting works again.
-const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+const OVERLOAD_TTL: Duration = Duration::from_secs(10);
 
 /// When the queue of each instance was last seen full.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(super) struct Overloads(BTreeMap<InstanceId, Instant>);
 
 impl Overloads {
     /// Looks at the queues, and returns the instances that are overloaded.
-    pub(super) fn look(&mut self, instances: &[InstanceReport]) -> BTreeSet<InstanceId> {
+    pub(super) fn check(&mut self, instances: &[InstanceReport]) -> BTreeSet<InstanceId> {
         let running = || {
             instances
                 .iter()
@@ -40,7 +40,7 @@ impl Overloads {
             }
         }
         self.0
-            .retain(|id, at| at.elapsed() < REMEMBERED_FOR && running().any(|one| one.id == *id));
+            .retain(|id, at| at.elapsed() < OVERLOAD_TTL && running().any(|one| one.id == *id));
         self.0.keys().copied().collect()
     }
 }

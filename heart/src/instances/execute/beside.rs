@@ -13,14 +13,15 @@ use crate::sandbox::Sandbox;
 
 impl Shared {
     /// Starts the command beside the instance `inputs`. `assigned` is that instance, with the command's own ID.
-    pub(crate) async fn start_beside(
+    pub(crate) async fn start_in_instance(
         &self,
         inputs: InstanceId,
         assigned: &AssignedInstance,
         one_off: OneOff,
     ) -> Result<ProcessRecord, Failure> {
-        let own = self.directories.instance(assigned.id);
-        let Some(theirs) = Specification::beside(&self.directories.instance(inputs)).await else {
+        let work_dir = self.directories.instance(assigned.id);
+        let Some(instance_spec) = Specification::for_exec(&self.directories.instance(inputs)).await
+        else {
             return Err(failure(
                 FailureCode::LaunchFailed,
                 format!("instance {inputs} is not running"),
@@ -31,32 +32,32 @@ impl Shared {
             arguments: one_off.command,
             secrets: environment::secrets_of(assigned),
             streams: Some(one_off.streams),
-            log_directory: own.log(),
-            ..theirs
+            log_directory: work_dir.log(),
+            ..instance_spec
         };
-        self.runs.launch(specification, own.run()).await
+        self.runs.launch(specification, work_dir.run()).await
     }
 }
 
 impl Specification {
     /// The specification of a running instance, for another process in its sandbox; none if it is not running.
-    pub(crate) async fn beside(instance: &WorkDirectory) -> Option<Self> {
+    pub(crate) async fn for_exec(instance: &WorkDirectory) -> Option<Self> {
         let run_directory = instance.run();
         let read = move || {
-            let theirs = StoredSpecification::read(&run_directory)
+            let instance_spec = StoredSpecification::read(&run_directory)
                 .ok()?
                 .specification;
             let process = ProcessRecord::read(&run_directory)
                 .ok()?
                 .filter(|one| one.application.is_alive())?;
-            let sandbox = theirs.sandbox.map(|sandbox| Sandbox {
+            let sandbox = instance_spec.sandbox.map(|sandbox| Sandbox {
                 beside: Some(process.application),
                 ..sandbox
             });
             Some(Self {
                 lease: None,
                 sandbox,
-                ..theirs
+                ..instance_spec
             })
         };
         tokio::task::spawn_blocking(read).await.ok()?

@@ -24,7 +24,7 @@ use crate::packages::image::{
 use crate::sandbox::{ImageRoot, Sandbox, UserRange, VolumeMount};
 
 /// The default variables that describe the node's system, and would be wrong in an image.
-const OF_NODE: [&str; 5] = [
+const NODE_VARIABLES: [&str; 5] = [
     "HOME",
     "LANG",
     "TMPDIR",
@@ -58,7 +58,7 @@ pub(crate) struct ImageLaunch {
 
 impl Shared {
     /// Changes the sandbox and the environment of a process. Returns how to start its image, if it has one.
-    pub(crate) async fn contain(
+    pub(crate) async fn containerize(
         &self,
         process: &ContainedProcess<'_>,
         sandbox: Option<&mut Sandbox>,
@@ -69,20 +69,20 @@ impl Shared {
             return Ok(None);
         }
         let sandbox = sandbox.ok_or_else(needs_sandbox)?;
-        let own = own_port(process.network, process.directory);
+        let inner_port = own_port(process.network, process.directory);
         let mut ports = OwnPorts {
-            forwarded: process.port.zip(own),
-            all: process.port.and(own).into_iter().collect(),
+            forwarded: process.port.zip(inner_port),
+            all: process.port.and(inner_port).into_iter().collect(),
         };
         let mut launch = None;
         if let Some(image) = image {
             let failed = |error| unusable(image, &error);
             let config = saved_config(process.directory).map_err(failed)?;
             ports.all.extend(config.ports());
-            let home = enter(process, image, &config, sandbox).map_err(failed)?;
+            let home = set_root(process, image, &config, sandbox).map_err(failed)?;
             set_variables(process, &config, home, environment);
             self.add_volumes(process, image, sandbox).await?;
-            launch = Some(program(image, &config, own.or(process.port)).map_err(failed)?);
+            launch = Some(program(image, &config, inner_port.or(process.port)).map_err(failed)?);
         }
         if let Some(network) = process.network {
             self.add_network(sandbox, network, process, &ports)
@@ -125,14 +125,14 @@ impl Shared {
             inside: (&one.path).into(),
         });
         sandbox.image.get_or_insert_default().volumes = mounts.collect();
-        let alone = self.keep_locks.of(application).lock_owned().await;
+        let guard = self.keep_locks.of(application).lock_owned().await;
         let directory = process.directory.clone();
         let created = tokio::task::spawn_blocking(move || {
-            let _alone = alone;
+            let _guard = guard;
             let tree = ImageTree::open(&directory.tree_or_code(), None, Limits::default())?;
             all.iter()
                 .try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
-            keep::note_volumes(
+            keep::record_volumes(
                 &directory,
                 store,
                 all.iter().map(|volume| Path::new(&volume.name)),
@@ -150,13 +150,13 @@ impl Shared {
 
 impl ContainedProcess<'_> {
     fn hostname(&self) -> String {
-        let own = self.network.and_then(|network| network.names.first());
-        own.map_or("localhost", String::as_str).to_owned()
+        let first_name = self.network.and_then(|network| network.names.first());
+        first_name.map_or("localhost", String::as_str).to_owned()
     }
 }
 
 /// Makes the image the root of a sandbox. Returns the home directory of its user.
-fn enter(
+fn set_root(
     process: &ContainedProcess<'_>,
     image: &ImageSpec,
     config: &ImageConfig,
@@ -198,8 +198,9 @@ fn set_variables(
     home: String,
     environment: &mut BTreeMap<String, String>,
 ) {
-    environment
-        .retain(|name, _| !OF_NODE.contains(&name.as_str()) || process.env.contains_key(name));
+    environment.retain(|name, _| {
+        !NODE_VARIABLES.contains(&name.as_str()) || process.env.contains_key(name)
+    });
     for (name, value) in config.variables() {
         let is_default = name == "PATH" && !process.env.contains_key(name);
         if is_default || !environment.contains_key(name) && !name.starts_with("PM_") {
@@ -221,14 +222,14 @@ fn working_directory(image: &ImageSpec, config: &ImageConfig) -> PathBuf {
 }
 
 fn program(image: &ImageSpec, config: &ImageConfig, port: Option<u16>) -> io::Result<ImageLaunch> {
-    let words = |command: &String| match command.as_str() {
+    let split = |command: &String| match command.as_str() {
         "" => Ok(Vec::new()),
         command => common::launch::arguments(command, port.or(Some(DEFAULT_PORT)))
             .map_err(io::Error::other),
     };
-    let entrypoint = image.entrypoint.as_ref().map(words).transpose()?;
+    let entrypoint = image.entrypoint.as_ref().map(split).transpose()?;
     Ok(ImageLaunch {
-        arguments: config.arguments(entrypoint, image.command.as_ref().map(words).transpose()?),
+        arguments: config.arguments(entrypoint, image.command.as_ref().map(split).transpose()?),
         directory: working_directory(image, config),
         stop_signal: config.stop_signal(),
     })

@@ -27,14 +27,14 @@ impl Executor {
         let executor = self.clone();
         let deleted = assignment.deleted_applications.clone();
         let directories = deleted_directories(assignment);
-        let orphans = self.packages.note_owners(assignment);
+        let orphans = self.packages.record_owners(assignment);
         self.spawn(async move {
             let packages = Arc::clone(&executor.packages);
             let shared = executor.clone();
             let is_due = !instances.is_empty();
             let kept_logs = executor.directories.kept_logs();
-            let done = tokio::task::spawn_blocking(move || {
-                if let Err(error) = kept_logs.tidy(&deleted) {
+            let result = tokio::task::spawn_blocking(move || {
+                if let Err(error) = kept_logs.prune(&deleted) {
                     tracing::warn!(%error, "could not remove the logs of a deleted application");
                 }
                 for application in &deleted {
@@ -60,9 +60,9 @@ impl Executor {
                 if let Err(error) = crate::machine::disk_reserve::fill(shared.directories.root()) {
                     tracing::debug!(%error, "could not set disk space aside for one-off commands");
                 }
-                keep_packages(&packages, &needed, &orphans, is_due)
+                maintain_packages(&packages, &needed, &orphans, is_due)
             });
-            let outcome = done
+            let outcome = result
                 .await
                 .unwrap_or_else(|error| Err(io::Error::other(error)));
             let synced = match outcome {
@@ -73,7 +73,7 @@ impl Executor {
                     Vec::new()
                 }
             };
-            executor.tell(Event::Synced { instances: synced }).await;
+            executor.send_event(Event::Synced { instances: synced }).await;
         });
     }
 }
@@ -99,7 +99,7 @@ fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> 
 
 /// Evicts packages, then flushes the disk if that `is_due`, even if a package could not be removed. True if everything
 /// is on disk.
-fn keep_packages(
+fn maintain_packages(
     packages: &Packages,
     needed: &BTreeSet<Digest>,
     orphans: &[Digest],
@@ -128,26 +128,26 @@ mod tests {
 
     #[test]
     fn packages_are_synced_although_none_can_be_evicted() {
-        let place = tempfile::tempdir().unwrap();
-        let directories = Directories::new(place.path().to_owned());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directories = Directories::new(temp_dir.path().to_owned());
         let directory = unpacked(&directories);
         let packages = packages(&directories, "boot");
         // Without this directory, eviction fails.
         assert!(!directories.partial_packages().exists());
         assert!(packages.evict(&BTreeSet::new(), &[]).is_err());
 
-        assert!(keep_packages(&packages, &BTreeSet::new(), &[], true).unwrap());
+        assert!(maintain_packages(&packages, &BTreeSet::new(), &[], true).unwrap());
 
         assert!(PackageMetadata::read(&directory).unwrap().is_synced);
     }
 
     #[test]
     fn nothing_counts_as_on_disk_until_the_next_boot_once_the_disk_has_not_taken_something() {
-        let place = tempfile::tempdir().unwrap();
-        let directories = Directories::new(place.path().to_owned());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directories = Directories::new(temp_dir.path().to_owned());
         let directory = unpacked(&directories);
 
-        packages(&directories, "boot").note_unflushed();
+        packages(&directories, "boot").mark_unflushed();
 
         // A heart that restarts in this boot must know it too.
         assert!(!packages(&directories, "boot").sync().unwrap());
@@ -180,8 +180,8 @@ mod tests {
     fn unpacked(directories: &Directories) -> PathBuf {
         let directory = directories.package(&samples::package("content").digest);
         std::fs::create_dir_all(&directory).unwrap();
-        let about = PackageMetadata::new(&Summary::default(), "boot".to_owned());
-        about.write(&directory).unwrap();
+        let metadata = PackageMetadata::new(&Summary::default(), "boot".to_owned());
+        metadata.write(&directory).unwrap();
         directory
     }
 

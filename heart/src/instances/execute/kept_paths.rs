@@ -30,7 +30,7 @@ const STEP_LIMIT: Span = Span::seconds(3600);
 
 /// A process with kept paths that is about to start.
 #[derive(Debug)]
-pub(crate) struct Keeping<'a> {
+pub(crate) struct KeepSetup<'a> {
     pub(crate) heart: &'a Shared,
     pub(crate) keep: &'a AssignedKeep,
     pub(crate) subject: &'a Subject,
@@ -46,21 +46,23 @@ pub(crate) struct Keeping<'a> {
     pub(crate) cancelled: &'a CancellationToken,
 }
 
-impl Keeping<'_> {
+impl KeepSetup<'_> {
     /// Prepares the paths, and returns the mounts for the sandbox. The directory that stores them exists.
     pub(crate) async fn prepare(&self) -> Result<KeptMounts, Failure> {
         let lock = self.heart.keep_locks.of(self.subject.application_id);
-        let _alone = self.unless_cancelled(lock.lock()).await?;
+        let _guard = self.unless_cancelled(lock.lock()).await?;
         let store = self.data().join(&self.keep.directory);
         let (instances, saved) = (self.heart.directories.instances(), store.clone());
         blocking(move || save_replaced_of_all(&instances, &saved)).await?;
         self.carry_over().await?;
-        let how = if self.home.is_some() { "mount" } else { "link" };
-        let arguments = [how.to_owned()].into_iter().chain(words(&self.keep.paths));
+        let mode = if self.home.is_some() { "mount" } else { "link" };
+        let arguments = [mode.to_owned()]
+            .into_iter()
+            .chain(to_arguments(&self.keep.paths));
         self.step("place", self.directory, arguments.collect())
             .await?;
         let (directory, paths) = (self.directory.clone(), self.keep.paths.clone());
-        blocking(move || KeepRecord::note_placed(&directory, store, paths)).await
+        blocking(move || KeepRecord::record_placed(&directory, store, paths)).await
     }
 
     /// Copies what instances wrote before the paths were kept, once they have stopped. Their own files stay.
@@ -81,7 +83,8 @@ impl Keeping<'_> {
                 self.unless_cancelled(runs::wait(&process.shim)).await?;
             }
             let step = if done.is_empty() { "first" } else { "collect" };
-            self.step(step, &writer, words(&paths).collect()).await?;
+            self.step(step, &writer, to_arguments(&paths).collect())
+                .await?;
             done.push((writer, paths));
         }
         if done.is_empty() {
@@ -91,7 +94,7 @@ impl Keeping<'_> {
         tracing::info!(application = %self.subject.application_id, "carried written files over to the kept paths");
         blocking(move || {
             let mut done = done.into_iter();
-            done.try_for_each(|(writer, paths)| KeepRecord::note_carried(&writer, paths))
+            done.try_for_each(|(writer, paths)| KeepRecord::record_carried(&writer, paths))
         })
         .await
     }
@@ -149,12 +152,12 @@ impl Keeping<'_> {
         let outcome = scripts.run(&self.heart.runs, self.cancelled).await;
         outcome.map_err(|failure| {
             // A one-off command shows only the message.
-            let why = failure
+            let reason = failure
                 .output_tail
                 .lines()
                 .next()
                 .unwrap_or(&failure.message);
-            let message = format!("could not prepare the kept paths: {why}");
+            let message = format!("could not prepare the kept paths: {reason}");
             Failure { message, ..failure }
         })
     }
@@ -185,7 +188,7 @@ impl Keeping<'_> {
 }
 
 /// The paths as arguments of the script: those that are created as directories end with a slash.
-fn words(paths: &[KeptPath]) -> impl Iterator<Item = String> {
+fn to_arguments(paths: &[KeptPath]) -> impl Iterator<Item = String> {
     paths.iter().map(|path| {
         let slash = if path.is_directory() { "/" } else { "" };
         format!("{}{slash}", path.path().display())

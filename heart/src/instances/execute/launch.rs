@@ -12,7 +12,7 @@ use common::instance::{Failure, FailureCode};
 use tokio_util::sync::CancellationToken;
 
 use super::container::ContainedProcess;
-use super::kept_paths::Keeping;
+use super::kept_paths::KeepSetup;
 use super::supervise::{Stage, Supervision};
 use super::{Executor, Shared};
 use crate::builds::cache::Cache;
@@ -26,7 +26,7 @@ use crate::machine::directories::WorkDirectory;
 use crate::packages::image::own_port;
 use crate::process::ending;
 use crate::process::environment::{self, ProcessPaths};
-use crate::process::script::{STARTUP_LIMIT, Scripts};
+use crate::process::script::{STARTUP_TIMEOUT, Scripts};
 use crate::process::shim::{Lease, ProcessRecord, Secrets, Specification, Streams};
 use crate::runtimes::{NodeRuntime, Start};
 use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, UserRange};
@@ -101,17 +101,18 @@ impl Launch {
     /// The mounts of the application's directories on shared storage.
     fn shared_mounts(&self) -> impl Iterator<Item = Mount> {
         let directories = &self.assigned.shared_directories;
-        let of_client = shared_directories::client_mounts(directories).filter(|_| self.is_client());
-        shared_directories::mounts(directories).chain(of_client)
+        let client_mounts =
+            shared_directories::client_mounts(directories).filter(|_| self.is_client());
+        shared_directories::mounts(directories).chain(client_mounts)
     }
 
     /// Creates the application's directories. Returns the mount that only the client of a service sees.
-    fn make_data(
+    fn create_data_dirs(
         &self,
         data: &DataDirectories<'_>,
         user: Option<u32>,
     ) -> io::Result<Option<Mount>> {
-        data.make(user)?;
+        data.create(user)?;
         let has_files = self.is_client() && !data.names.is_empty();
         has_files.then(|| data.mount_for_client(user)).transpose()
     }
@@ -133,12 +134,14 @@ impl Executor {
                 tracing::warn!(%instance, reason = %failure.message, "could not start an instance");
                 let directory = executor.directories.instance(instance);
                 let message = failure.message.clone();
-                let note = move || ending::note_failed_start(&directory, &message);
-                drop(tokio::task::spawn_blocking(note).await);
+                let log_failure = move || ending::log_failed_start(&directory, &message);
+                drop(tokio::task::spawn_blocking(log_failure).await);
                 executor.check_written(instance).await;
             }
             let started = outcome.as_ref().ok().cloned();
-            executor.tell(Event::Launched { instance, outcome }).await;
+            executor
+                .send_event(Event::Launched { instance, outcome })
+                .await;
             if let Some(process) = started {
                 let supervision = Supervision {
                     instance,
@@ -157,7 +160,7 @@ impl Executor {
 /// What the process of an instance and its startup commands need.
 struct PreparedLaunch {
     directory: WorkDirectory,
-    places: ProcessPaths,
+    paths: ProcessPaths,
     environment: BTreeMap<String, String>,
     secrets: Secrets,
     arguments: Vec<String>,
@@ -178,15 +181,15 @@ impl Shared {
             self.wait_for_peers(assigned.id, network, &launch.cancelled)
                 .await?;
         }
-        let below = launch.directory().map(str::to_owned);
+        let subdirectory = launch.directory().map(str::to_owned);
         let mut prepared = self.prepare(&launch)?;
         self.add_container(&launch, &mut prepared).await?;
         if launch.one_off.is_none() {
             crate::output::instance_logs::describe(&self.directories, assigned);
         }
-        let kept = self.prepare_kept(&launch, &prepared.directory).await?;
+        let kept_mounts = self.prepare_kept(&launch, &prepared.directory).await?;
         if let Some(sandbox) = &mut prepared.sandbox {
-            sandbox.kept = kept;
+            sandbox.kept = kept_mounts;
         }
         if launch.needs_startup && !assigned.startup.is_empty() {
             let scripts = prepared.startup(assigned);
@@ -199,18 +202,18 @@ impl Shared {
                 written = journaled => {
                     written.map_err(|error| failure_of(FailureCode::Disk, &error))?;
                 }
-                () = launch.cancelled.cancelled() => return Err(given_up()),
+                () = launch.cancelled.cancelled() => return Err(aborted()),
             }
         }
         let permit = self.spawns.acquire().await;
         let _permit = permit.expect("the semaphore is never closed");
         if launch.cancelled.is_cancelled() {
-            return Err(given_up());
+            return Err(aborted());
         }
-        let begin = std::time::Instant::now();
+        let started = std::time::Instant::now();
         let run_directory = prepared.directory.run();
         let mut specification = prepared.process(assigned);
-        specification.directory.extend(below);
+        specification.directory.extend(subdirectory);
         let image = assigned
             .runtime
             .image()
@@ -225,7 +228,7 @@ impl Shared {
         }
         specification.streams = launch.one_off.map(|one_off| one_off.streams);
         let process = self.runs.launch(specification, run_directory).await?;
-        self.metrics.note_spawn(begin.elapsed());
+        self.metrics.record_spawn(started.elapsed());
         Ok(process)
     }
 
@@ -233,11 +236,11 @@ impl Shared {
         let assigned = &launch.assigned;
         let directory = self.directories.instance(assigned.id);
         let home = self.planner.home(assigned.home.as_deref());
-        let places = ProcessPaths::of(home, &directory);
+        let paths = ProcessPaths::of(home, &directory);
         let port = launch
             .port
             .map(|allocated| own_port(assigned.network.as_ref(), &directory).unwrap_or(allocated));
-        let mut environment = environment::of_instance(assigned, port, &self.node_tags, &places);
+        let mut environment = environment::for_instance(assigned, port, &self.node_tags, &paths);
         let runtime = NodeRuntime::of(&assigned.runtime)?;
         let arguments = self.arguments(launch, &runtime, port)?;
         runtime.add_to(&mut environment, &directory, home.is_some())?;
@@ -249,14 +252,14 @@ impl Shared {
         let all_files = self
             .planner
             .make_writable(&directory, user)
-            .and_then(|()| launch.make_data(&data, user))
+            .and_then(|()| launch.create_data_dirs(&data, user))
             .map_err(|error| {
                 let text = format!("could not create the instance's directories: {error}");
                 failure(FailureCode::Disk, text)
             })?;
         if home.is_none() {
-            data.show_as_it_is(&mut environment);
-            shared_directories::show_as_they_are(&assigned.shared_directories, &mut environment);
+            data.use_host_paths(&mut environment);
+            shared_directories::use_host_paths(&assigned.shared_directories, &mut environment);
         }
         let cache = self.cache_of_task(launch, user)?;
         if let Some(cache) = &cache {
@@ -283,7 +286,7 @@ impl Shared {
         let sandbox = sandbox.transpose()?;
         Ok(PreparedLaunch {
             directory,
-            places,
+            paths,
             secrets: Secrets::part(&mut environment, &assigned.secrets),
             environment,
             arguments,
@@ -325,7 +328,7 @@ impl Shared {
             port: launch.port,
         };
         let Some(image) = self
-            .contain(
+            .containerize(
                 &process,
                 prepared.sandbox.as_mut(),
                 &mut prepared.environment,
@@ -337,7 +340,7 @@ impl Shared {
         prepared
             .environment
             .retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
-        prepared.places.home = image.directory;
+        prepared.paths.home = image.directory;
         if launch.one_off.is_none() {
             prepared.arguments = image.arguments;
         }
@@ -411,7 +414,7 @@ impl Shared {
             keep::blocking(move || keep::save_replaced_of_all(&instances, &store)).await?;
             return Ok(None);
         }
-        let keeping = Keeping {
+        let keep_setup = KeepSetup {
             heart: self,
             keep,
             subject: &assigned.subject,
@@ -422,7 +425,7 @@ impl Shared {
             run: format!("{}.{}", assigned.id, launch.run),
             cancelled: &launch.cancelled,
         };
-        keeping.prepare().await.map(Some)
+        keep_setup.prepare().await.map(Some)
     }
 
     /// The cache that delegated tasks of an application share; none without an application.
@@ -450,12 +453,12 @@ impl PreparedLaunch {
             arguments: Vec::new(),
             instance: assigned.id,
             run_directory: self.directory.startup(),
-            directory: self.places.home.clone(),
+            directory: self.paths.home.clone(),
             environment: self.environment.clone(),
             secrets: self.secrets.clone(),
             log_directory: self.directory.log(),
             log_limits: assigned.logs.unwrap_or_default().into(),
-            limit: STARTUP_LIMIT,
+            limit: STARTUP_TIMEOUT,
             code: FailureCode::StartupFailed,
             lease: self.lease.clone(),
             sandbox: self.sandbox.clone(),
@@ -469,7 +472,7 @@ impl PreparedLaunch {
             environment: self.environment,
             secrets: self.secrets,
             streams: None,
-            directory: self.places.home,
+            directory: self.paths.home,
             stop_signal: self.stop_signal,
             grace: assigned.stop.grace,
             log_directory: self.directory.log(),
@@ -480,7 +483,7 @@ impl PreparedLaunch {
     }
 }
 
-fn given_up() -> Failure {
+fn aborted() -> Failure {
     failure(FailureCode::Aborted, "the start was canceled")
 }
 
@@ -494,8 +497,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_start_that_waits_for_the_journal_can_be_given_up() {
-        let place = tempfile::tempdir().unwrap();
-        let (executor, _events) = samples::executor(place.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (executor, _events) = samples::executor(temp_dir.path());
         // The disk is full, so the journal is never written.
         let (_unwritten, journaled) = tokio::sync::oneshot::channel();
         let launch = Launch {
@@ -510,8 +513,8 @@ mod tests {
         };
         launch.cancelled.cancel();
 
-        let given_up = tokio::time::timeout(Duration::from_secs(10), executor.start(launch)).await;
+        let aborted = tokio::time::timeout(Duration::from_secs(10), executor.start(launch)).await;
 
-        assert_eq!(given_up.unwrap().unwrap_err().code, FailureCode::Aborted);
+        assert_eq!(aborted.unwrap().unwrap_err().code, FailureCode::Aborted);
     }
 }

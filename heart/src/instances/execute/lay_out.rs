@@ -28,7 +28,7 @@ impl Executor {
                 tracing::warn!(instance = %assigned.id, %reason, "could not lay out an instance");
             }
             executor
-                .tell(Event::LaidOut {
+                .send_event(Event::LaidOut {
                     instance: assigned.id,
                     outcome,
                 })
@@ -52,7 +52,7 @@ impl Executor {
         assigned: &AssignedInstance,
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
-        if assigned.package.is_nothing() {
+        if assigned.package.is_empty() {
             return self.make_empty_directory(assigned).await;
         }
         let lease = self.packages.ensure(&assigned.package, cancelled).await?;
@@ -65,14 +65,14 @@ impl Executor {
             ));
         }
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
-        let work = LayoutTask {
+        let task = LayoutTask {
             executor: self.clone(),
             assigned: assigned.clone(),
             directory: self.directories.instance(assigned.id),
             lease,
             owner,
         };
-        tokio::task::spawn_blocking(move || work.carry_out())
+        tokio::task::spawn_blocking(move || task.run())
             .await
             .map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
@@ -88,7 +88,7 @@ struct LayoutTask {
 }
 
 impl LayoutTask {
-    fn carry_out(&self) -> Result<(), Failure> {
+    fn run(&self) -> Result<(), Failure> {
         std::fs::create_dir_all(self.directory.root()).map_err(disk)?;
         if let Err(error) = crate::instances::keep::save_replaced(&self.directory) {
             // The files may be damaged, which is why the instance is laid out again.
@@ -109,7 +109,7 @@ impl LayoutTask {
         let make = |tree: &Path| self.copy_to(tree);
         self.executor
             .trees
-            .give(&self.assigned, &self.directory, self.owner, make, disk)?;
+            .link(&self.assigned, &self.directory, self.owner, make, disk)?;
         let planner = &self.executor.planner;
         planner
             .make_layer(&self.directory, self.owner)

@@ -21,9 +21,9 @@ use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Network, PeerListener};
 
 /// The interval and the time limit of the wait for the types under `after`.
-const AFTER_LOOK: Duration = Duration::from_millis(50);
+const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-const AFTER_PATIENCE: Duration = Duration::from_secs(15 * 60);
+const AFTER_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The ports of a process in its own network.
 #[derive(Debug)]
@@ -97,11 +97,11 @@ impl Shared {
         network: &AssignedNetwork,
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
-        let (deadline, mut looks) = (
-            Instant::now() + AFTER_PATIENCE,
-            tokio::time::interval(AFTER_LOOK),
+        let (deadline, mut ticker) = (
+            Instant::now() + AFTER_TIMEOUT,
+            tokio::time::interval(PEER_POLL_INTERVAL),
         );
-        while cancelled.run_until_cancelled(looks.tick()).await.is_some() {
+        while cancelled.run_until_cancelled(ticker.tick()).await.is_some() {
             let text = tokio::fs::read(self.directories.peers_of(instance))
                 .await
                 .unwrap_or_default();

@@ -19,7 +19,7 @@ impl Executor {
                 tracing::error!(%instance, %error, "could not delete an instance's directory");
             }
             executor
-                .tell(Event::Removed {
+                .send_event(Event::Removed {
                     instance,
                     is_gone: outcome.is_ok(),
                 })

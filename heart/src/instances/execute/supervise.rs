@@ -10,10 +10,10 @@ use super::Executor;
 use crate::cluster::follow::Assignments;
 use crate::failure::failure;
 use crate::instances::health::{
-    HealthState, LISTENS_EVERY, StartCheck, Verdict, falls_silent, is_left_behind,
+    HealthState, LISTEN_INTERVAL, StartCheck, Verdict, detect_stale_bind, stops_listening,
 };
 use crate::instances::local::Event;
-use crate::process::ending::{End, last_words};
+use crate::process::ending::{End, final_output};
 use crate::process::runs;
 use crate::process::shim::{ExitRecord, ProcessRecord};
 
@@ -117,12 +117,12 @@ impl Supervision {
     /// Reports the start check, the health and the end of the process. Stops when the heart shuts down.
     pub(crate) async fn watch(&self, executor: &Executor) {
         tokio::select! {
-            () = self.watch_to_the_end(executor) => {}
+            () = self.watch_until_exit(executor) => {}
             () = executor.shutdown.cancelled() => {}
         }
     }
 
-    async fn watch_to_the_end(&self, executor: &Executor) {
+    async fn watch_until_exit(&self, executor: &Executor) {
         let mut end = std::pin::pin!(self.end(executor));
         let address = executor.address.subscribe();
         let (instance, run) = (self.instance, self.run);
@@ -135,10 +135,10 @@ impl Supervision {
             passed = tokio::select! {
                 biased;
                 ended = &mut end => {
-                    let blame = check.blames_port(&self.process.shim);
-                    return self.tell_ended(executor, ended, blame).await;
+                    let port_failure = check.port_failure(&self.process.shim);
+                    return self.report_exit(executor, ended, port_failure).await;
                 }
-                passed = check.pass(&self.process.shim) => passed,
+                passed = check.wait(&self.process.shim) => passed,
             };
             if let Err(failure) = &passed
                 && *has_served
@@ -148,41 +148,41 @@ impl Supervision {
                 passed = Ok(());
             }
             if passed.is_ok() {
-                self.note_passed(executor);
+                self.record_passed(executor);
                 let passed = Event::Passed {
                     instance,
                     run,
                     unready: unready.clone(),
                 };
-                executor.tell(passed).await;
+                executor.send_event(passed).await;
             }
         }
         if let (Ok(()), Some(port)) = (&passed, self.port) {
             passed = tokio::select! {
                 biased;
-                ended = &mut end => return self.tell_ended(executor, ended, None).await,
-                silent = falls_silent(port, LISTENS_EVERY) => Err(silent),
-                left = is_left_behind(port, address, &self.process.shim) => Err(left),
+                ended = &mut end => return self.report_exit(executor, ended, None).await,
+                silent = stops_listening(port, LISTEN_INTERVAL) => Err(silent),
+                left = detect_stale_bind(port, address, &self.process.shim) => Err(left),
                 hopeless = self.watch_health(executor, unready.is_none()) => Err(hopeless),
             };
         }
         let mut fault = None;
         // A server that is draining closes its listener, as it should.
-        let must_serve = !executor.told_to_end().contains(&instance);
+        let must_serve = !executor.stopping().contains(&instance);
         if let Err(mut failure) = passed
             && must_serve
         {
             fault = Some(failure.clone());
-            failure.output_tail = self.last_words(executor).await;
+            failure.output_tail = self.final_output(executor).await;
             let failed = Event::CheckFailed {
                 instance,
                 run,
                 failure,
             };
-            executor.tell(failed).await;
+            executor.send_event(failed).await;
         }
         let ended = end.await;
-        self.tell_ended(executor, ended, fault).await;
+        self.report_exit(executor, ended, fault).await;
     }
 
     /// Reports every change of the process's health. Returns when the process should be restarted.
@@ -190,11 +190,11 @@ impl Supervision {
         let Some(check) = &self.check else {
             return std::future::pending().await;
         };
-        let mut course = HealthState::begin(is_ready);
-        let mut from_here = None;
+        let mut state = HealthState::begin(is_ready);
+        let mut local_ip = None;
         loop {
-            let (spec, answer) = check.next_answer(&self.process.shim, &mut from_here).await;
-            let unready = match course.take(spec, answer) {
+            let (spec, answer) = check.next_answer(&self.process.shim, &mut local_ip).await;
+            let unready = match state.record(spec, answer) {
                 Verdict::Same => continue,
                 Verdict::Ready => None,
                 Verdict::Unready(reason) => Some(reason),
@@ -207,13 +207,13 @@ impl Supervision {
                 run,
                 unready,
             };
-            executor.tell(changed).await;
+            executor.send_event(changed).await;
         }
     }
 
-    fn note_passed(&self, executor: &Executor) {
+    fn record_passed(&self, executor: &Executor) {
         let run_directory = executor.directories.instance(self.instance).run();
-        if let Err(error) = runs::note_passed(&run_directory) {
+        if let Err(error) = runs::record_passed(&run_directory) {
             tracing::warn!(instance = %self.instance, %error, "could not record that an instance passed its start check");
         }
     }
@@ -223,7 +223,7 @@ impl Supervision {
         runs::wait(&self.process.shim).await;
         let run_directory = executor.directories.instance(self.instance).run();
         if !matches!(ExitRecord::read(&run_directory), Ok(Some(_))) {
-            runs::kill_for_certain(&run_directory, self.instance, KILL_TRIES).await;
+            runs::ensure_killed(&run_directory, self.instance, KILL_TRIES).await;
         }
         let end = tokio::task::spawn_blocking(move || End::read(&run_directory));
         // This fails only when the runtime is shutting down.
@@ -231,11 +231,11 @@ impl Supervision {
     }
 
     /// Adds the end to the instance's log, then reports it. `fault` is an earlier failure, or the cause of the end.
-    async fn tell_ended(&self, executor: &Executor, end: Option<End>, fault: Option<Failure>) {
+    async fn report_exit(&self, executor: &Executor, end: Option<End>, fault: Option<Failure>) {
         let Some(end) = end else { return };
-        let ended = format!("the process {}", end.words);
+        let ended = format!("the process {}", end.description);
         tracing::info!(instance = %self.instance, pid = self.process.application.pid, %ended, "process ended");
-        let sentence = match &fault {
+        let message = match &fault {
             Some(fault) => format!("{}; {ended}", fault.message),
             None => ended.clone(),
         };
@@ -247,10 +247,10 @@ impl Supervision {
         });
         let was_cut_off = end.was_cut_off;
         // This must finish before anything restarts, because the log has one writer at a time.
-        drop(tokio::task::spawn_blocking(move || end.note(&sentence)).await);
+        drop(tokio::task::spawn_blocking(move || end.append_to_log(&message)).await);
         executor.check_written(self.instance).await;
         executor
-            .tell(Event::Ended {
+            .send_event(Event::Ended {
                 instance: self.instance,
                 run: self.run,
                 failure,
@@ -259,10 +259,10 @@ impl Supervision {
             .await;
     }
 
-    async fn last_words(&self, executor: &Executor) -> String {
+    async fn final_output(&self, executor: &Executor) -> String {
         let run_directory = executor.directories.instance(self.instance).run();
-        let words = tokio::task::spawn_blocking(move || last_words(&run_directory));
-        words.await.unwrap_or_default()
+        let output = tokio::task::spawn_blocking(move || final_output(&run_directory));
+        output.await.unwrap_or_default()
     }
 }
 
@@ -279,8 +279,8 @@ mod tests {
 
     #[tokio::test]
     async fn who_was_told_to_end_need_not_listen() {
-        let place = tempfile::tempdir().unwrap();
-        let (executor, mut events) = samples::executor(place.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (executor, mut events) = samples::executor(temp_dir.path());
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let at: SocketAddr = free.local_addr().unwrap();
         drop(free);
@@ -297,24 +297,24 @@ mod tests {
             port: Some(at.port()),
             check: Some(StartCheck::Listens {
                 at,
-                within: Span(10),
+                timeout: Span(10),
                 health: None,
                 bind_option: None,
                 own_port: None,
             }),
             stage: Stage::Starting { has_served: false },
         };
-        let patience = Duration::from_millis(500);
+        let timeout = Duration::from_millis(500);
 
-        let told = tokio::select! {
+        let received = tokio::select! {
             () = supervision.watch(&executor) => None,
             event = events.recv() => event,
         };
-        assert!(matches!(told, Some(Event::CheckFailed { .. })));
+        assert!(matches!(received, Some(Event::CheckFailed { .. })));
 
-        executor.told_to_end().insert(InstanceId(1));
+        executor.stopping().insert(InstanceId(1));
         let watch = supervision.watch(&executor);
-        assert!(tokio::time::timeout(patience, watch).await.is_err());
+        assert!(tokio::time::timeout(timeout, watch).await.is_err());
         assert!(events.try_recv().is_err());
     }
 }

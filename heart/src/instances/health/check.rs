@@ -47,13 +47,13 @@ impl HealthCheck {
     }
 
     /// The health check of an instance's image; none if it has none.
-    pub(super) fn of_image(
+    pub(super) fn for_image(
         assigned: &AssignedInstance,
         directory: &WorkDirectory,
         runs: &Runs,
     ) -> Option<Self> {
-        let own = assigned.runtime.image()?.health.clone();
-        let check = own
+        let configured = assigned.runtime.image()?.health.clone();
+        let check = configured
             .or_else(|| saved_config(directory).ok()?.health())
             .filter(|check| !check.arguments.is_empty())?;
         Some(Self {
@@ -76,15 +76,15 @@ impl HealthCheck {
     }
 
     /// Sends one request. An error is a sentence that says what is wrong.
-    pub(super) async fn ask(&self, address: SocketAddr, patience: Duration) -> Result<(), String> {
+    pub(super) async fn run(&self, address: SocketAddr, timeout: Duration) -> Result<(), String> {
         if let Some(command) = &self.command {
             return command
-                .run(&self.secrets, patience)
+                .run(&self.secrets, timeout)
                 .await
                 .map_err(|(ending, output)| {
-                    let said = self.shown(&output);
-                    let colon = if said.is_empty() { "" } else { ": " };
-                    format!("the image's health check {ending}{colon}{said}")
+                    let excerpt = self.summarize(&output);
+                    let colon = if excerpt.is_empty() { "" } else { ": " };
+                    format!("the image's health check {ending}{colon}{excerpt}")
                 });
         }
         let probe = Probe {
@@ -92,37 +92,39 @@ impl HealthCheck {
             hostname: self.hostname.as_deref(),
             path: &self.spec.path,
         };
-        let seen = match tokio::time::timeout(patience, probe.ask()).await {
+        let problem = match tokio::time::timeout(timeout, probe.send()).await {
             Ok(Ok(answer)) if answer.status < 400 => return Ok(()),
             Ok(Ok(answer)) => {
-                let question = self.clone();
-                let shown = move || question.shown(&answer.beginning);
-                let said = tokio::task::spawn_blocking(shown).await.unwrap_or_default();
-                let colon = if said.is_empty() { "" } else { ": " };
-                format!("answered with status {}{colon}{said}", answer.status)
+                let check = self.clone();
+                let summarize = move || check.summarize(&answer.prefix);
+                let excerpt = tokio::task::spawn_blocking(summarize)
+                    .await
+                    .unwrap_or_default();
+                let colon = if excerpt.is_empty() { "" } else { ": " };
+                format!("answered with status {}{colon}{excerpt}", answer.status)
             }
             Ok(Err(error)) => format!("did not answer: {error}"),
             Err(_) => format!("did not answer within {}", self.spec.timeout),
         };
-        Err(format!("the health path {} {seen}", self.spec.path))
+        Err(format!("the health path {} {problem}", self.spec.path))
     }
 
     /// The beginning of a response in one line, without secrets.
-    fn shown(&self, beginning: &[u8]) -> String {
+    fn summarize(&self, prefix: &[u8]) -> String {
         let mut bytes = Vec::new();
         let masks = self
             .masks
             .get_or_init(|| Masks::of(self.secrets.masked()).map(Arc::new));
         match masks.clone().map(Masker::new) {
             Some(mut masker) => {
-                masker.pass(beginning, &mut bytes);
+                masker.push(prefix, &mut bytes);
                 masker.finish(&mut bytes);
             }
-            None => bytes.extend_from_slice(beginning),
+            None => bytes.extend_from_slice(prefix),
         }
         let text = String::from_utf8_lossy(&bytes).replace(char::is_control, " ");
-        let words: Vec<&str> = text.split_whitespace().collect();
-        words.join(" ").chars().take(SHOWN_MAX).collect()
+        let parts: Vec<&str> = text.split_whitespace().collect();
+        parts.join(" ").chars().take(SHOWN_MAX).collect()
     }
 }
 
@@ -136,7 +138,7 @@ mod tests {
         let mut assigned = samples::instance(1);
         assigned.env = [("KEY".to_owned(), "open-sesame-4711".to_owned())].into();
         assigned.secrets = ["KEY".to_owned()].into();
-        let question = HealthCheck {
+        let check = HealthCheck {
             command: None,
             spec: samples::health(),
             hostname: None,
@@ -144,9 +146,9 @@ mod tests {
             masks: Arc::default(),
         };
 
-        let shown = question.shown(b"<h1>\r\n  No \x1b[1mopen-sesame-4711\xff</h1>");
+        let summary = check.summarize(b"<h1>\r\n  No \x1b[1mopen-sesame-4711\xff</h1>");
 
-        assert_eq!(shown, "<h1> No \u{2022}\u{2022}\u{2022}\u{fffd}</h1>");
-        assert_eq!(question.shown(&[b'x'; 999]).len(), SHOWN_MAX);
+        assert_eq!(summary, "<h1> No \u{2022}\u{2022}\u{2022}\u{fffd}</h1>");
+        assert_eq!(check.summarize(&[b'x'; 999]).len(), SHOWN_MAX);
     }
 }

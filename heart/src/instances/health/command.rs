@@ -32,24 +32,24 @@ impl CommandProbe {
     pub(super) async fn run(
         &self,
         secrets: &Secrets,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), (String, Vec<u8>)> {
-        let not_started = |why: String| (format!("could not run: {why}"), Vec::new());
+        let not_started = |reason: String| (format!("could not run: {reason}"), Vec::new());
         let (streams, output) = streams().map_err(|error| not_started(error.to_string()))?;
-        let theirs = Specification::beside(&self.directory).await;
+        let instance_spec = Specification::for_exec(&self.directory).await;
         let specification = Specification {
             arguments: self.arguments.clone(),
             secrets: secrets.clone(),
             streams: Some(streams),
             stop_signal: StopSignal::Kill,
-            ..theirs.ok_or_else(|| not_started("the instance has ended".to_owned()))?
+            ..instance_spec.ok_or_else(|| not_started("the instance has ended".to_owned()))?
         };
         let launched = self
             .runs
             .launch(specification, self.directory.health_run())
             .await;
         let process = launched.map_err(|failure| not_started(failure.message))?;
-        if tokio::time::timeout(patience, runs::wait(&process.shim))
+        if tokio::time::timeout(timeout, runs::wait(&process.shim))
             .await
             .is_err()
         {
@@ -64,10 +64,10 @@ impl CommandProbe {
         if ending == Some(Ending::Exited { code: 0 }) {
             return Ok(());
         }
-        let mut beginning = Vec::new();
+        let mut prefix = Vec::new();
         // The pipe does not block, so this also ends if a process has kept it open.
-        output.take(READ_BYTES).read_to_end(&mut beginning).ok();
-        Err((describe(ending.as_ref()), beginning))
+        output.take(READ_BYTES).read_to_end(&mut prefix).ok();
+        Err((describe(ending.as_ref()), prefix))
     }
 }
 
@@ -77,6 +77,6 @@ fn streams() -> io::Result<(Streams, File)> {
     fcntl_setfl(&ours, OFlags::NONBLOCK)?;
     // An ordinary user may have used up the memory for pipes. The default size is enough for most checks.
     rustix::pipe::fcntl_setpipe_size(&ours, OUTPUT_MAX_BYTES).ok();
-    let three = [File::open("/dev/null")?.into(), theirs.try_clone()?, theirs];
-    Ok((Streams::new(three, false), ours.into()))
+    let stdio = [File::open("/dev/null")?.into(), theirs.try_clone()?, theirs];
+    Ok((Streams::new(stdio, false), ours.into()))
 }

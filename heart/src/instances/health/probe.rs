@@ -18,14 +18,14 @@ use tokio::net::TcpStream;
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// How many bytes of an error page to read.
-const BEGINNING_BYTES: usize = 1024;
+const PREFIX_BYTES: usize = 1024;
 
 /// The response to a probe.
 #[derive(Debug)]
 pub(super) struct ProbeResponse {
     pub(super) status: u16,
     /// The first bytes of an error page.
-    pub(super) beginning: Vec<u8>,
+    pub(super) prefix: Vec<u8>,
 }
 
 /// A request to send.
@@ -39,7 +39,7 @@ pub(super) struct Probe<'a> {
 
 impl Probe<'_> {
     /// Sends the request on a new connection.
-    pub(super) async fn ask(&self) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
+    pub(super) async fn send(&self) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
         let stream = TcpStream::connect(self.address).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let address = self.address.to_string();
@@ -53,11 +53,11 @@ impl Probe<'_> {
         let exchange = async {
             let response = sender.send_request(request).await?;
             let status = response.status().as_u16();
-            let beginning = match status {
+            let prefix = match status {
                 ..400 => Vec::new(),
-                _ => beginning(response.into_body()).await,
+                _ => read_prefix(response.into_body()).await,
             };
-            Ok(ProbeResponse { status, beginning })
+            Ok(ProbeResponse { status, prefix })
         };
         let exchange = std::pin::pin!(exchange);
         let connection = std::pin::pin!(connection);
@@ -69,13 +69,13 @@ impl Probe<'_> {
     }
 }
 
-async fn beginning(mut body: Incoming) -> Vec<u8> {
-    let mut beginning = Vec::new();
-    while beginning.len() < BEGINNING_BYTES
+async fn read_prefix(mut body: Incoming) -> Vec<u8> {
+    let mut prefix = Vec::new();
+    while prefix.len() < PREFIX_BYTES
         && let Some(Ok(frame)) = body.frame().await
     {
-        beginning.extend(frame.into_data().unwrap_or_default());
+        prefix.extend(frame.into_data().unwrap_or_default());
     }
-    beginning.truncate(BEGINNING_BYTES);
-    beginning
+    prefix.truncate(PREFIX_BYTES);
+    prefix
 }

@@ -15,7 +15,7 @@ use common::application::HealthSpec;
 #[derive(Debug)]
 pub(crate) struct HealthState {
     failures: u32,
-    has_been_well: bool,
+    was_healthy: bool,
     is_ready: bool,
 }
 
@@ -37,23 +37,23 @@ impl HealthState {
     pub(crate) const fn begin(is_ready: bool) -> Self {
         Self {
             failures: 0,
-            has_been_well: is_ready,
+            was_healthy: is_ready,
             is_ready,
         }
     }
 
     /// Applies the next response of the health path.
-    pub(crate) fn take(&mut self, spec: &HealthSpec, answer: Result<(), String>) -> Verdict {
+    pub(crate) fn record(&mut self, spec: &HealthSpec, answer: Result<(), String>) -> Verdict {
         let Err(reason) = answer else {
             self.failures = 0;
-            self.has_been_well = true;
+            self.was_healthy = true;
             return match std::mem::replace(&mut self.is_ready, true) {
                 true => Verdict::Same,
                 false => Verdict::Ready,
             };
         };
         self.failures = self.failures.saturating_add(1);
-        if self.has_been_well && spec.restart_after > 0 && self.failures >= spec.restart_after {
+        if self.was_healthy && spec.restart_after > 0 && self.failures >= spec.restart_after {
             let times = self.failures;
             return Verdict::Hopeless(format!("{reason}; it has failed {times} times in a row"));
         }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    fn verdicts(mut course: HealthState, answers: &str) -> Vec<char> {
+    fn verdicts(mut state: HealthState, answers: &str) -> Vec<char> {
         let spec = HealthSpec {
             unhealthy_after: 2,
             restart_after: 4,
@@ -81,7 +81,7 @@ mod tests {
             _ => Err("no".to_owned()),
         });
         answers
-            .map(|answer| match course.take(&spec, answer) {
+            .map(|answer| match state.record(&spec, answer) {
                 Verdict::Same => '.',
                 Verdict::Ready => 'r',
                 Verdict::Unready(_) => 'u',

@@ -21,7 +21,7 @@ use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{KeptMounts, open_below};
 
 /// The endings of the files that belong to an SQLite database.
-pub(crate) const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
+pub(crate) const SIDECAR_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 /// The name of a copy until it is complete.
 const PARTIAL: &str = ".pm-saving";
@@ -43,7 +43,7 @@ pub(crate) struct KeepRecord {
 }
 
 /// Held while changing any record, or saving files.
-fn alone() -> MutexGuard<'static, ()> {
+fn lock_records() -> MutexGuard<'static, ()> {
     static LOCK: Mutex<()> = Mutex::new(());
     LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -54,7 +54,7 @@ impl KeepRecord {
         match fs::read(directory.keep_record()) {
             Ok(text) => {
                 let mut record: Self = serde_json::from_slice(&text)?;
-                record.store = in_current_place(&record.store, directory).unwrap_or(record.store);
+                record.store = current_path(&record.store, directory).unwrap_or(record.store);
                 Ok(record)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
@@ -67,20 +67,23 @@ impl KeepRecord {
     }
 
     /// Records that the store has what an instance wrote to these paths.
-    pub(crate) fn note_carried(directory: &WorkDirectory, paths: Vec<KeptPath>) -> io::Result<()> {
-        let _alone = alone();
+    pub(crate) fn record_carried(
+        directory: &WorkDirectory,
+        paths: Vec<KeptPath>,
+    ) -> io::Result<()> {
+        let _guard = lock_records();
         let mut record = Self::read(directory)?;
         record.paths.extend(paths);
         record.write(directory)
     }
 
     /// Records that the script has placed these paths, and returns the mounts for those that are not links.
-    pub(crate) fn note_placed(
+    pub(crate) fn record_placed(
         directory: &WorkDirectory,
         store: PathBuf,
         paths: Vec<KeptPath>,
     ) -> io::Result<KeptMounts> {
-        let _alone = alone();
+        let _guard = lock_records();
         let opened = File::open(&store)?;
         let mut record = Self::default();
         for path in &paths {
@@ -102,10 +105,10 @@ impl KeepRecord {
 
 /// The path of a store, `<heart>/data/<application>/<name>`, in the heart's directory that contains `directory`. The
 /// data directory may have been moved since the path was recorded.
-fn in_current_place(store: &Path, directory: &WorkDirectory) -> Option<PathBuf> {
-    let below = store.strip_prefix(store.ancestors().nth(3)?).ok()?;
+fn current_path(store: &Path, directory: &WorkDirectory) -> Option<PathBuf> {
+    let relative = store.strip_prefix(store.ancestors().nth(3)?).ok()?;
     let heart = directory.root().ancestors().nth(2)?;
-    below.starts_with("data").then(|| heart.join(below))
+    relative.starts_with("data").then(|| heart.join(relative))
 }
 
 fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
@@ -114,12 +117,12 @@ fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
 }
 
 /// Records the volumes of an image, which a restore replaces like kept directories. Blocks.
-pub(crate) fn note_volumes<'a>(
+pub(crate) fn record_volumes<'a>(
     directory: &WorkDirectory,
     store: PathBuf,
     names: impl Iterator<Item = &'a Path>,
 ) -> io::Result<()> {
-    let _alone = alone();
+    let _guard = lock_records();
     let opened = File::open(&store)?;
     let directories = names
         .filter_map(|name| Some((name.to_owned(), inode_of_directory(&opened, name)?)))
@@ -161,7 +164,7 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
     if !directory.keep_record().exists() {
         return Ok(());
     }
-    let _alone = alone();
+    let _guard = lock_records();
     let mut record = KeepRecord::read(directory)?;
     // The store is gone if its service or application was deleted.
     if record.links.is_empty() || !record.store.is_dir() || !directory.written().is_dir() {
@@ -175,11 +178,11 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
             continue;
         };
         let mut files = vec![(path.to_owned(), Some(file))];
-        for ending in COMPANIONS {
-            let mut companion = OsString::from(path);
-            companion.push(ending);
-            let file = regular_file(&written, companion.as_ref())?;
-            files.push((companion.into(), file));
+        for suffix in SIDECAR_SUFFIXES {
+            let mut sidecar = OsString::from(path);
+            sidecar.push(suffix);
+            let file = regular_file(&written, sidecar.as_ref())?;
+            files.push((sidecar.into(), file));
         }
         let stamps = files.iter().filter_map(|(_, file)| file.as_ref());
         let stamps = stamps.map(stamp).collect::<io::Result<Vec<Stamp>>>()?;

@@ -14,7 +14,7 @@ use common::instance::{Failure, FailureCode};
 use common::workspace::DEFAULT_WORKSPACE;
 use rustix::fs::{Dir, OFlags};
 
-use super::record::{COMPANIONS, KeepRecord};
+use super::record::{KeepRecord, SIDECAR_SUFFIXES};
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::open_below;
@@ -45,7 +45,7 @@ const DISPOSABLE: [&str; 18] = [
 const DISPOSABLE_FILES: [&str; 6] = ["pyc", "log", "pid", "lock", "tmp", "cache"];
 
 /// Directories of a package that are meant for data. Keeping another one could freeze the code in it.
-const FOR_DATA: [&str; 7] = [
+const DATA_DIRECTORIES: [&str; 7] = [
     "data", "files", "instance", "media", "storage", "upload", "uploads",
 ];
 
@@ -61,8 +61,8 @@ const SQLITE: &[u8; 16] = b"SQLite format 3\0";
 /// The paths to which a running instance has written, the largest first. Blocks.
 pub(crate) fn unkept_files(directory: &WorkDirectory) -> Vec<UnkeptFiles> {
     // The files of startup commands are made again for each instance. A copy of the package is older than its size.
-    let marks = [directory.startup(), directory.package_size()];
-    let times = marks.iter().filter_map(|mark| modified(mark).ok());
+    let markers = [directory.startup(), directory.package_size()];
+    let times = markers.iter().filter_map(|mark| modified(mark).ok());
     let since = times.max().unwrap_or(SystemTime::UNIX_EPOCH);
     let mut sizes: BTreeMap<PathBuf, u64> = BTreeMap::new();
     for (file, bytes) in written_since(directory, since) {
@@ -86,10 +86,10 @@ pub(crate) fn check_no_lost_database(
     subject: &Subject,
 ) -> Result<(), Failure> {
     let is_database = |path: &Path| {
-        let mut beginning = [0; SQLITE.len()];
+        let mut header = [0; SQLITE.len()];
         let read = File::open(directory.written())
-            .and_then(|root| open_below(&root, path, OFlags::NONBLOCK)?.read_exact(&mut beginning));
-        read.is_ok() && beginning == *SQLITE
+            .and_then(|root| open_below(&root, path, OFlags::NONBLOCK)?.read_exact(&mut header));
+        read.is_ok() && header == *SQLITE
     };
     let mut files = written_since(directory, since).into_iter();
     let Some((path, _)) = files.find(|(path, _)| is_database(path)) else {
@@ -116,7 +116,7 @@ fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec<(PathBuf, 
     let Ok(root) = File::open(directory.written()) else {
         return Vec::new();
     };
-    let kept = KeepRecord::read(directory).unwrap_or_default().paths;
+    let kept_paths = KeepRecord::read(directory).unwrap_or_default().paths;
     let (mut open, mut found, mut count) = (vec![PathBuf::new()], Vec::new(), 0);
     while let Some(parent) = open.pop() {
         let opened = open_below(&root, &Path::new(".").join(&parent), OFlags::DIRECTORY);
@@ -128,8 +128,8 @@ fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec<(PathBuf, 
             }
             let name = OsStr::from_bytes(entry.file_name().to_bytes());
             let path = parent.join(name);
-            let owner = without_companion(&path);
-            if name == "." || name == ".." || kept.iter().any(|one| one.path() == owner) {
+            let owner = strip_sidecar_suffix(&path);
+            if name == "." || name == ".." || kept_paths.iter().any(|one| one.path() == owner) {
                 continue;
             }
             let opened = open_below(&root, &path, OFlags::PATH | OFlags::NOFOLLOW);
@@ -156,9 +156,11 @@ fn is_one_of(name: Option<&OsStr>, names: &[&str]) -> bool {
 }
 
 /// The database that a journal belongs to; any other path is returned unchanged.
-fn without_companion(path: &Path) -> PathBuf {
+fn strip_sidecar_suffix(path: &Path) -> PathBuf {
     let text = path.to_str().unwrap_or_default();
-    let database = COMPANIONS.iter().find_map(|one| text.strip_suffix(one));
+    let database = SIDECAR_SUFFIXES
+        .iter()
+        .find_map(|one| text.strip_suffix(one));
     database.map_or_else(|| path.to_owned(), PathBuf::from)
 }
 
@@ -174,6 +176,7 @@ fn path_to_keep(directory: &WorkDirectory, file: &Path) -> PathBuf {
     };
     let parents = file.ancestors().skip(1);
     let parents = parents.filter(|path| path.file_name().is_some());
-    let suitable = parents.filter(|path| is_one_of(path.file_name(), &FOR_DATA) || is_new(path));
+    let suitable =
+        parents.filter(|path| is_one_of(path.file_name(), &DATA_DIRECTORIES) || is_new(path));
     suitable.last().unwrap_or(file).to_owned()
 }

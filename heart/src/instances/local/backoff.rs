@@ -8,7 +8,7 @@ pub const BACKOFF_FIRST: Span = Span::seconds(1);
 /// The longest delay.
 pub const BACKOFF_LIMIT: Span = Span::seconds(300);
 /// How long an instance must run to be considered well, so that its next crash counts as the first.
-pub const WELL_AFTER: Span = Span::seconds(300);
+pub const STABLE_AFTER: Span = Span::seconds(300);
 
 /// The delay before restart number `restarts + 1`: none, then 1 s, doubling up to 5 min.
 ///

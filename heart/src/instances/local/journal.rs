@@ -55,7 +55,7 @@ pub enum Error {
 pub(crate) struct Journal {
     changes: Option<SyncSender<Change>>,
     /// The last entry of each instance, so that nothing is written twice.
-    known: BTreeMap<InstanceId, Entry>,
+    latest: BTreeMap<InstanceId, Entry>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -84,7 +84,7 @@ impl Journal {
         let writer = Writer {
             path: path.to_owned(),
             database: Some(database),
-            waiting: unreadable.into_iter().map(|id| (id, None)).collect(),
+            pending: unreadable.into_iter().map(|id| (id, None)).collect(),
             callers: Vec::new(),
         };
         let thread = std::thread::Builder::new()
@@ -93,23 +93,23 @@ impl Journal {
             .map_err(Error::Thread)?;
         let journal = Self {
             changes: Some(changes),
-            known: entries.clone(),
+            latest: entries.clone(),
             thread: Some(thread),
         };
         Ok((journal, entries))
     }
 
     /// Records the entry of an instance, if it has changed.
-    pub(crate) fn note(&mut self, instance: InstanceId, entry: Option<&Entry>) -> Written {
+    pub(crate) fn record(&mut self, instance: InstanceId, entry: Option<&Entry>) -> Written {
         let (written, receiver) = oneshot::channel();
-        if self.known.get(&instance) == entry {
+        if self.latest.get(&instance) == entry {
             // This fails only if the caller does not wait.
             written.send(()).ok();
             return receiver;
         }
         match entry {
-            Some(entry) => self.known.insert(instance, entry.clone()),
-            None => self.known.remove(&instance),
+            Some(entry) => self.latest.insert(instance, entry.clone()),
+            None => self.latest.remove(&instance),
         };
         let change = Change {
             instance,
@@ -124,8 +124,8 @@ impl Journal {
     }
 
     /// The instances that have an entry.
-    pub(crate) fn known(&self) -> impl Iterator<Item = InstanceId> + '_ {
-        self.known.keys().copied()
+    pub(crate) fn instances(&self) -> impl Iterator<Item = InstanceId> + '_ {
+        self.latest.keys().copied()
     }
 }
 
@@ -200,7 +200,7 @@ struct Writer {
     /// `None` if it must be reopened.
     database: Option<Database>,
     /// The last unwritten change of each instance.
-    waiting: BTreeMap<InstanceId, Option<Entry>>,
+    pending: BTreeMap<InstanceId, Option<Entry>>,
     callers: Vec<oneshot::Sender<()>>,
 }
 
@@ -208,10 +208,10 @@ impl Writer {
     /// Writes changes until the journal is dropped, then once more what is left.
     fn run(mut self, changes: &Receiver<Change>) {
         loop {
-            let is_over = match changes.recv_timeout(RETRY_AFTER) {
+            let is_closed = match changes.recv_timeout(RETRY_AFTER) {
                 Ok(change) => {
                     for change in std::iter::once(change).chain(changes.try_iter()) {
-                        self.waiting.insert(change.instance, change.entry);
+                        self.pending.insert(change.instance, change.entry);
                         self.callers.push(change.written);
                     }
                     false
@@ -219,10 +219,10 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => false,
                 Err(RecvTimeoutError::Disconnected) => true,
             };
-            if !self.waiting.is_empty() {
+            if !self.pending.is_empty() {
                 self.write_waiting();
             }
-            if is_over {
+            if is_closed {
                 return;
             }
         }
@@ -231,7 +231,7 @@ impl Writer {
     fn write_waiting(&mut self) {
         match self.try_write() {
             Ok(()) => {
-                self.waiting.clear();
+                self.pending.clear();
                 for caller in self.callers.drain(..) {
                     // This fails if the caller does not wait, like most.
                     caller.send(()).ok();
@@ -255,7 +255,7 @@ impl Writer {
             Some(database) => database,
             None => open(&self.path)?,
         };
-        write(self.database.insert(database), &self.waiting)
+        write(self.database.insert(database), &self.pending)
     }
 }
 

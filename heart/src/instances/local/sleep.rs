@@ -13,44 +13,47 @@ use crate::machine::clock::Moment;
 
 /// The requests for an instance that may sleep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Wakefulness {
+pub struct WakeState {
     /// The last request; none since it fell asleep.
-    pub asked: Option<Moment>,
+    pub last_request: Option<Moment>,
     /// When it will fall asleep without another request.
     pub until: Option<Moment>,
 }
 
 impl Local {
     /// Records a request for an instance, which starts it if it sleeps.
-    pub fn ask_for(&mut self, instance: InstanceId, now: Moment) {
-        if let Some(held) = self.instances.get_mut(&instance) {
-            held.awake.asked = Some(now);
+    pub fn record_request(&mut self, instance: InstanceId, now: Moment) {
+        if let Some(local) = self.instances.get_mut(&instance) {
+            local.awake.last_request = Some(now);
         }
     }
 
     /// Marks an instance as asleep if that is due, so that the next plan stops it.
-    pub fn doze(&mut self, assigned: &AssignedInstance, now: Moment) {
+    pub fn sleep_if_idle(&mut self, assigned: &AssignedInstance, now: Moment) {
         // Nothing could wake an instance that may not start.
         let may_start = !assigned.exclusive || self.fence == Fence::Open;
-        let Some(held) = self.instances.get_mut(&assigned.id) else {
+        let Some(local) = self.instances.get_mut(&assigned.id) else {
             return;
         };
         let sleep = assigned
             .sleep
             .filter(|_| assigned.goal == InstanceGoal::Running && may_start);
-        held.awake.until = None;
-        match (sleep, &held.condition) {
+        local.awake.until = None;
+        match (sleep, &local.condition) {
             (Some(sleep), Condition::Running { since, .. }) => {
-                let last = held.awake.asked.map_or(*since, |asked| asked.max(*since));
+                let last = local
+                    .awake
+                    .last_request
+                    .map_or(*since, |last_request| last_request.max(*since));
                 let until = last.after(sleep).after(renewal(sleep));
-                held.entry.is_asleep = until <= now;
-                held.awake = Wakefulness {
-                    asked: held.awake.asked.filter(|_| until > now),
+                local.entry.is_asleep = until <= now;
+                local.awake = WakeState {
+                    last_request: local.awake.last_request.filter(|_| until > now),
                     until: Some(until),
                 };
             }
-            (Some(_), _) => held.entry.is_asleep &= held.failure().is_none(),
-            (None, _) => held.entry.is_asleep = false,
+            (Some(_), _) => local.entry.is_asleep &= local.failure().is_none(),
+            (None, _) => local.entry.is_asleep = false,
         }
     }
 
@@ -58,10 +61,10 @@ impl Local {
     #[must_use]
     pub fn is_awake(&self, instance: InstanceId) -> Option<bool> {
         match self.instances.get(&instance) {
-            Some(held) if held.entry.is_asleep => None,
-            held => {
-                Some(held.is_some_and(|held| matches!(held.condition, Condition::Running { .. })))
-            }
+            Some(local) if local.entry.is_asleep => None,
+            local => Some(
+                local.is_some_and(|local| matches!(local.condition, Condition::Running { .. })),
+            ),
         }
     }
 }
@@ -70,6 +73,6 @@ impl LocalInstance {
     /// True if it must have no process until the next request.
     #[must_use]
     pub const fn stays_asleep(&self) -> bool {
-        self.entry.is_asleep && self.awake.asked.is_none()
+        self.entry.is_asleep && self.awake.last_request.is_none()
     }
 }

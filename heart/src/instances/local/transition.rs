@@ -6,12 +6,12 @@ use common::instance::{Failure, FailureCode, InstanceGoal};
 use common::time::Span;
 
 use super::{
-    Condition, Entry, HeldBuild, Local, LocalInstance, PORT_TRIES, StopReason, WELL_AFTER, Work,
+    Condition, Entry, Local, LocalBuild, LocalInstance, PORT_TRIES, STABLE_AFTER, StopReason, Work,
     delay_before_restart,
 };
 use crate::failure::failure;
 use crate::machine::clock::Moment;
-use crate::machine::ports::{NoPort, Proof};
+use crate::machine::ports::{NoFreePort, PortCheck};
 use crate::process::shim::ProcessRecord;
 
 /// An event on this node.
@@ -98,20 +98,20 @@ pub enum Event {
 }
 
 /// The pause after a failed removal.
-const REMOVE_AGAIN_AFTER: Span = Span::seconds(1);
+const REMOVE_RETRY_DELAY: Span = Span::seconds(1);
 
 impl Local {
     /// Adds the instances of the assignment, and forgets the failures of those that only need to be on disk. Repeating
     /// this changes nothing.
-    pub fn meet(&mut self, assignment: &Assignment, boot_id: &str) {
+    pub fn add_assigned(&mut self, assignment: &Assignment, boot_id: &str) {
         for assigned in &assignment.instances {
-            let held = self
+            let local = self
                 .instances
                 .entry(assigned.id)
                 .or_insert_with(|| LocalInstance::idle(Entry::new(assigned, boot_id)));
-            held.entry.application = assigned.subject.application_id;
-            if assigned.goal == InstanceGoal::Registered && held.is_at_rest() {
-                held.forgive();
+            local.entry.application = assigned.subject.application_id;
+            if assigned.goal == InstanceGoal::Registered && local.is_at_rest() {
+                local.clear_failures();
             }
         }
     }
@@ -120,36 +120,36 @@ impl Local {
     pub fn apply(&mut self, event: Event, now: Moment) {
         match event {
             Event::LaidOut { instance, outcome } => {
-                self.with(instance, |held| held.laid_out(outcome, now));
+                self.update(instance, |local| local.on_laid_out(outcome, now));
             }
             Event::Synced { instances } => {
                 for instance in instances {
-                    self.with(instance, |held| {
-                        held.entry.is_synced = held.entry.is_laid_out;
+                    self.update(instance, |local| {
+                        local.entry.is_synced = local.entry.is_laid_out;
                     });
                 }
             }
             Event::Launched { instance, outcome } => {
-                self.with(instance, |held| held.launched(outcome, now));
+                self.update(instance, |local| local.on_launched(outcome, now));
             }
             Event::Passed {
                 instance,
                 run,
                 unready,
-            } => self.with_run(instance, run, |held| held.passed(unready, now)),
+            } => self.update_run(instance, run, |local| local.on_passed(unready, now)),
             Event::HealthChanged {
                 instance,
                 run,
                 unready,
-            } => self.with_run(instance, run, |held| held.entry.unready = unready),
+            } => self.update_run(instance, run, |local| local.entry.unready = unready),
             Event::CheckFailed {
                 instance,
                 run,
                 failure,
-            } => self.with_run(instance, run, |held| held.check_failed(failure)),
-            Event::Outgrown { instance, failure } => self.with(instance, |held| {
-                held.is_outgrown = true;
-                held.check_failed(failure);
+            } => self.update_run(instance, run, |local| local.check_failed(failure)),
+            Event::Outgrown { instance, failure } => self.update(instance, |local| {
+                local.is_over_quota = true;
+                local.check_failed(failure);
             }),
             Event::Ended {
                 instance,
@@ -158,9 +158,9 @@ impl Local {
                 was_cut_off,
             } => {
                 if was_cut_off {
-                    self.with_run(instance, run, LocalInstance::cut_off);
+                    self.update_run(instance, run, LocalInstance::cut_off);
                 }
-                self.ended(instance, run, failure, now);
+                self.on_ended(instance, run, failure, now);
             }
             Event::Removed { instance, is_gone } => self.removed(instance, is_gone, now),
             Event::BuildChanged { job, state } => {
@@ -173,9 +173,9 @@ impl Local {
 
     /// Records that an instance is being laid out.
     pub fn begin_lay_out(&mut self, instance: InstanceId) {
-        self.with(instance, |held| {
-            held.count_retry();
-            held.work = Some(Work::LayingOut);
+        self.update(instance, |local| {
+            local.count_retry();
+            local.work = Some(Work::LayingOut);
         });
     }
 
@@ -186,18 +186,18 @@ impl Local {
     pub fn begin_launch(
         &mut self,
         assigned: &AssignedInstance,
-        proof: Proof,
+        port_check: PortCheck,
         now: Moment,
-    ) -> Result<(), NoPort> {
-        let Some(held) = self.instances.get_mut(&assigned.id) else {
+    ) -> Result<(), NoFreePort> {
+        let Some(local) = self.instances.get_mut(&assigned.id) else {
             return Ok(());
         };
-        held.count_retry();
-        if !assigned.standalone && held.entry.port.is_none() {
-            match self.ports.take_proven(proof) {
-                Ok(port) => held.entry.port = Some(port),
+        local.count_retry();
+        if !assigned.standalone && local.entry.port.is_none() {
+            match self.ports.take_checked(port_check) {
+                Ok(port) => local.entry.port = Some(port),
                 Err(no_port) => {
-                    held.fail(
+                    local.fail(
                         failure(FailureCode::NoPort, no_port.to_string()),
                         false,
                         now,
@@ -206,16 +206,16 @@ impl Local {
                 }
             }
         }
-        held.entry.runs += 1;
-        held.work = Some(Work::Launching);
+        local.entry.runs += 1;
+        local.work = Some(Work::Launching);
         Ok(())
     }
 
     /// Records that the process has been told to end.
     pub fn begin_stop(&mut self, instance: InstanceId, kill_at: Moment) {
-        self.with(instance, |held| {
-            let condition = std::mem::replace(&mut held.condition, Condition::Idle);
-            held.condition = match condition {
+        self.update(instance, |local| {
+            let condition = std::mem::replace(&mut local.condition, Condition::Idle);
+            local.condition = match condition {
                 Condition::Idle => Condition::Idle,
                 Condition::Starting(process) | Condition::Running { process, .. } => {
                     Condition::Stopping {
@@ -241,20 +241,20 @@ impl Local {
     }
 
     /// Records that an instance's task has been canceled.
-    pub fn begin_giving_up(&mut self, instance: InstanceId) {
-        self.with(instance, |held| held.work = Some(Work::GivingUp));
+    pub fn begin_cancel(&mut self, instance: InstanceId) {
+        self.update(instance, |local| local.work = Some(Work::GivingUp));
     }
 
     /// Records that an instance is being removed.
     pub fn begin_remove(&mut self, instance: InstanceId) {
-        self.with(instance, |held| held.work = Some(Work::Removing));
+        self.update(instance, |local| local.work = Some(Work::Removing));
     }
 
     /// Records that a build has started.
     pub fn begin_build(&mut self, job: JobId, is_release: bool) {
         self.builds.insert(
             job,
-            HeldBuild {
+            LocalBuild {
                 is_release,
                 state: BuildState::Running,
                 is_aborted: false,
@@ -275,56 +275,56 @@ impl Local {
     }
 
     /// Forgets the earlier restarts of instances that have run well for long enough.
-    pub fn settle(&mut self, now: Moment) {
-        for held in self.instances.values_mut() {
-            if held.entry.restarts > 0 && held.runs_well(now) {
-                held.entry.restarts = 0;
-                held.entry.last_failure = None;
+    pub fn reset_restarts(&mut self, now: Moment) {
+        for local in self.instances.values_mut() {
+            if local.entry.restarts > 0 && local.is_stable(now) {
+                local.entry.restarts = 0;
+                local.entry.last_failure = None;
             }
         }
     }
 
-    fn with(&mut self, instance: InstanceId, change: impl FnOnce(&mut LocalInstance)) {
-        if let Some(held) = self.instances.get_mut(&instance) {
-            change(held);
+    fn update(&mut self, instance: InstanceId, change: impl FnOnce(&mut LocalInstance)) {
+        if let Some(local) = self.instances.get_mut(&instance) {
+            change(local);
         }
     }
 
-    fn with_run(
+    fn update_run(
         &mut self,
         instance: InstanceId,
         run: u64,
         change: impl FnOnce(&mut LocalInstance),
     ) {
-        self.with(instance, |held| {
-            if held.entry.runs == run {
-                change(held);
+        self.update(instance, |local| {
+            if local.entry.runs == run {
+                change(local);
             }
         });
     }
 
-    fn ended(&mut self, instance: InstanceId, run: u64, failure: Option<Failure>, now: Moment) {
-        let Some(held) = self.instances.get_mut(&instance) else {
+    fn on_ended(&mut self, instance: InstanceId, run: u64, failure: Option<Failure>, now: Moment) {
+        let Some(local) = self.instances.get_mut(&instance) else {
             return;
         };
-        if held.entry.runs != run || held.condition == Condition::Idle {
+        if local.entry.runs != run || local.condition == Condition::Idle {
             return;
         }
-        if let Some(port) = held.ended(failure, now) {
+        if let Some(port) = local.on_ended(failure, now) {
             self.ports.release(port);
         }
     }
 
     fn removed(&mut self, instance: InstanceId, is_gone: bool, now: Moment) {
         if !is_gone {
-            self.with(instance, |held| {
-                held.work = None;
-                held.remove_again_at = Some(now.after(REMOVE_AGAIN_AFTER));
+            self.update(instance, |local| {
+                local.work = None;
+                local.retry_removal_at = Some(now.after(REMOVE_RETRY_DELAY));
             });
             return;
         }
-        let gone = self.instances.remove(&instance);
-        if let Some(port) = gone.and_then(|held| held.entry.port) {
+        let removed = self.instances.remove(&instance);
+        if let Some(port) = removed.and_then(|local| local.entry.port) {
             self.ports.release(port);
         }
     }
@@ -337,7 +337,7 @@ impl LocalInstance {
     }
 
     /// Forgets failures, so that the next start is like the first.
-    fn forgive(&mut self) {
+    fn clear_failures(&mut self) {
         self.entry.failure = None;
         self.entry.last_failure = None;
         self.entry.restarts = 0;
@@ -365,9 +365,9 @@ impl LocalInstance {
         self.retry_at = None;
     }
 
-    fn runs_well(&self, now: Moment) -> bool {
+    fn is_stable(&self, now: Moment) -> bool {
         match &self.condition {
-            Condition::Running { since, .. } => now.since(*since) >= WELL_AFTER,
+            Condition::Running { since, .. } => now.since(*since) >= STABLE_AFTER,
             Condition::Idle
             | Condition::Starting(_)
             | Condition::Failing { .. }
@@ -375,7 +375,7 @@ impl LocalInstance {
         }
     }
 
-    fn laid_out(&mut self, outcome: Result<(), Failure>, now: Moment) {
+    fn on_laid_out(&mut self, outcome: Result<(), Failure>, now: Moment) {
         self.work = None;
         match outcome {
             Ok(()) => {
@@ -388,9 +388,9 @@ impl LocalInstance {
         }
     }
 
-    fn launched(&mut self, outcome: Result<ProcessRecord, Failure>, now: Moment) {
+    fn on_launched(&mut self, outcome: Result<ProcessRecord, Failure>, now: Moment) {
         self.work = None;
-        self.begin_anew_if_outgrown();
+        self.reset_if_over_quota();
         match outcome {
             Ok(process) => {
                 self.entry.needs_startup = false;
@@ -402,7 +402,7 @@ impl LocalInstance {
         }
     }
 
-    fn passed(&mut self, unready: Option<String>, now: Moment) {
+    fn on_passed(&mut self, unready: Option<String>, now: Moment) {
         if let Condition::Starting(process) = &self.condition {
             self.entry.has_served = true;
             self.entry.unready = unready;
@@ -437,8 +437,8 @@ impl LocalInstance {
     }
 
     /// Its files are deleted, because the next start would exceed the limit again.
-    fn begin_anew_if_outgrown(&mut self) {
-        if std::mem::take(&mut self.is_outgrown) {
+    fn reset_if_over_quota(&mut self) {
+        if std::mem::take(&mut self.is_over_quota) {
             self.entry.is_laid_out = false;
             self.entry.is_synced = false;
             self.entry.needs_startup = true;
@@ -446,18 +446,18 @@ impl LocalInstance {
     }
 
     /// Returns the port that it gives up.
-    fn ended(&mut self, ended: Option<Failure>, now: Moment) -> Option<u16> {
+    fn on_ended(&mut self, ended: Option<Failure>, now: Moment) -> Option<u16> {
         let had_run = matches!(self.condition, Condition::Running { .. });
-        if self.runs_well(now) {
+        if self.is_stable(now) {
             self.entry.restarts = 0;
         }
-        self.begin_anew_if_outgrown();
+        self.reset_if_over_quota();
         let failure = match std::mem::replace(&mut self.condition, Condition::Idle) {
             Condition::Stopping {
                 reason: StopReason::NotWanted,
                 ..
             } => {
-                self.forgive();
+                self.clear_failures();
                 self.entry.needs_startup = !self.entry.is_asleep || !self.entry.is_laid_out;
                 return None;
             }

@@ -9,31 +9,35 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::failure::failure;
-use crate::instances::local::{Event, HeldBuild, StopReason};
-use crate::machine::ports::{Ports, Proof};
+use crate::instances::local::{Event, LocalBuild, StopReason};
+use crate::machine::ports::{PortCheck, Ports};
 use crate::samples;
 
 const NOW: Moment = Moment(10_000);
 const ONE: InstanceId = InstanceId(1);
 
-const ALL_FREE: Proof = Proof {
+const ALL_FREE: PortCheck = PortCheck {
     is_free: |_| true,
     is_silent: |_| true,
 };
 
-fn check(assigned: Option<AssignedInstance>, held: LocalInstance, expected: &[HeartAction]) {
+fn check(
+    assigned: Option<AssignedInstance>,
+    local_instance: LocalInstance,
+    expected: &[HeartAction],
+) {
     let local = Local {
-        instances: BTreeMap::from([(ONE, held)]),
+        instances: BTreeMap::from([(ONE, local_instance)]),
         ..Local::default()
     };
     let assignment = samples::assignment(assigned.into_iter().collect());
     assert_eq!(plan(&assignment, &local, NOW), expected);
 }
 
-fn with(condition: Condition) -> LocalInstance {
-    let mut held = samples::laid_out(&samples::instance(1));
-    held.condition = condition;
-    held
+fn in_condition(condition: Condition) -> LocalInstance {
+    let mut local_instance = samples::laid_out(&samples::instance(1));
+    local_instance.condition = condition;
+    local_instance
 }
 
 fn running() -> Condition {
@@ -68,7 +72,7 @@ fn a_new_instance_is_laid_out_then_launched() {
 
     check(
         Some(assigned.clone()),
-        samples::held(&assigned),
+        samples::local_instance(&assigned),
         &[HeartAction::LayOut(ONE)],
     );
     check(
@@ -84,57 +88,65 @@ fn an_instance_that_is_to_be_registered_is_laid_out_and_no_more() {
 
     check(
         Some(assigned.clone()),
-        samples::held(&assigned),
+        samples::local_instance(&assigned),
         &[HeartAction::LayOut(ONE)],
     );
     check(Some(assigned.clone()), samples::laid_out(&assigned), &[]);
-    check(Some(assigned), with(running()), &[HeartAction::Stop(ONE)]);
+    check(
+        Some(assigned),
+        in_condition(running()),
+        &[HeartAction::Stop(ONE)],
+    );
 }
 
 #[test]
 fn what_is_as_it_should_be_is_left_alone() {
-    check(Some(samples::instance(1)), with(running()), &[]);
-    let starting = with(Condition::Starting(samples::process(7)));
+    check(Some(samples::instance(1)), in_condition(running()), &[]);
+    let starting = in_condition(Condition::Starting(samples::process(7)));
     check(Some(samples::instance(1)), starting, &[]);
 }
 
 #[test]
 fn an_unassigned_instance_is_stopped_then_removed() {
-    check(None, with(running()), &[HeartAction::Stop(ONE)]);
-    check(None, with(stopping(Moment(10_001))), &[]);
-    check(None, with(stopping(NOW)), &[HeartAction::Kill(ONE)]);
-    check(None, with(Condition::Idle), &[HeartAction::Remove(ONE)]);
+    check(None, in_condition(running()), &[HeartAction::Stop(ONE)]);
+    check(None, in_condition(stopping(Moment(10_001))), &[]);
+    check(None, in_condition(stopping(NOW)), &[HeartAction::Kill(ONE)]);
+    check(
+        None,
+        in_condition(Condition::Idle),
+        &[HeartAction::Remove(ONE)],
+    );
 }
 
 #[test]
 fn an_unassigned_instance_is_removed_at_once_however_long_its_back_off() {
-    let mut held = with(Condition::Idle);
-    held.entry.failure = Some(failed());
-    held.retry_at = Some(Moment(300_000));
+    let mut local_instance = in_condition(Condition::Idle);
+    local_instance.entry.failure = Some(failed());
+    local_instance.retry_at = Some(Moment(300_000));
 
-    check(None, held.clone(), &[HeartAction::Remove(ONE)]);
+    check(None, local_instance.clone(), &[HeartAction::Remove(ONE)]);
 
-    held.remove_again_at = Some(Moment(11_000));
-    check(None, held, &[]);
+    local_instance.retry_removal_at = Some(Moment(11_000));
+    check(None, local_instance, &[]);
 }
 
 #[test]
 fn a_failed_instance_waits_for_its_time() {
-    let mut held = with(Condition::Idle);
-    held.retry_at = Some(Moment(10_001));
-    check(Some(samples::instance(1)), held.clone(), &[]);
+    let mut local_instance = in_condition(Condition::Idle);
+    local_instance.retry_at = Some(Moment(10_001));
+    check(Some(samples::instance(1)), local_instance.clone(), &[]);
 
-    held.retry_at = Some(NOW);
+    local_instance.retry_at = Some(NOW);
     check(
         Some(samples::instance(1)),
-        held.clone(),
+        local_instance.clone(),
         &[HeartAction::Launch(ONE)],
     );
 
-    held.entry.is_laid_out = false;
+    local_instance.entry.is_laid_out = false;
     check(
         Some(samples::instance(1)),
-        held,
+        local_instance,
         &[HeartAction::LayOut(ONE)],
     );
 }
@@ -147,18 +159,18 @@ fn a_process_that_failed_its_check_is_stopped() {
     };
     check(
         Some(samples::instance(1)),
-        with(failing.clone()),
+        in_condition(failing.clone()),
         &[HeartAction::Stop(ONE)],
     );
-    check(None, with(failing), &[HeartAction::Stop(ONE)]);
+    check(None, in_condition(failing), &[HeartAction::Stop(ONE)]);
 }
 
 #[test]
 fn work_that_is_no_longer_wanted_is_given_up() {
     let with_work = |work| {
-        let mut held = with(Condition::Idle);
-        held.work = Some(work);
-        held
+        let mut local_instance = in_condition(Condition::Idle);
+        local_instance.work = Some(work);
+        local_instance
     };
     let give_up = [HeartAction::GiveUp(ONE)];
 
@@ -179,12 +191,12 @@ fn an_instance_with_other_code_is_replaced() {
 
     check(
         Some(assigned.clone()),
-        with(running()),
+        in_condition(running()),
         &[HeartAction::Stop(ONE)],
     );
     check(
         Some(assigned),
-        with(Condition::Idle),
+        in_condition(Condition::Idle),
         &[HeartAction::Remove(ONE)],
     );
 }
@@ -193,9 +205,9 @@ fn an_instance_with_other_code_is_replaced() {
 fn exclusive_instances_obey_the_fence() {
     let mut exclusive = samples::instance(1);
     exclusive.exclusive = true;
-    let check = |fence, held: LocalInstance, expected: &[HeartAction]| {
+    let check = |fence, local_instance: LocalInstance, expected: &[HeartAction]| {
         let mut local = Local {
-            instances: BTreeMap::from([(ONE, held)]),
+            instances: BTreeMap::from([(ONE, local_instance)]),
             ..Local::default()
         };
         local.fence = fence;
@@ -205,13 +217,17 @@ fn exclusive_instances_obey_the_fence() {
 
     check(
         Fence::Open,
-        with(Condition::Idle),
+        in_condition(Condition::Idle),
         &[HeartAction::Launch(ONE)],
     );
-    check(Fence::Unconfirmed, with(Condition::Idle), &[]);
-    check(Fence::Unconfirmed, with(running()), &[]);
-    check(Fence::Closed, with(running()), &[HeartAction::Stop(ONE)]);
-    check(Fence::Closed, with(Condition::Idle), &[]);
+    check(Fence::Unconfirmed, in_condition(Condition::Idle), &[]);
+    check(Fence::Unconfirmed, in_condition(running()), &[]);
+    check(
+        Fence::Closed,
+        in_condition(running()),
+        &[HeartAction::Stop(ONE)],
+    );
+    check(Fence::Closed, in_condition(Condition::Idle), &[]);
 }
 
 #[test]
@@ -220,7 +236,7 @@ fn the_grace_of_the_manifest_holds_but_behind_a_closed_fence() {
     exclusive.exclusive = true;
     exclusive.stop.grace = Span::seconds(30);
     let mut local = Local {
-        instances: BTreeMap::from([(ONE, samples::held(&exclusive))]),
+        instances: BTreeMap::from([(ONE, samples::local_instance(&exclusive))]),
         ..Local::default()
     };
     let assignment = samples::assignment(vec![exclusive]);
@@ -238,7 +254,7 @@ fn builds_begin_once_and_are_given_up_or_forgotten() {
     let mut local = Local::default();
     assert_eq!(plan(&assignment, &local, NOW), [HeartAction::Build(job)]);
 
-    let mut build = HeldBuild {
+    let mut build = LocalBuild {
         is_release: false,
         state: BuildState::Running,
         is_aborted: false,
@@ -285,8 +301,8 @@ impl Model {
 
     /// Carries out the plan, and returns how often it names each instance.
     fn act(&mut self) -> BTreeMap<InstanceId, usize> {
-        let mut named = BTreeMap::new();
-        self.local.meet(&self.assignment, "boot");
+        let mut action_counts = BTreeMap::new();
+        self.local.add_assigned(&self.assignment, "boot");
         for action in plan(&self.assignment, &self.local, self.now) {
             let id = match action {
                 HeartAction::LayOut(id) => {
@@ -302,7 +318,7 @@ impl Model {
                     id
                 }
                 HeartAction::GiveUp(id) => {
-                    self.local.begin_giving_up(id);
+                    self.local.begin_cancel(id);
                     id
                 }
                 HeartAction::Stop(id) | HeartAction::Kill(id) => {
@@ -320,27 +336,27 @@ impl Model {
                     unreachable!("the model has no builds")
                 }
             };
-            *named.entry(id).or_default() += 1;
+            *action_counts.entry(id).or_default() += 1;
         }
-        named
+        action_counts
     }
 
     /// Ends an instance's task, with or without success, or changes the state of its process.
-    fn happen(&mut self, instance: InstanceId, is_well: bool) {
-        let Some(held) = self.local.instances.get(&instance) else {
+    fn advance(&mut self, instance: InstanceId, succeeds: bool) {
+        let Some(local_instance) = self.local.instances.get(&instance) else {
             return;
         };
-        let run = held.entry.runs;
-        let outcome = if is_well { Ok(()) } else { Err(failed()) };
+        let run = local_instance.entry.runs;
+        let outcome = if succeeds { Ok(()) } else { Err(failed()) };
         self.next_pid += 2;
         let process = samples::process(self.next_pid);
-        let event = match (held.work, &held.condition) {
+        let event = match (local_instance.work, &local_instance.condition) {
             (Some(Work::LayingOut), _) => Event::LaidOut { instance, outcome },
             (Some(Work::Launching), _) => Event::Launched {
                 instance,
                 outcome: outcome.map(|()| process),
             },
-            (Some(Work::GivingUp), _) if held.entry.is_laid_out => Event::Launched {
+            (Some(Work::GivingUp), _) if local_instance.entry.is_laid_out => Event::Launched {
                 instance,
                 outcome: outcome
                     .map(|()| process)
@@ -352,10 +368,10 @@ impl Model {
             },
             (Some(Work::Removing), _) => Event::Removed {
                 instance,
-                is_gone: is_well,
+                is_gone: succeeds,
             },
             (None, Condition::Idle) => return,
-            (None, Condition::Starting(_)) if is_well => Event::Passed {
+            (None, Condition::Starting(_)) if succeeds => Event::Passed {
                 instance,
                 run,
                 unready: None,
@@ -385,7 +401,7 @@ impl Model {
                     Condition::Running { .. }
                 );
                 if !is_up {
-                    self.happen(id, true);
+                    self.advance(id, true);
                 }
             }
             if let Some(deadline) = self.local.next_deadline(self.now) {
@@ -407,13 +423,13 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         2 => prop::collection::btree_map(1_u64..6, any::<bool>(), 0..6)
             .prop_map(|instances| Step::Assign(instances.into_iter().collect())),
-        8 => (1_u64..6, any::<bool>()).prop_map(|(id, is_well)| Step::Happen(id, is_well)),
+        8 => (1_u64..6, any::<bool>()).prop_map(|(id, succeeds)| Step::Happen(id, succeeds)),
         2 => (0_u64..400_000).prop_map(Step::Wait),
         1 => (0_u8..3).prop_map(Step::Fence),
     ]
 }
 
-fn take(model: &mut Model, step: &Step) {
+fn apply_step(model: &mut Model, step: &Step) {
     match step {
         Step::Assign(instances) => {
             model.assignment.instances = instances
@@ -429,14 +445,14 @@ fn take(model: &mut Model, step: &Step) {
                 })
                 .collect();
         }
-        Step::Happen(id, is_well) => model.happen(InstanceId(*id), *is_well),
+        Step::Happen(id, succeeds) => model.advance(InstanceId(*id), *succeeds),
         Step::Wait(span) => model.now = model.now.after(Span(*span)),
         Step::Fence(choice) => {
             model.local.fence =
                 [Fence::Open, Fence::Unconfirmed, Fence::Closed][usize::from(*choice)];
         }
     }
-    model.local.settle(model.now);
+    model.local.reset_restarts(model.now);
 }
 
 proptest! {
@@ -444,7 +460,7 @@ proptest! {
     fn no_instance_is_named_twice_and_no_port_shared(steps in prop::collection::vec(step(), 0..200)) {
         let mut model = Model::new();
         for step in &steps {
-            take(&mut model, step);
+            apply_step(&mut model, step);
             for (id, count) in model.act() {
                 prop_assert_eq!(count, 1, "{:?}", id);
             }
@@ -452,7 +468,7 @@ proptest! {
                 .local
                 .instances
                 .values()
-                .filter_map(|held| held.entry.port)
+                .filter_map(|local_instance| local_instance.entry.port)
                 .collect();
             let count = ports.len();
             ports.sort_unstable();
@@ -465,7 +481,7 @@ proptest! {
     fn a_plan_that_is_carried_out_is_not_made_again(steps in prop::collection::vec(step(), 0..200)) {
         let mut model = Model::new();
         for step in &steps {
-            take(&mut model, step);
+            apply_step(&mut model, step);
             model.act();
             prop_assert_eq!(plan(&model.assignment, &model.local, model.now), []);
         }
@@ -475,7 +491,7 @@ proptest! {
     fn a_node_converges_once_nothing_fails_any_more(steps in prop::collection::vec(step(), 0..200)) {
         let mut model = Model::new();
         for step in &steps {
-            take(&mut model, step);
+            apply_step(&mut model, step);
             model.act();
         }
         model.local.fence = Fence::Open;
@@ -487,12 +503,12 @@ proptest! {
             model.assignment.instances.iter().map(|one| one.id).collect();
         prop_assert_eq!(ids, assigned);
         for one in &model.assignment.instances {
-            let held = &model.local.instances[&one.id];
-            let is_running = matches!(held.condition, Condition::Running { .. });
+            let local_instance = &model.local.instances[&one.id];
+            let is_running = matches!(local_instance.condition, Condition::Running { .. });
             prop_assert_eq!(is_running, one.goal == InstanceGoal::Running);
-            prop_assert!(held.entry.is_laid_out);
+            prop_assert!(local_instance.entry.is_laid_out);
         }
-        let held = model.local.instances.values().filter(|held| held.entry.port.is_some());
-        prop_assert_eq!(held.count() + model.local.ports.free_count(), 21);
+        let local_instance = model.local.instances.values().filter(|local_instance| local_instance.entry.port.is_some());
+        prop_assert_eq!(local_instance.count() + model.local.ports.free_count(), 21);
     }
 }

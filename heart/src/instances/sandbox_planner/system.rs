@@ -28,7 +28,7 @@ const SYSTEM: [&str; 13] = [
 ];
 
 /// Its entries are mounted one by one, so that an application can have its own directory there.
-const ADDED: &str = "/opt";
+const OPT_DIR: &str = "/opt";
 
 /// Where to look for programs, which may be links to other directories.
 const PROGRAMS: [&str; 2] = ["/usr/local/bin", "/usr/bin"];
@@ -58,25 +58,25 @@ static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
 
 /// What every sandbox shows.
 pub(super) fn mounts() -> impl Iterator<Item = Mount> {
-    let added = fs::read_dir(ADDED).into_iter().flatten().flatten();
+    let opt_entries = fs::read_dir(OPT_DIR).into_iter().flatten().flatten();
     let fixed = SYSTEM.iter().map(PathBuf::from);
-    let all = fixed.chain(added.map(|entry| entry.path()));
+    let all = fixed.chain(opt_entries.map(|entry| entry.path()));
     let all = all.chain(name_servers()).chain(TOOLCHAINS.iter().cloned());
     let all = all.filter(|path| path.symlink_metadata().is_ok());
     let settings = Mount::read(SETTINGS, NODE_SETTINGS);
-    all.map(seen).chain([settings])
+    all.map(read_only_mount).chain([settings])
 }
 
 /// A read-only mount at the same path. A link stays a link if its target is in the system, which is mounted too.
-pub(super) fn seen(path: PathBuf) -> Mount {
+pub(super) fn read_only_mount(path: PathBuf) -> Mount {
     match fs::canonicalize(&path) {
         Ok(target) if path.is_symlink() && !is_system(&target) => Mount::read(target, path),
-        _ => Mount::as_it_is(path),
+        _ => Mount::at_same_path(path),
     }
 }
 
 fn is_system(path: &Path) -> bool {
-    path.starts_with(ADDED)
+    path.starts_with(OPT_DIR)
         || path.starts_with(SETTINGS)
         || SYSTEM.iter().any(|system| path.starts_with(system))
 }
@@ -84,13 +84,13 @@ fn is_system(path: &Path) -> bool {
 /// The directory of the resolver's file, because the file is replaced when the machine changes networks. But never all
 /// of `/run`, whose sockets give access to everything.
 fn name_servers() -> Option<PathBuf> {
-    let place = fs::canonicalize(NAME_SERVERS).ok()?;
-    if is_system(&place) {
+    let path = fs::canonicalize(NAME_SERVERS).ok()?;
+    if is_system(&path) {
         return None;
     }
-    let directory = place.parent()?;
+    let directory = path.parent()?;
     let is_own = directory.components().count() > 2;
-    Some(if is_own { directory.to_owned() } else { place })
+    Some(if is_own { directory.to_owned() } else { path })
 }
 
 /// The directory in which a program was installed, which contains its `bin`. Only the program itself if that directory

@@ -7,15 +7,15 @@ use crate::failure::failure;
 use crate::machine::clock::Moment;
 use crate::samples;
 
-fn check(held: &LocalInstance, goal: Option<InstanceGoal>, expected: InstanceState) {
-    assert_eq!(state(held, goal), expected);
+fn check(instance: &LocalInstance, goal: Option<InstanceGoal>, expected: InstanceState) {
+    assert_eq!(state(instance, goal), expected);
 }
 
-fn with(condition: Condition) -> LocalInstance {
-    let mut held = samples::laid_out(&samples::instance(1));
-    held.entry.runs = 1;
-    held.condition = condition;
-    held
+fn in_condition(condition: Condition) -> LocalInstance {
+    let mut instance = samples::laid_out(&samples::instance(1));
+    instance.entry.runs = 1;
+    instance.condition = condition;
+    instance
 }
 
 fn failed(code: FailureCode) -> Failure {
@@ -27,8 +27,8 @@ const REGISTERED: Option<InstanceGoal> = Some(InstanceGoal::Registered);
 
 #[test]
 fn an_instance_is_allocated_until_it_is_laid_out() {
-    let held = samples::held(&samples::instance(1));
-    check(&held, RUNNING, InstanceState::Allocated);
+    let instance = samples::local_instance(&samples::instance(1));
+    check(&instance, RUNNING, InstanceState::Allocated);
 
     let laid_out = samples::laid_out(&samples::instance(1));
     check(&laid_out, REGISTERED, InstanceState::Registered);
@@ -36,19 +36,19 @@ fn an_instance_is_allocated_until_it_is_laid_out() {
 
 #[test]
 fn startup_commands_belong_to_registering() {
-    let mut held = samples::laid_out(&samples::instance(1));
-    held.work = Some(Work::Launching);
-    check(&held, RUNNING, InstanceState::Registered);
+    let mut instance = samples::laid_out(&samples::instance(1));
+    instance.work = Some(Work::Launching);
+    check(&instance, RUNNING, InstanceState::Registered);
 
-    held.entry.needs_startup = false;
-    check(&held, RUNNING, InstanceState::Starting);
+    instance.entry.needs_startup = false;
+    check(&instance, RUNNING, InstanceState::Starting);
 }
 
 #[test]
 fn a_process_starts_runs_and_stops() {
     let process = samples::process(7);
     check(
-        &with(Condition::Starting(process.clone())),
+        &in_condition(Condition::Starting(process.clone())),
         RUNNING,
         InstanceState::Starting,
     );
@@ -56,26 +56,30 @@ fn a_process_starts_runs_and_stops() {
         process: process.clone(),
         since: Moment(0),
     };
-    check(&with(running), RUNNING, InstanceState::Running);
+    check(&in_condition(running), RUNNING, InstanceState::Running);
     let stopping = Condition::Stopping {
         process,
         kill_at: Moment(1),
         reason: StopReason::NotWanted,
     };
-    check(&with(stopping), REGISTERED, InstanceState::Stopping);
-    check(&with(Condition::Idle), REGISTERED, InstanceState::Stopped);
-    check(&with(Condition::Idle), None, InstanceState::Stopped);
+    check(&in_condition(stopping), REGISTERED, InstanceState::Stopping);
+    check(
+        &in_condition(Condition::Idle),
+        REGISTERED,
+        InstanceState::Stopped,
+    );
+    check(&in_condition(Condition::Idle), None, InstanceState::Stopped);
 }
 
 #[test]
 fn a_failed_start_is_told_before_its_process_has_ended() {
     let process = samples::process(7);
-    let failing = with(Condition::Failing {
+    let failing = in_condition(Condition::Failing {
         process: process.clone(),
         failure: failed(FailureCode::NotListening),
     });
     check(&failing, RUNNING, InstanceState::Failed);
-    let stopping = with(Condition::Stopping {
+    let stopping = in_condition(Condition::Stopping {
         process,
         kill_at: Moment(1),
         reason: StopReason::Failed(failed(FailureCode::NotListening)),
@@ -89,34 +93,39 @@ fn a_failed_start_is_told_before_its_process_has_ended() {
 
 #[test]
 fn a_stranger_on_the_port_is_told_only_when_no_other_port_is_tried() {
-    let mut held = with(Condition::Failing {
+    let mut instance = in_condition(Condition::Failing {
         process: samples::process(7),
         failure: failed(FailureCode::PortTaken),
     });
-    check(&held, RUNNING, InstanceState::Starting);
+    check(&instance, RUNNING, InstanceState::Starting);
 
-    held.ports_lost = 2;
-    check(&held, RUNNING, InstanceState::Failed);
+    instance.ports_lost = 2;
+    check(&instance, RUNNING, InstanceState::Failed);
 }
 
 #[test]
 fn a_failure_is_told_while_the_next_try_is_awaited() {
-    let mut held = with(Condition::Idle);
-    held.entry.failure = Some(failed(FailureCode::Exited));
+    let mut instance = in_condition(Condition::Idle);
+    instance.entry.failure = Some(failed(FailureCode::Exited));
 
-    check(&held, RUNNING, InstanceState::Failed);
-    check(&held, REGISTERED, InstanceState::Stopped);
-    check(&held, None, InstanceState::Stopped);
+    check(&instance, RUNNING, InstanceState::Failed);
+    check(&instance, REGISTERED, InstanceState::Stopped);
+    check(&instance, None, InstanceState::Stopped);
 
-    held.entry.is_laid_out = false;
-    check(&held, REGISTERED, InstanceState::Failed);
+    instance.entry.is_laid_out = false;
+    check(&instance, REGISTERED, InstanceState::Failed);
 }
 
 #[test]
 fn a_snapshot_names_everything_that_is_held() {
     let local = Local {
         instances: [1, 2]
-            .map(|id| (InstanceId(id), samples::held(&samples::instance(id))))
+            .map(|id| {
+                (
+                    InstanceId(id),
+                    samples::local_instance(&samples::instance(id)),
+                )
+            })
             .into(),
         ..Local::default()
     };

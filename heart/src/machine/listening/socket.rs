@@ -11,7 +11,7 @@ pub(super) struct Socket {
     /// The address that it has bound.
     pub(super) address: IpAddr,
     /// True for a socket on `::` that does not accept IPv4.
-    pub(super) is_only_v6: bool,
+    pub(super) is_v6_only: bool,
 }
 
 impl Socket {
@@ -19,10 +19,10 @@ impl Socket {
     ///
     /// If it does not, the address is translated on the way, for example by a cloud's gateway, to an unknown address,
     /// but never to loopback.
-    pub(super) fn takes(&self, target: IpAddr, is_local: bool) -> bool {
+    pub(super) fn accepts(&self, target: IpAddr, is_local: bool) -> bool {
         let (address, target) = (self.address.to_canonical(), target.to_canonical());
         match address {
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => target.is_ipv6() || !self.is_only_v6,
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => target.is_ipv6() || !self.is_v6_only,
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => target.is_ipv4(),
             _ if is_local => address == target,
             _ => address.is_ipv4() == target.is_ipv4() && !address.is_loopback(),
@@ -30,10 +30,10 @@ impl Socket {
     }
 
     /// An address at which this machine itself reaches the socket; `target` if possible.
-    pub(super) fn address_from_here(&self, target: IpAddr, is_local: bool) -> IpAddr {
+    pub(super) fn local_address(&self, target: IpAddr, is_local: bool) -> IpAddr {
         match self.address.to_canonical() {
-            _ if is_local && self.takes(target, is_local) => target,
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) if self.is_only_v6 => Ipv6Addr::LOCALHOST.into(),
+            _ if is_local && self.accepts(target, is_local) => target,
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) if self.is_v6_only => Ipv6Addr::LOCALHOST.into(),
             address if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
             address => address,
         }
@@ -85,17 +85,20 @@ mod tests {
     use super::*;
 
     fn check(bound: &str, target: &str, is_local: bool, expected: bool) {
-        let (text, is_only_v6) = match bound.strip_suffix(" only") {
+        let (text, is_v6_only) = match bound.strip_suffix(" only") {
             Some(text) => (text, true),
             None => (bound, false),
         };
         let socket = Socket {
             inode: 1,
             address: text.parse().unwrap(),
-            is_only_v6,
+            is_v6_only,
         };
-        let takes = socket.takes(target.parse().unwrap(), is_local);
-        assert_eq!(takes, expected, "{bound} from {target}, local: {is_local}");
+        let accepts = socket.accepts(target.parse().unwrap(), is_local);
+        assert_eq!(
+            accepts, expected,
+            "{bound} from {target}, local: {is_local}"
+        );
     }
 
     #[test]

@@ -35,18 +35,18 @@ const ADDRESS_AT: usize = 8;
 /// The offset of `id.idiag_sport` in `struct inet_diag_msg`.
 const PORT_AT: usize = 4;
 /// The offsets of `idiag_rqueue` and `idiag_wqueue`: for a socket in LISTEN, the waiting connections and their limit.
-const QUEUE_AT: usize = 56;
-const BACKLOG_AT: usize = 60;
+const QUEUE_OFFSET: usize = 56;
+const BACKLOG_OFFSET: usize = 60;
 /// The port in a request for the sockets of all ports.
 const ANY_PORT: u16 = 0;
 /// The offset of `idiag_inode` in `struct inet_diag_msg`.
-const INODE_AT: usize = 68;
+const INODE_OFFSET: usize = 68;
 /// The length of `struct inet_diag_msg`; attributes follow it.
 const MESSAGE_BYTES: usize = 72;
 /// `struct nlattr`.
 const ATTRIBUTE_HEADER_BYTES: usize = 4;
 /// `INET_DIAG_SKV6ONLY` of `linux/inet_diag.h`: a byte that the kernel adds for every IPv6 socket.
-const ONLY_V6: u16 = 11;
+const V6_ONLY: u16 = 11;
 /// The most that the kernel returns at once.
 const ANSWER_BYTES: usize = 32 * 1024;
 /// The most responses to one request; a port has only a few sockets.
@@ -63,7 +63,7 @@ pub(super) fn listening_sockets(port: u16) -> io::Result<Vec<Socket>> {
 /// The ports that drop new connections, because too many are waiting to be accepted.
 pub(crate) fn ports_with_full_queues() -> io::Result<Vec<u16>> {
     list(ANY_PORT, |payload| {
-        let is_full = u32_at(payload, QUEUE_AT)? > u32_at(payload, BACKLOG_AT)?;
+        let is_full = u32_at(payload, QUEUE_OFFSET)? > u32_at(payload, BACKLOG_OFFSET)?;
         let port = u16::from_be_bytes(*payload.get(PORT_AT..)?.first_chunk()?);
         is_full.then_some(port)
     })
@@ -140,19 +140,19 @@ fn read_socket(payload: &[u8]) -> Option<Socket> {
         IpAddr::V4(Ipv4Addr::from(*address.first_chunk::<4>()?))
     };
     Some(Socket {
-        inode: u32_at(payload, INODE_AT)?.into(),
+        inode: u32_at(payload, INODE_OFFSET)?.into(),
         address,
         // The kernel adds this attribute for every IPv6 socket.
-        is_only_v6: address.is_unspecified() && is_only_v6(payload.get(MESSAGE_BYTES..)?),
+        is_v6_only: address.is_unspecified() && is_v6_only(payload.get(MESSAGE_BYTES..)?),
     })
 }
 
 /// The value of the attribute; false if it is missing.
-fn is_only_v6(mut attributes: &[u8]) -> bool {
+fn is_v6_only(mut attributes: &[u8]) -> bool {
     while let Some([low, high, kind_low, kind_high]) = attributes.first_chunk() {
         let length = usize::from(u16::from_ne_bytes([*low, *high]));
         let kind = u16::from_ne_bytes([*kind_low, *kind_high]);
-        if kind == ONLY_V6 {
+        if kind == V6_ONLY {
             return attributes
                 .get(ATTRIBUTE_HEADER_BYTES)
                 .is_some_and(|flag| *flag != 0);
@@ -202,7 +202,7 @@ mod tests {
             let expected = Socket {
                 inode: inode(&listener),
                 address,
-                is_only_v6: false,
+                is_v6_only: false,
             };
             assert!(found.contains(&expected), "{found:?}");
             let has_other = found.iter().any(|socket| socket.inode == inode(&other));
@@ -223,7 +223,7 @@ mod tests {
         let found = listening_sockets(listener.local_addr().unwrap().port()).unwrap();
 
         let found = found.iter().find(|socket| socket.inode == inode(&listener));
-        assert!(found.unwrap().is_only_v6);
+        assert!(found.unwrap().is_v6_only);
     }
 
     #[test]

@@ -140,10 +140,10 @@ impl Progress {
     pub(super) fn next_batch(&mut self, directories: &Directories) -> io::Result<Vec<Excerpt>> {
         let mut instances: Vec<InstanceId> = self.cursors.keys().copied().collect();
         instances.sort_by_key(|instance| *instance <= self.last_read);
-        let (mut batch, mut bytes, mut room) = (Vec::new(), 0, BATCH_LINES);
+        let (mut batch, mut bytes, mut lines_left) = (Vec::new(), 0, BATCH_LINES);
         let mut unreadable = None;
         for instance in instances {
-            if bytes >= BATCH_BYTES || room == 0 {
+            if bytes >= BATCH_BYTES || lines_left == 0 {
                 break;
             }
             let mut excerpt = match self.next_excerpt(instance, directories) {
@@ -155,11 +155,11 @@ impl Progress {
                     continue;
                 }
             };
-            if let Some(first_left_out) = excerpt.lines.get(room) {
-                excerpt.next_offset = first_left_out.offset;
-                excerpt.lines.truncate(room);
+            if let Some(first_omitted) = excerpt.lines.get(lines_left) {
+                excerpt.next_offset = first_omitted.offset;
+                excerpt.lines.truncate(lines_left);
             }
-            room -= excerpt.lines.len();
+            lines_left -= excerpt.lines.len();
             bytes += excerpt
                 .lines
                 .iter()
@@ -186,9 +186,9 @@ impl Progress {
         let Some(cursor) = self.cursors.get_mut(&instance) else {
             return Ok(None);
         };
-        let read = cursor.read(directories, |path, place| match place {
-            LogPlace::Live => log::read_lines(path, cursor.offset, BATCH_BYTES),
-            LogPlace::Removed => log::read_rest(path, cursor.offset, BATCH_BYTES),
+        let read = cursor.read(directories, |path, location| match location {
+            LogLocation::Live => log::read_lines(path, cursor.offset, BATCH_BYTES),
+            LogLocation::Removed => log::read_rest(path, cursor.offset, BATCH_BYTES),
         })?;
         // A log whose segments were all deleted seems to start again.
         if let Some(Lines {
@@ -235,7 +235,7 @@ impl Progress {
 
 /// The place in which an instance's log was found.
 #[derive(Clone, Copy)]
-enum LogPlace {
+enum LogLocation {
     /// In the instance's directory, where it may still grow.
     Live,
     /// With the logs of removed instances.
@@ -270,11 +270,11 @@ impl Cursor {
     fn read<T>(
         &self,
         directories: &Directories,
-        read: impl Fn(&Path, LogPlace) -> io::Result<T>,
+        read: impl Fn(&Path, LogLocation) -> io::Result<T>,
     ) -> io::Result<Option<T>> {
         let live = directories.instance(self.source.instance).log();
         if live.is_dir() {
-            let result = read(&live, LogPlace::Live);
+            let result = read(&live, LogLocation::Live);
             // A log that moves or is deleted while it is read seems empty.
             if live.is_dir() {
                 return result.map(Some);
@@ -283,11 +283,11 @@ impl Cursor {
         if self.is_assigned {
             return Ok(None);
         }
-        let Some(kept) = directories.kept_logs().find(self.source.instance) else {
+        let Some(kept_log) = directories.kept_logs().find(self.source.instance) else {
             return Ok(None);
         };
-        let result = read(&kept, LogPlace::Removed);
-        kept.is_dir().then_some(result).transpose()
+        let result = read(&kept_log, LogLocation::Removed);
+        kept_log.is_dir().then_some(result).transpose()
     }
 }
 

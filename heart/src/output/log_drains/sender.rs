@@ -15,12 +15,12 @@ use super::progress::{Excerpt, Progress, SharedProgress};
 use super::syslog::Syslog;
 
 /// The least time between two batches unless lines are piling up, so that a receiver gets few requests.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Lines are piling up if a batch has taken this much of the logs, or [`BUSY_LINES`].
 const BUSY_BYTES: u64 = 32 << 10;
 const BUSY_LINES: u64 = 250;
 /// The timeout for connecting and sending one batch.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pauses after failures. They stay short, because the logs rotate meanwhile.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
 
@@ -89,14 +89,14 @@ pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
     let mut receiver = None;
     let (mut backoff, mut logged) = (RETRY_BACKOFF, String::new());
     loop {
-        let began = Instant::now();
+        let started = Instant::now();
         let (batch, outcome) = match progress.change(Progress::next_batch).await {
             Ok(batch) if batch.is_empty() => {
-                tokio::time::sleep_until(began + LOOK_INTERVAL).await;
+                tokio::time::sleep_until(started + POLL_INTERVAL).await;
                 continue;
             }
             Ok(batch) => {
-                let sent = tokio::time::timeout(PATIENCE, send(&drain, receiver.take(), &batch));
+                let sent = tokio::time::timeout(TIMEOUT, send(&drain, receiver.take(), &batch));
                 let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
                 let sent = sent.await.unwrap_or_else(timed_out);
                 (batch, sent.map(|open| receiver = Some(open)))
@@ -123,9 +123,9 @@ pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
         let recorded = progress.change(move |progress, _| record(progress, &batch, outcome));
         let is_busy = recorded.await;
         let next = if is_busy {
-            began
+            started
         } else {
-            began + LOOK_INTERVAL
+            started + POLL_INTERVAL
         };
         tokio::time::sleep_until(failed.unwrap_or(next)).await;
     }

@@ -51,12 +51,12 @@ pub(super) struct Syslog {
 impl Syslog {
     pub(super) async fn connect(url: &Url, scheme: DrainScheme) -> io::Result<Self> {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let usual_port = if scheme.has_tls() {
+        let default_port = if scheme.has_tls() {
             TLS_PORT
         } else {
             PLAIN_PORT
         };
-        let tcp = TcpStream::connect((host, url.port().unwrap_or(usual_port))).await?;
+        let tcp = TcpStream::connect((host, url.port().unwrap_or(default_port))).await?;
         tcp.set_nodelay(true)?;
         let socket = tcp.as_fd().try_clone_to_owned()?;
         let stream = if scheme.has_tls() {
@@ -67,12 +67,13 @@ impl Syslog {
         } else {
             Either::Right(tcp)
         };
-        let given = url.query_pairs().find(|(name, _)| name == STRUCTURED_DATA);
+        let parameter = url.query_pairs().find(|(name, _)| name == STRUCTURED_DATA);
         Ok(Self {
             stream,
             socket,
             opened: Instant::now(),
-            structured_data: given.map_or_else(|| "-".to_owned(), |(_, data)| data.into_owned()),
+            structured_data: parameter
+                .map_or_else(|| "-".to_owned(), |(_, data)| data.into_owned()),
         })
     }
 
@@ -119,10 +120,10 @@ fn frames_of(source: &LineSource, structured_data: &str, line: &Line) -> Vec<Str
         "{PRIORITY_AND_VERSION} {time} {name}.{workspace} {name:.APP_NAME_MAX$} {instance_type}.{instance} - {structured_data} "
     );
     // A URL has at most 2,000 bytes, so the header leaves room.
-    let room = MESSAGE_MAX_BYTES - header.len();
+    let max_length = MESSAGE_MAX_BYTES - header.len();
     let (mut frames, mut rest) = (Vec::new(), line.text.as_str());
     loop {
-        let (part, after) = rest.split_at(rest.floor_char_boundary(room));
+        let (part, after) = rest.split_at(rest.floor_char_boundary(max_length));
         frames.push(format!("{} {header}{part}", header.len() + part.len()));
         if after.is_empty() {
             return frames;

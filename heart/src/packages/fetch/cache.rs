@@ -18,13 +18,13 @@ use super::Packages;
 use crate::machine::disk_usage::disk_fill;
 
 /// How many unused packages to keep for a rollback or the next instance.
-const KEPT_UNUSED: usize = 16;
+const UNUSED_MAX: usize = 16;
 
 /// How much disk space these packages may use, unpacked.
-const KEPT_UNUSED_BYTES: u64 = 2 << 30;
+const UNUSED_MAX_BYTES: u64 = 2 << 30;
 
 /// The name of the file next to a tree.
-pub(super) const ABOUT: &str = "about.json";
+pub(super) const METADATA_FILE: &str = "about.json";
 
 /// The size and state of an unpacked package.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,12 +50,14 @@ impl PackageMetadata {
     pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
         let temporary = directory.join("about.json.partial");
         fs::write(&temporary, serde_json::to_vec(self)?)?;
-        fs::rename(temporary, directory.join(ABOUT))
+        fs::rename(temporary, directory.join(METADATA_FILE))
     }
 
     /// Reads the record from a package's directory.
     pub(crate) fn read(directory: &Path) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(directory.join(ABOUT))?)?)
+        Ok(serde_json::from_slice(&fs::read(
+            directory.join(METADATA_FILE),
+        )?)?)
     }
 }
 
@@ -68,7 +70,7 @@ struct UnusedPackage {
 
 impl Packages {
     /// Records the application of each package in an assignment. Returns the packages of deleted applications.
-    pub(crate) fn note_owners(&self, assignment: &Assignment) -> Vec<Digest> {
+    pub(crate) fn record_owners(&self, assignment: &Assignment) -> Vec<Digest> {
         let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
         let instances = assignment
             .instances
@@ -96,12 +98,12 @@ impl Packages {
         needed.clone_into(&mut self.needed.lock().unwrap_or_else(PoisonError::into_inner));
         let mut unused = self.unused(needed)?;
         unused.sort_by_key(|package| std::cmp::Reverse(package.used));
-        let is_crowded = disk_fill(&self.directories.packages()).excess() > 0;
+        let is_space_low = disk_fill(&self.directories.packages()).excess() > 0;
         let mut bytes = 0;
         for (index, package) in unused.iter().enumerate() {
             bytes += package.bytes;
-            let is_surplus = index >= KEPT_UNUSED || bytes > KEPT_UNUSED_BYTES;
-            if is_surplus || is_crowded || orphans.contains(&package.digest) {
+            let is_surplus = index >= UNUSED_MAX || bytes > UNUSED_MAX_BYTES;
+            if is_surplus || is_space_low || orphans.contains(&package.digest) {
                 self.remove(&package.digest)?;
                 let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
                 owners.remove(&package.digest);
@@ -135,17 +137,17 @@ impl Packages {
             return Ok(false);
         }
         let fresh: Vec<_> = self
-            .complete()?
+            .list_complete()?
             .into_iter()
             .map(|digest| self.directories.package(&digest))
             .filter_map(|directory| Some((PackageMetadata::read(&directory).ok()?, directory)))
-            .filter(|(about, _)| !about.is_synced)
+            .filter(|(metadata, _)| !metadata.is_synced)
             .collect();
         rustix::fs::syncfs(fs::File::open(self.directories.root())?)
-            .inspect_err(|_| self.note_unflushed())?;
-        for (mut about, directory) in fresh {
-            about.is_synced = true;
-            match about.write(&directory) {
+            .inspect_err(|_| self.mark_unflushed())?;
+        for (mut metadata, directory) in fresh {
+            metadata.is_synced = true;
+            match metadata.write(&directory) {
                 // The package has been evicted meanwhile.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 written => written?,
@@ -156,12 +158,13 @@ impl Packages {
 
     /// True if this heart or an earlier one saw the disk fail to write something in this boot.
     fn is_unflushed(&self) -> bool {
-        let noted = fs::read_to_string(self.directories.unflushed());
-        self.unflushed.load(Ordering::Relaxed) || noted.is_ok_and(|boot_id| boot_id == self.boot_id)
+        let recorded = fs::read_to_string(self.directories.unflushed());
+        self.unflushed.load(Ordering::Relaxed)
+            || recorded.is_ok_and(|boot_id| boot_id == self.boot_id)
     }
 
     /// Records that the disk failed to write something, for the rest of this boot.
-    pub(crate) fn note_unflushed(&self) {
+    pub(crate) fn mark_unflushed(&self) {
         self.unflushed.store(true, Ordering::Relaxed);
         // Only hearts of this boot read this, so it need not reach the disk.
         if let Err(error) = fs::write(self.directories.unflushed(), &self.boot_id) {
@@ -173,9 +176,9 @@ impl Packages {
     /// Call it before the heart starts working.
     pub(crate) fn clean_up(&self) -> io::Result<()> {
         fs::create_dir_all(self.directories.partial_packages())?;
-        for digest in self.complete()? {
+        for digest in self.list_complete()? {
             let is_reliable = PackageMetadata::read(&self.directories.package(&digest))
-                .is_ok_and(|about| about.is_synced || about.boot_id == self.boot_id);
+                .is_ok_and(|metadata| metadata.is_synced || metadata.boot_id == self.boot_id);
             if is_reliable {
                 continue;
             }
@@ -189,10 +192,10 @@ impl Packages {
         }
         for entry in fs::read_dir(self.directories.partial_packages())? {
             let entry = entry?;
-            let is_of_use = partial_digest(&entry.file_name())
+            let is_usable = partial_digest(&entry.file_name())
                 .is_some_and(|digest| !self.directories.package(&digest).exists());
             let path = entry.path();
-            if !is_of_use && let Err(error) = remove_if_present(&path) {
+            if !is_usable && let Err(error) = remove_if_present(&path) {
                 tracing::error!(path = %path.display(), %error, "could not remove an incomplete download");
             }
         }
@@ -214,25 +217,25 @@ impl Packages {
         if leases.contains_key(digest) {
             return Ok(());
         }
-        let doomed = self
+        let trash = self
             .directories
             .partial_packages()
             .join(format!("{digest}.removed"));
-        remove_if_present(&doomed)?;
-        fs::rename(self.directories.package(digest), &doomed)?;
+        remove_if_present(&trash)?;
+        fs::rename(self.directories.package(digest), &trash)?;
         drop(leases);
-        remove_if_present(&doomed)
+        remove_if_present(&trash)
     }
 
     fn unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Vec<UnusedPackage>> {
         let mut unused = Vec::new();
-        for digest in self.complete()? {
+        for digest in self.list_complete()? {
             if needed.contains(&digest) {
                 continue;
             }
             let directory = self.directories.package(&digest);
             unused.push(UnusedPackage {
-                bytes: PackageMetadata::read(&directory).map_or(0, |about| about.bytes),
+                bytes: PackageMetadata::read(&directory).map_or(0, |metadata| metadata.bytes),
                 used: fs::metadata(&directory)?.modified()?,
                 digest,
             });
@@ -255,7 +258,7 @@ impl Packages {
     }
 
     /// The digests of all complete trees.
-    fn complete(&self) -> io::Result<Vec<Digest>> {
+    fn list_complete(&self) -> io::Result<Vec<Digest>> {
         let mut digests = Vec::new();
         for entry in fs::read_dir(self.directories.packages())? {
             let name = entry?.file_name();

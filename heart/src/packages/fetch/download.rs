@@ -39,7 +39,7 @@ struct DownloadTimeouts {
 
 /// The pacemaker only opens a file before it responds, which takes seconds on a busy disk. Gaps between bytes may be
 /// longer: after losing several packets in a row, TCP may wait more than ten seconds before it sends them again.
-const PATIENCE: DownloadTimeouts = DownloadTimeouts {
+const TIMEOUT: DownloadTimeouts = DownloadTimeouts {
     answer: Duration::from_secs(10),
     bytes: Duration::from_secs(20),
 };
@@ -76,7 +76,7 @@ impl From<pacemaker_client::Error> for DownloadError {
 }
 
 impl DownloadError {
-    fn silent(waited: Duration) -> Self {
+    fn stalled(waited: Duration) -> Self {
         let text =
             format!("could not download the package: the pacemaker sent nothing for {waited:?}");
         Self::Off(failure(FailureCode::FetchFailed, text))
@@ -90,9 +90,9 @@ impl Packages {
     /// have sent the beginning of a damaged copy before it noticed.
     pub(super) async fn download(&self, package: &PackageReference) -> Result<PathBuf, Failure> {
         let path = self.download_path(package);
-        let (pieced, downloaded) = self.download_to(&path, package).await?;
+        let (was_resumed, downloaded) = self.download_to(&path, package).await?;
         match downloaded.verify(package).await {
-            Err(failure) if pieced && failure.code == FailureCode::PackageDamaged => {
+            Err(failure) if was_resumed && failure.code == FailureCode::PackageDamaged => {
                 let (_, downloaded) = self.download_to(&path, package).await?;
                 downloaded.verify(package).await
             }
@@ -115,15 +115,15 @@ impl Packages {
         let mut partial = Partial::open(path.to_owned(), package.size)
             .await
             .map_err(|error| disk(&error))?;
-        let mut pieced = partial.length > 0;
+        let mut was_resumed = partial.length > 0;
         let mut attempts = 0;
         while partial.length < package.size {
             let before = partial.length;
-            match self.download_some(package, &mut partial, PATIENCE).await {
+            match self.download_part(package, &mut partial, TIMEOUT).await {
                 Ok(()) => {}
                 Err(DownloadError::ForGood(failure)) => return Err(failure),
                 Err(DownloadError::Off(failure)) => {
-                    pieced |= partial.length > 0;
+                    was_resumed |= partial.length > 0;
                     attempts = if partial.length > before {
                         1
                     } else {
@@ -132,30 +132,30 @@ impl Packages {
                     if attempts >= ATTEMPTS {
                         return Err(failure);
                     }
-                    pause(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
+                    sleep(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
                 }
             }
         }
         self.crash.at(CrashPoint::AfterFetch);
-        Ok((pieced, partial))
+        Ok((was_resumed, partial))
     }
 
-    async fn download_some(
+    async fn download_part(
         &self,
         package: &PackageReference,
         partial: &mut Partial,
-        patience: DownloadTimeouts,
+        time_limit: DownloadTimeouts,
     ) -> Result<(), DownloadError> {
         let answer = self
             .client
             .download_package(&package.digest, partial.length);
-        let mut stream = timeout(patience.answer, answer)
+        let mut stream = timeout(time_limit.answer, answer)
             .await
-            .map_err(|_| DownloadError::silent(patience.answer))??;
+            .map_err(|_| DownloadError::stalled(time_limit.answer))??;
         let before = partial.length;
-        while let Some(bytes) = timeout(patience.bytes, stream.next())
+        while let Some(bytes) = timeout(time_limit.bytes, stream.next())
             .await
-            .map_err(|_| DownloadError::silent(patience.bytes))?
+            .map_err(|_| DownloadError::stalled(time_limit.bytes))?
         {
             let bytes = bytes?;
             if partial.length + bytes.len() as u64 > package.size {
@@ -185,10 +185,11 @@ impl Packages {
 impl Partial {
     /// Opens an existing partial file and hashes it. A file that is too long is replaced.
     async fn open(path: PathBuf, size: u64) -> std::io::Result<Self> {
-        let hashing = path.clone();
-        let (hasher, length) = tokio::task::spawn_blocking(move || hash_existing(&hashing, size))
-            .await
-            .map_err(std::io::Error::other)??;
+        let path_to_hash = path.clone();
+        let (hasher, length) =
+            tokio::task::spawn_blocking(move || hash_existing(&path_to_hash, size))
+                .await
+                .map_err(std::io::Error::other)??;
         let file = OpenOptions::new()
             .create(true)
             .append(true)
@@ -252,7 +253,7 @@ fn hash_existing(path: &Path, size: u64) -> std::io::Result<(Hasher, u64)> {
     clippy::disallowed_methods,
     reason = "the pause between two attempts of a bounded loop; callers can cancel meanwhile"
 )]
-async fn pause(duration: Duration) {
+async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
@@ -316,25 +317,25 @@ mod tests {
             // Keep the connection open until the client gives up.
             connection.read_to_end(&mut Vec::new()).await.ok();
         });
-        let place = tempfile::tempdir().unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
         let packages = Packages::new(
-            Directories::new(place.path().to_owned()),
+            Directories::new(temp_dir.path().to_owned()),
             Client::new(&[endpoint], "token").unwrap(),
             Crash(None),
             "boot".to_owned(),
             CancellationToken::new(),
         );
         let package = samples::package("content");
-        let mut partial = Partial::open(place.path().join("partial"), package.size)
+        let mut partial = Partial::open(temp_dir.path().join("partial"), package.size)
             .await
             .unwrap();
-        let patience = DownloadTimeouts {
+        let timeout = DownloadTimeouts {
             answer: Duration::from_millis(100),
             bytes: Duration::from_millis(200),
         };
 
         let broken = packages
-            .download_some(&package, &mut partial, patience)
+            .download_part(&package, &mut partial, timeout)
             .await
             .unwrap_err();
         stopped.await.unwrap();

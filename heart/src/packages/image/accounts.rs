@@ -32,12 +32,12 @@ pub(crate) fn find(
         String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
     });
     let wanted = spec.user.as_deref().unwrap_or_else(|| config.user());
-    look_up(wanted, &users, &groups).ok_or_else(|| {
+    lookup(wanted, &users, &groups).ok_or_else(|| {
         io::Error::other(format!("its user {wanted:.64?} is not in its /etc/passwd and /etc/group, or has an ID above 65535"))
     })
 }
 
-fn look_up(wanted: &str, users: &str, groups: &str) -> Option<Account> {
+fn lookup(wanted: &str, users: &str, groups: &str) -> Option<Account> {
     let (user, group) = wanted.split_once(':').unwrap_or((wanted, ""));
     let user = if user.is_empty() { "0" } else { user };
     let mut account = Account {
@@ -50,12 +50,12 @@ fn look_up(wanted: &str, users: &str, groups: &str) -> Option<Account> {
         Some([name, _, id, group, _, home, ..]) => {
             (account.user, account.group) = (id.parse().ok()?, group.parse().ok()?);
             (*home).clone_into(&mut account.home);
-            let own = entries(groups).filter(|fields| {
+            let memberships = entries(groups).filter(|fields| {
                 fields
                     .get(3)
                     .is_some_and(|members| members.split(',').any(|one| one == *name))
             });
-            account.groups = own
+            account.groups = memberships
                 .filter_map(|fields| fields.get(2)?.parse().ok())
                 .collect();
         }
@@ -91,7 +91,7 @@ mod tests {
         let users = "root:x:0:0::/root:/bin/sh\nnode:x:1000:1001::/home/node:/bin/sh\n";
         let groups = "root:x:0:\nvideo:x:44:git,node\n";
         let of = |wanted| {
-            look_up(wanted, users, groups).map(|one| (one.user, one.group, one.groups, one.home))
+            lookup(wanted, users, groups).map(|one| (one.user, one.group, one.groups, one.home))
         };
 
         assert_eq!(of(""), Some((0, 0, vec![], "/root".to_owned())));

@@ -7,14 +7,14 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::Path;
 
 use common::application::image::Volume;
-use host::{create_private_directory, own, remove_if_present, sync_directory};
+use host::{create_private_directory, remove_if_present, set_owner, sync_directory};
 use package::ImageTree;
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with, syncfs};
 
 use crate::sandbox::name_of;
 
 /// The directory next to the service in which a volume is filled. Only the heart can enter it.
-const STAGE: &str = "@filling";
+const STAGING_DIR: &str = "@filling";
 
 /// Creates a volume in `store`, unless it exists. If the image has no such directory, it is empty and belongs to
 /// `user`. Blocks.
@@ -28,24 +28,24 @@ pub(crate) fn create(
     if target.symlink_metadata().is_ok() {
         return Ok(());
     }
-    let stage = store.with_file_name(STAGE);
-    remove_if_present(&stage)?;
-    create_private_directory(&stage)?;
-    let filled = stage.join("volume");
+    let staging = store.with_file_name(STAGING_DIR);
+    remove_if_present(&staging)?;
+    create_private_directory(&staging)?;
+    let staged = staging.join("volume");
     match tree.resolve(Path::new(&volume.path), OFlags::DIRECTORY) {
-        Ok(original) => copy(&name_of(&original).join("."), &filled)?,
+        Ok(original) => copy(&name_of(&original).join("."), &staged)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            fs::create_dir(&filled)?;
-            fs::set_permissions(&filled, fs::Permissions::from_mode(0o755))?;
-            own(&filled, user)?;
+            fs::create_dir(&staged)?;
+            fs::set_permissions(&staged, fs::Permissions::from_mode(0o755))?;
+            set_owner(&staged, user)?;
         }
         Err(error) => return Err(error),
     }
     // After a power cut, it must be complete or missing.
-    syncfs(File::open(&stage)?)?;
-    renameat_with(CWD, &filled, CWD, &target, RenameFlags::NOREPLACE)?;
+    syncfs(File::open(&staging)?)?;
+    renameat_with(CWD, &staged, CWD, &target, RenameFlags::NOREPLACE)?;
     sync_directory(store)?;
-    fs::remove_dir(stage)
+    fs::remove_dir(staging)
 }
 
 /// Copies a file, a link or a directory with its owners, modes and times.

@@ -18,7 +18,7 @@ const FOREIGN: [(&[u8], &str); 3] = [
 
 /// The offsets of the processor and of the address size in the header.
 const MACHINE_AT: usize = 18;
-const CLASS_AT: usize = 4;
+const CLASS_OFFSET: usize = 4;
 const CLASS_64: u8 = 2;
 
 /// The processors of servers and developers' machines, by their number in the header.
@@ -39,22 +39,22 @@ const INTERPRETER: u32 = 3;
 const LOADER_MAX_BYTES: u64 = 4096;
 
 /// True if a file with this beginning is a compiled program, for any system.
-pub(super) fn is_one(start: &[u8]) -> bool {
+pub(super) fn is_binary(start: &[u8]) -> bool {
     start.starts_with(ELF) || FOREIGN.iter().any(|(magic, _)| start.starts_with(magic))
 }
 
 /// Why the program cannot run here; `None` if there is no visible reason.
-pub(super) fn fault(path: &Path, start: &[u8]) -> Option<String> {
+pub(super) fn diagnose(path: &Path, start: &[u8]) -> Option<String> {
     if let Some((_, system)) = FOREIGN.iter().find(|(magic, _)| start.starts_with(magic)) {
         return Some(format!("was built for {system}: build it for Linux"));
     }
     let machine = number(start, MACHINE_AT)?;
-    let own = own_machine().ok()?;
-    if machine != own {
+    let native = native_machine().ok()?;
+    if machine != native {
         return Some(format!(
             "was built for {}, but this node has {}",
-            machine_in_words(machine),
-            machine_in_words(own)
+            machine_name(machine),
+            machine_name(native)
         ));
     }
     let loader = loader(path, start).ok()??;
@@ -66,13 +66,13 @@ pub(super) fn fault(path: &Path, start: &[u8]) -> Option<String> {
 }
 
 /// The processor of this machine, from the header of the current program.
-fn own_machine() -> io::Result<u16> {
+fn native_machine() -> io::Result<u16> {
     let mut machine = [0; 2];
     File::open("/proc/self/exe")?.read_exact_at(&mut machine, MACHINE_AT as u64)?;
     Ok(u16::from_le_bytes(machine))
 }
 
-fn machine_in_words(machine: u16) -> String {
+fn machine_name(machine: u16) -> String {
     let known = MACHINES.iter().find(|(number, _)| *number == machine);
     known.map_or_else(
         || format!("another processor (number {machine})"),
@@ -83,12 +83,12 @@ fn machine_in_words(machine: u16) -> String {
 /// The loader that a program needs; none for a static one.
 fn loader(path: &Path, start: &[u8]) -> io::Result<Option<String>> {
     let file = File::open(path)?;
-    let is_64 = start.get(CLASS_AT) == Some(&CLASS_64);
+    let is_64 = start.get(CLASS_OFFSET) == Some(&CLASS_64);
     // The table of segments: its offset, the length of an entry, and the number of entries.
     let (table, length, count) = if is_64 {
-        (long(start, 32), number(start, 54), number(start, 56))
+        (read_u64(start, 32), number(start, 54), number(start, 56))
     } else {
-        (short(start, 28), number(start, 42), number(start, 44))
+        (read_u16(start, 28), number(start, 42), number(start, 44))
     };
     let (Some(table), Some(length), Some(count)) = (table, length, count) else {
         return Ok(None);
@@ -96,13 +96,13 @@ fn loader(path: &Path, start: &[u8]) -> io::Result<Option<String>> {
     for index in 0..u64::from(count) {
         let mut segment = vec![0; usize::from(length)];
         file.read_exact_at(&mut segment, table + index * u64::from(length))?;
-        if short(&segment, 0) != Some(u64::from(INTERPRETER)) {
+        if read_u16(&segment, 0) != Some(u64::from(INTERPRETER)) {
             continue;
         }
         let (offset, size) = if is_64 {
-            (long(&segment, 8), long(&segment, 32))
+            (read_u64(&segment, 8), read_u64(&segment, 32))
         } else {
-            (short(&segment, 4), short(&segment, 16))
+            (read_u16(&segment, 4), read_u16(&segment, 16))
         };
         let size = size.unwrap_or_default().min(LOADER_MAX_BYTES);
         let mut name = vec![0; usize::try_from(size).unwrap_or_default()];
@@ -118,12 +118,12 @@ fn number(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_le_bytes(*bytes))
 }
 
-fn short(bytes: &[u8], at: usize) -> Option<u64> {
+fn read_u16(bytes: &[u8], at: usize) -> Option<u64> {
     let bytes = bytes.get(at..)?.first_chunk()?;
     Some(u32::from_le_bytes(*bytes).into())
 }
 
-fn long(bytes: &[u8], at: usize) -> Option<u64> {
+fn read_u64(bytes: &[u8], at: usize) -> Option<u64> {
     let bytes = bytes.get(at..)?.first_chunk()?;
     Some(u64::from_le_bytes(*bytes))
 }

@@ -39,14 +39,14 @@ struct FirstLine {
 pub(crate) fn explain(specification: &Specification) -> Option<String> {
     let program = specification.arguments.first()?;
     let directory = &specification.directory;
-    if !specification.outside(Path::new("")).is_dir() {
+    if !specification.host_path(Path::new("")).is_dir() {
         return Some(format!(
             "its directory {} does not exist",
             directory.display()
         ));
     }
     match find(program, specification) {
-        Some(path) => fault(&path, specification, INTERPRETERS_MAX),
+        Some(path) => diagnose(&path, specification, INTERPRETERS_MAX),
         None if program.contains('/') => Some(format!("there is no file `{program}`")),
         None => Some(missing(program, specification)),
     }
@@ -54,16 +54,16 @@ pub(crate) fn explain(specification: &Specification) -> Option<String> {
 
 /// The file that a program's name refers to: the first executable one, or else the first one.
 fn find(program: &str, specification: &Specification) -> Option<PathBuf> {
-    let places = launch::programs(program, specification);
-    let places = places
+    let candidates = launch::programs(program, specification);
+    let candidates = candidates
         .iter()
-        .map(|place| specification.directory.join(place));
-    let found: Vec<PathBuf> = places
-        .filter(|path| specification.outside(path).symlink_metadata().is_ok())
+        .map(|candidate| specification.directory.join(candidate));
+    let found: Vec<PathBuf> = candidates
+        .filter(|path| specification.host_path(path).symlink_metadata().is_ok())
         .collect();
     let mut all = found.iter();
     let usable = all.find(|path| {
-        let file = specification.outside(path);
+        let file = specification.host_path(path);
         file.is_file() && access(&file, Access::EXEC_OK).is_ok()
     });
     usable.or_else(|| found.first()).cloned()
@@ -78,7 +78,7 @@ fn missing(program: &str, specification: &Specification) -> String {
     let newer = format!("{program}3");
     if find(&newer, specification).is_some() {
         text.push_str(&format!("; there is a `{newer}`"));
-    } else if specification.outside(Path::new(program)).is_file() {
+    } else if specification.host_path(Path::new(program)).is_file() {
         text.push_str(&format!(
             "; the file of that name in the application is `./{program}`"
         ));
@@ -87,12 +87,12 @@ fn missing(program: &str, specification: &Specification) -> String {
 }
 
 /// What is wrong with an existing file, or with what it needs.
-fn fault(path: &Path, specification: &Specification, interpreters: usize) -> Option<String> {
+fn diagnose(path: &Path, specification: &Specification, interpreters: usize) -> Option<String> {
     let name = path
         .strip_prefix(&specification.directory)
         .unwrap_or(path)
         .display();
-    let file = specification.outside(path);
+    let file = specification.host_path(path);
     let Ok(metadata) = file.metadata() else {
         let target = fs::read_link(&file).unwrap_or_default();
         return Some(format!(
@@ -113,21 +113,21 @@ fn fault(path: &Path, specification: &Specification, interpreters: usize) -> Opt
             "the application may not execute `{name}` on this node: it belongs to another user, or its file system is mounted with `noexec`"
         ));
     }
-    let start = match beginning(&file) {
+    let start = match read_prefix(&file) {
         Ok(start) => start,
         Err(error) => return Some(format!("could not read `{name}`: {error}")),
     };
     if let Some(line) = start.strip_prefix(b"#!") {
         let line = FirstLine::of(line);
-        return line.fault(&name.to_string(), specification, interpreters);
+        return line.diagnose(&name.to_string(), specification, interpreters);
     }
     if start.starts_with(BYTE_ORDER_MARK) {
         return Some(format!(
             "`{name}` begins with a byte order mark, which hides its first line: save it as UTF-8 without one"
         ));
     }
-    if binary::is_one(&start) {
-        return binary::fault(&file, &start).map(|fault| format!("`{name}` {fault}"));
+    if binary::is_binary(&start) {
+        return binary::diagnose(&file, &start).map(|fault| format!("`{name}` {fault}"));
     }
     Some(if start.is_empty() {
         format!("`{name}` is empty")
@@ -138,7 +138,7 @@ fn fault(path: &Path, specification: &Specification, interpreters: usize) -> Opt
     })
 }
 
-fn beginning(path: &Path) -> io::Result<Vec<u8>> {
+fn read_prefix(path: &Path) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
     let file = File::open(path)?;
     file.take(FIRST_LINE_MAX_BYTES).read_to_end(&mut start)?;
@@ -160,7 +160,7 @@ impl FirstLine {
         }
     }
 
-    fn fault(
+    fn diagnose(
         &self,
         name: &str,
         specification: &Specification,
@@ -177,22 +177,22 @@ impl FirstLine {
                 text.trim_end()
             ));
         }
-        let asks = format!("`{name}` asks for `{interpreter}` in its first line");
+        let intro = format!("`{name}` asks for `{interpreter}` in its first line");
         let path = specification.directory.join(interpreter);
-        if interpreter.is_empty() || specification.outside(&path).symlink_metadata().is_err() {
-            return Some(format!("{asks}, which does not exist on this node"));
+        if interpreter.is_empty() || specification.host_path(&path).symlink_metadata().is_err() {
+            return Some(format!("{intro}, which does not exist on this node"));
         }
         if path.as_os_str().as_bytes().ends_with(b"/env") {
-            return asked_of_env(name, argument, specification);
+            return diagnose_env(name, argument, specification);
         }
-        let deeper = interpreters.checked_sub(1)?;
-        let fault = fault(&path, specification, deeper)?;
-        Some(format!("{asks}: {fault}"))
+        let depth_left = interpreters.checked_sub(1)?;
+        let fault = diagnose(&path, specification, depth_left)?;
+        Some(format!("{intro}: {fault}"))
     }
 }
 
 /// What is wrong with a script that finds its interpreter with `env`.
-fn asked_of_env(name: &str, argument: &str, specification: &Specification) -> Option<String> {
+fn diagnose_env(name: &str, argument: &str, specification: &Specification) -> Option<String> {
     let words = argument
         .strip_prefix("-S")
         .or_else(|| argument.strip_prefix("--split-string="));

@@ -35,15 +35,15 @@ pub(super) enum ForkSide {
 pub(super) fn fork() -> io::Result<ForkSide> {
     // SAFETY: server and shim always have a single thread, so the child inherits no lock that another thread holds,
     // and may continue like the parent.
-    forked(unsafe { libc::fork() })
+    fork_result(unsafe { libc::fork() })
 }
 
-fn forked(result: libc::pid_t) -> io::Result<ForkSide> {
+fn fork_result(result: libc::pid_t) -> io::Result<ForkSide> {
     match result {
         -1 => {
             let error = io::Error::last_os_error();
-            let words = format!("could not create a process: {error}");
-            Err(io::Error::new(error.kind(), words))
+            let message = format!("could not create a process: {error}");
+            Err(io::Error::new(error.kind(), message))
         }
         0 => Ok(ForkSide::Child),
         child => Ok(ForkSide::Parent(Pid::from_raw(child).ok_or_else(|| {
@@ -58,13 +58,13 @@ pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
     let Some(group) = group else {
         return fork();
     };
-    let Ok(place) = u64::try_from(group.as_raw_fd()) else {
+    let Ok(cgroup_fd) = u64::try_from(group.as_raw_fd()) else {
         return fork();
     };
     let arguments = libc::clone_args {
         flags: INTO_GROUP,
         exit_signal: libc::SIGCHLD as u64,
-        cgroup: place,
+        cgroup: cgroup_fd,
         // SAFETY: the structure has only numbers, and zero means the default.
         ..unsafe { std::mem::zeroed() }
     };
@@ -78,7 +78,7 @@ pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
         )
     };
     match libc::pid_t::try_from(result) {
-        Ok(result) if result >= 0 => forked(result),
+        Ok(result) if result >= 0 => fork_result(result),
         _ => fork(),
     }
 }
@@ -96,7 +96,7 @@ pub(super) fn let_kernel_reap() {
 }
 
 /// Lets this process reap its children itself again.
-pub(super) fn reap_oneself() {
+pub(super) fn reap_manually() {
     // SAFETY: SIG_DFL is not a function either.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
 }

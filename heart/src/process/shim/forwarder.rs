@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::interfaces::{self, VISITOR};
 use crate::machine::listening::{
-    FIRST_LOOKS_EVERY, FIRST_LOOKS_FOR, LATER_LOOKS_EVERY, listening_addresses,
+    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, SLOW_POLL_INTERVAL, listening_addresses,
 };
 use crate::sandbox::network::Network;
 
@@ -34,18 +34,18 @@ const QUERIES_MAX: usize = 256;
 const QUERY_MAX_BYTES: usize = 4096;
 
 /// The longest wait for a peer that is starting or moving.
-const PEER_PATIENCE: Duration = Duration::from_secs(60);
+const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time limit for one target to accept a connection, or to answer a query.
-const TARGET_PATIENCE: Duration = Duration::from_secs(5);
+const TARGET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The wait for a preamble, with time for a lost packet. It delays clients that expect the program to speak first.
-const PREAMBLE_PATIENCE: Duration = Duration::from_secs(1);
+const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before another attempt to accept or connect.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The time between checks whether the program still listens.
-const STILL_LISTENS_EVERY: Duration = Duration::from_secs(1);
+const LISTEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const DNS_PORT: u16 = 53;
 
@@ -55,9 +55,9 @@ pub(super) struct Forwarder(Runtime);
 
 /// The thread in the sandbox's network.
 #[derive(Clone, Debug)]
-struct Inside(mpsc::Sender<Box<dyn FnOnce() + Send>>);
+struct NetnsThread(mpsc::Sender<Box<dyn FnOnce() + Send>>);
 
-impl Inside {
+impl NetnsThread {
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -78,23 +78,23 @@ impl Inside {
 impl Forwarder {
     /// Sets up the network `namespace` with the `commands` of `ip`, and listens there.
     pub(super) fn new(network: &Network, namespace: File, commands: String) -> io::Result<Self> {
-        let (sender, works) = mpsc::channel::<Box<dyn FnOnce() + Send>>();
-        std::thread::Builder::new().spawn(move || works.into_iter().for_each(|work| work()))?;
-        let inside = Inside(sender);
+        let (sender, tasks) = mpsc::channel::<Box<dyn FnOnce() + Send>>();
+        std::thread::Builder::new().spawn(move || tasks.into_iter().for_each(|work| work()))?;
+        let netns = NetnsThread(sender);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
             .build()?;
         runtime.block_on(async {
-            inside
+            netns
                 .run(move || Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?))
                 .await?;
-            inside.run(move || interfaces::configure(&commands)).await?;
-            listen_inside(network, &inside).await
+            netns.run(move || interfaces::configure(&commands)).await?;
+            listen_inside(network, &netns).await
         })?;
         if let Some((outside, port)) = network.incoming {
             runtime.spawn(serve_incoming(
-                inside,
+                netns,
                 outside,
                 port,
                 network.tcp_ports.as_slice().into(),
@@ -109,23 +109,23 @@ impl Forwarder {
     }
 }
 
-async fn listen_inside(network: &Network, inside: &Inside) -> io::Result<()> {
-    for named in &network.peers {
-        let (address, port) = (named.address, named.peer.port);
-        let at = SocketAddr::from((address, if named.is_redirected { 0 } else { port }));
-        let listener = listen(inside.socket(at).await?, at)?;
-        if named.is_redirected {
+async fn listen_inside(network: &Network, netns: &NetnsThread) -> io::Result<()> {
+    for entry in &network.peers {
+        let (address, port) = (entry.address, entry.peer.port);
+        let at = SocketAddr::from((address, if entry.is_redirected { 0 } else { port }));
+        let listener = listen(netns.socket(at).await?, at)?;
+        if entry.is_redirected {
             let other = listener.local_addr()?.port();
-            inside
+            netns
                 .run(move || interfaces::redirect(address, port, other))
                 .await?;
         }
-        let (peer, file) = (named.peer.clone(), network.peers_file.clone());
+        let (peer, file) = (entry.peer.clone(), network.peers_file.clone());
         if peer.fails_over {
-            tokio::spawn(serve_failing_over(listener, peer, file));
+            tokio::spawn(serve_with_failover(listener, peer, file));
         } else {
-            tokio::spawn(serve(listener, move |turn| {
-                connect_to_peer(peer.clone(), file.clone(), turn)
+            tokio::spawn(serve(listener, move |rotation| {
+                connect_to_peer(peer.clone(), file.clone(), rotation)
             }));
         }
     }
@@ -134,11 +134,9 @@ async fn listen_inside(network: &Network, inside: &Inside) -> io::Result<()> {
         .iter()
         .map(|address| SocketAddr::new(*address, DNS_PORT))
     {
-        let listener = listen(inside.socket(server).await?, server)?;
+        let listener = listen(netns.socket(server).await?, server)?;
         tokio::spawn(serve(listener, move |_| TcpStream::connect(server)));
-        let queries = inside
-            .run(move || std::net::UdpSocket::bind(server))
-            .await?;
+        let queries = netns.run(move || std::net::UdpSocket::bind(server)).await?;
         queries.set_nonblocking(true)?;
         tokio::spawn(relay_queries(
             Arc::new(UdpSocket::from_std(queries)?),
@@ -150,13 +148,13 @@ async fn listen_inside(network: &Network, inside: &Inside) -> io::Result<()> {
 
 /// Listens on the allocated port while the program listens on its own, so that the heart's checks see the same as
 /// for any other instance.
-async fn serve_incoming(inside: Inside, outside: SocketAddr, port: u16, tcp_ports: Arc<[u16]>) {
+async fn serve_incoming(netns: NetnsThread, outside: SocketAddr, port: u16, tcp_ports: Arc<[u16]>) {
     let begin = Instant::now();
     let mut serving: Option<(SocketAddr, tokio::task::JoinHandle<()>)> = None;
     loop {
         // If the check itself fails, nothing changes.
-        if let Ok(bound) = inside.run(move || listening_addresses(port)).await {
-            let target = target_among(&bound).map(|address| SocketAddr::new(address, port));
+        if let Ok(bound) = netns.run(move || listening_addresses(port)).await {
+            let target = choose_target(&bound).map(|address| SocketAddr::new(address, port));
             if let Some((_, task)) = serving.take_if(|(known, _)| Some(*known) != target) {
                 task.abort();
                 drop(task.await);
@@ -165,51 +163,51 @@ async fn serve_incoming(inside: Inside, outside: SocketAddr, port: u16, tcp_port
             if let (None, Some(target)) = (&serving, target)
                 && let Ok(listener) = socket(outside).and_then(|socket| listen(socket, outside))
             {
-                let (inside, tcp_ports) = (inside.clone(), Arc::clone(&tcp_ports));
+                let (netns, tcp_ports) = (netns.clone(), Arc::clone(&tcp_ports));
                 let forward = move |client, _| {
-                    forward_incoming(client, inside.clone(), target, Arc::clone(&tcp_ports))
+                    forward_incoming(client, netns.clone(), target, Arc::clone(&tcp_ports))
                 };
                 let task =
                     async move { accept(&listener, forward, &CancellationToken::new()).await };
                 serving = Some((target, tokio::spawn(task)));
             }
         }
-        let pause = match serving {
-            Some(_) => STILL_LISTENS_EVERY,
-            None if begin.elapsed() < FIRST_LOOKS_FOR => FIRST_LOOKS_EVERY,
-            None => LATER_LOOKS_EVERY,
+        let delay = match serving {
+            Some(_) => LISTEN_CHECK_INTERVAL,
+            None if begin.elapsed() < FAST_POLL_PERIOD => FAST_POLL_INTERVAL,
+            None => SLOW_POLL_INTERVAL,
         };
-        sleep_until(Instant::now() + pause).await;
+        sleep_until(Instant::now() + delay).await;
     }
 }
 
 /// Joins a connection with the program at `target`, or at the one of its `tcp_ports` that a router asks for.
 async fn forward_incoming(
     mut client: TcpStream,
-    inside: Inside,
+    netns: NetnsThread,
     mut target: SocketAddr,
     tcp_ports: Arc<[u16]>,
 ) {
-    let asked = if tcp_ports.is_empty() {
+    let requested = if tcp_ports.is_empty() {
         None
     } else {
-        asked_port(&mut client).await
+        requested_port(&mut client).await
     };
     let server = async {
-        if let Some(port @ 1..) = asked {
-            let bound = inside.run(move || listening_addresses(port)).await?;
-            let address = target_among(&bound).filter(|_| tcp_ports.contains(&port));
+        if let Some(port @ 1..) = requested {
+            let bound = netns.run(move || listening_addresses(port)).await?;
+            let address = choose_target(&bound).filter(|_| tcp_ports.contains(&port));
             target = SocketAddr::new(address.ok_or(io::ErrorKind::ConnectionRefused)?, port);
         }
-        inside.socket(target).await?.connect(target).await
+        netns.socket(target).await?.connect(target).await
     };
     join(client, server).await;
 }
 
 /// Reads the preamble in which a router names a port. Any other data stays unread.
-async fn asked_port(client: &mut TcpStream) -> Option<u16> {
+async fn requested_port(client: &mut TcpStream) -> Option<u16> {
     let mut first = [0; PORT_PREAMBLE.len()];
-    timeout(PREAMBLE_PATIENCE, client.peek(&mut first))
+    timeout(PREAMBLE_TIMEOUT, client.peek(&mut first))
         .await
         .ok()?
         .ok()?;
@@ -221,7 +219,7 @@ async fn asked_port(client: &mut TcpStream) -> Option<u16> {
 }
 
 /// The address at which to reach a program that has bound these.
-fn target_among(bound: &[IpAddr]) -> Option<IpAddr> {
+fn choose_target(bound: &[IpAddr]) -> Option<IpAddr> {
     let targets = bound.iter().map(|address| match address {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => VISITOR.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
@@ -235,7 +233,7 @@ async fn serve<F>(listener: TcpListener, connect: impl Fn(usize) -> F)
 where
     F: Future<Output = io::Result<TcpStream>> + Send + 'static,
 {
-    let forward = move |client, turn| join(client, connect(turn));
+    let forward = move |client, rotation| join(client, connect(rotation));
     accept(&listener, forward, &CancellationToken::new()).await;
 }
 
@@ -248,14 +246,14 @@ async fn accept<F>(
     F: Future<Output = ()> + Send + 'static,
 {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut turn = std::process::id() as usize;
+    let mut rotation = std::process::id() as usize;
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((client, _)) = listener.accept().await else {
-            sleep_until(Instant::now() + RETRY_PAUSE).await;
+            sleep_until(Instant::now() + RETRY_DELAY).await;
             continue;
         };
-        turn = turn.wrapping_add(1);
-        let forwarding = forward(client, turn);
+        rotation = rotation.wrapping_add(1);
+        let forwarding = forward(client, rotation);
         tokio::spawn(close.clone().run_until_cancelled_owned(async move {
             let _permit = permit;
             forwarding.await;
@@ -265,11 +263,15 @@ async fn accept<F>(
 
 /// Serves a database with a standby. After a failover, connections to the old primary are closed: if its machine is
 /// dead, clients would wait for many minutes.
-async fn serve_failing_over(listener: TcpListener, mut peer: Peer, file: PathBuf) {
+async fn serve_with_failover(listener: TcpListener, mut peer: Peer, file: PathBuf) {
     loop {
         let close = CancellationToken::new();
-        let forward =
-            |client, turn| join(client, connect_to_peer(peer.clone(), file.clone(), turn));
+        let forward = |client, rotation| {
+            join(
+                client,
+                connect_to_peer(peer.clone(), file.clone(), rotation),
+            )
+        };
         let changed = async {
             loop {
                 if let Some(targets) =
@@ -277,7 +279,7 @@ async fn serve_failing_over(listener: TcpListener, mut peer: Peer, file: PathBuf
                 {
                     return targets;
                 }
-                sleep_until(Instant::now() + RETRY_PAUSE).await;
+                sleep_until(Instant::now() + RETRY_DELAY).await;
             }
         };
         let targets = tokio::select! {
@@ -312,8 +314,8 @@ async fn join(mut client: TcpStream, server: impl Future<Output = io::Result<Tcp
         // These fail only for a connection that has ended, which the copy notices.
         stream.set_nodelay(true).ok();
         let probes = socket2::TcpKeepalive::new()
-            .with_time(PEER_PATIENCE)
-            .with_interval(TARGET_PATIENCE);
+            .with_time(PEER_TIMEOUT)
+            .with_interval(TARGET_TIMEOUT);
         socket2::SockRef::from(stream)
             .set_tcp_keepalive(&probes)
             .ok();
@@ -340,42 +342,42 @@ async fn join(mut client: TcpStream, server: impl Future<Output = io::Result<Tcp
 }
 
 /// Connects to one of a peer's current targets, and waits if there is none.
-async fn connect_to_peer(peer: Peer, file: PathBuf, turn: usize) -> io::Result<TcpStream> {
-    let deadline = Instant::now() + PEER_PATIENCE;
+async fn connect_to_peer(peer: Peer, file: PathBuf, rotation: usize) -> io::Result<TcpStream> {
+    let deadline = Instant::now() + PEER_TIMEOUT;
     while Instant::now() < deadline {
         let targets = current_targets(&peer, &file).unwrap_or_else(|| peer.targets.clone());
         for target in targets
             .iter()
             .cycle()
-            .skip(turn % targets.len().max(1))
+            .skip(rotation % targets.len().max(1))
             .take(targets.len())
         {
-            if let Ok(Ok(stream)) = timeout(TARGET_PATIENCE, TcpStream::connect(target)).await {
+            if let Ok(Ok(stream)) = timeout(TARGET_TIMEOUT, TcpStream::connect(target)).await {
                 return Ok(stream);
             }
         }
-        sleep_until(Instant::now() + RETRY_PAUSE).await;
+        sleep_until(Instant::now() + RETRY_DELAY).await;
     }
     Err(io::ErrorKind::TimedOut.into())
 }
 
 /// Passes DNS queries on to the name server that has the same address on the machine. Clients repeat lost ones.
-async fn relay_queries(inside: Arc<UdpSocket>, server: SocketAddr) {
+async fn relay_queries(listener: Arc<UdpSocket>, server: SocketAddr) {
     let permits = Arc::new(Semaphore::new(QUERIES_MAX));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let mut message = Vec::with_capacity(QUERY_MAX_BYTES);
-        let Ok((_, client)) = inside.recv_buf_from(&mut message).await else {
+        let Ok((_, client)) = listener.recv_buf_from(&mut message).await else {
             continue;
         };
-        let inside = Arc::clone(&inside);
-        tokio::spawn(timeout(TARGET_PATIENCE, async move {
+        let listener = Arc::clone(&listener);
+        tokio::spawn(timeout(TARGET_TIMEOUT, async move {
             let _permit = permit;
             let outside = UdpSocket::bind((server.ip(), 0)).await?;
             outside.connect(server).await?;
             outside.send(&message).await?;
             message.clear();
             outside.recv_buf(&mut message).await?;
-            inside.send_to(&message, client).await
+            listener.send_to(&message, client).await
         }));
     }
 }

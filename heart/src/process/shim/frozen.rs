@@ -18,7 +18,7 @@ use rustix::process::Signal;
 
 use super::record::ProcessRecord;
 use super::tree::signal;
-use crate::machine::processes::{ProcessStat, children, pause};
+use crate::machine::processes::{ProcessStat, children, sleep};
 
 /// The argument of `pm shim` that starts the guard.
 pub(super) const GUARD: &str = "thaw";
@@ -57,7 +57,7 @@ impl FrozenProcesses {
                     .iter()
                     .try_for_each(|pid| frozen.stop_one(*pid))?;
                 while Instant::now() < deadline && generation.iter().copied().any(is_running) {
-                    pause();
+                    sleep();
                 }
                 if Instant::now() >= deadline {
                     return Err(io::ErrorKind::TimedOut.into());

@@ -24,30 +24,30 @@ use crate::sandbox::Sandbox;
 pub(super) struct InitProcess {
     process: Pid,
     /// The kernel closes this pipe when the shim ends, which ends the keeper.
-    shim_lives: OwnedFd,
+    liveness_pipe: OwnedFd,
 }
 
 impl InitProcess {
     /// Creates a new PID namespace for all future children of the calling shim.
     pub(super) fn begin(sandbox: &Sandbox) -> io::Result<Self> {
         if sandbox.runs_init() {
-            let keeper = Self::fork()?;
-            return sandbox.begin().map(|()| keeper);
+            let init = Self::fork()?;
+            return sandbox.begin().map(|()| init);
         }
         sandbox.begin()?;
         Self::fork()
     }
 
     fn fork() -> io::Result<Self> {
-        let (end, shim_lives) = pipe_with(PipeFlags::CLOEXEC)?;
+        let (end, liveness_pipe) = pipe_with(PipeFlags::CLOEXEC)?;
         match fork::fork()? {
             ForkSide::Parent(process) => Ok(Self {
                 process,
-                shim_lives,
+                liveness_pipe,
             }),
             ForkSide::Child => {
                 // On an error, the keeper ends, and the shim's next step fails.
-                keep(&end).ok();
+                wait_for_close(&end).ok();
                 fork::end()
             }
         }
@@ -56,7 +56,7 @@ impl InitProcess {
     /// Tells a keeper outside of the namespace which process is the first in it.
     pub(super) fn guard(&self, first: Pid) -> io::Result<()> {
         rustix::io::write(
-            &self.shim_lives,
+            &self.liveness_pipe,
             &first.as_raw_nonzero().get().to_ne_bytes(),
         )?;
         Ok(())
@@ -70,7 +70,7 @@ impl InitProcess {
 }
 
 /// Waits until the other end of the pipe is closed.
-fn keep(end: &OwnedFd) -> io::Result<()> {
+fn wait_for_close(end: &OwnedFd) -> io::Result<()> {
     rustix::stdio::dup2_stdin(end)?;
     // One of them is the pipe for the shim's response to the heart, which must close when the shim closes it.
     fork::close_leaked_descriptors();
@@ -92,9 +92,9 @@ fn keep(end: &OwnedFd) -> io::Result<()> {
 
 /// True if a process 1 would never notice a signal that ends any other process. The kernel drops those for which it
 /// has no handler.
-pub(super) fn misses(pid: u32, signal: Signal) -> bool {
+pub(super) fn ignores_signal(pid: u32, signal: Signal) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let lacks = |field: &str| {
+    let is_unset = |field: &str| {
         let mask = status
             .lines()
             .find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok());
@@ -104,5 +104,5 @@ pub(super) fn misses(pid: u32, signal: Signal) -> bool {
     let waits = fs::read_to_string(format!("/proc/{pid}/wchan"))
         .is_ok_and(|call| call.contains("sigtimedwait") || call == "0");
     let is_alone = !waits && status.contains("\nThreads:\t1\n") && children(pid).is_empty();
-    is_alone && ["SigCgt:", "SigBlk:", "SigIgn:"].into_iter().all(lacks)
+    is_alone && ["SigCgt:", "SigBlk:", "SigIgn:"].into_iter().all(is_unset)
 }

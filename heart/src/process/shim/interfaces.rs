@@ -82,8 +82,8 @@ pub(crate) fn run_tool(name: &str, arguments: &[&str], input: &str) -> io::Resul
         return written;
     }
     let messages = fs::read_to_string(crate::sandbox::name_of(&messages))?;
-    let words: Vec<&str> = messages.split_whitespace().collect();
-    Err(io::Error::other(format!("{name}: {}", words.join(" "))))
+    let parts: Vec<&str> = messages.split_whitespace().collect();
+    Err(io::Error::other(format!("{name}: {}", parts.join(" "))))
 }
 
 /// Connects the network of a process to the machine's. Returns the commands of `ip` for the inner end.

@@ -40,13 +40,13 @@ pub(super) struct LaunchedProcess {
     /// Its lease, if it needs one.
     pub(super) lease: Option<LeaseWatcher>,
     /// The keeper of its PID namespace, if it has a sandbox.
-    pub(super) keeper: Option<InitProcess>,
+    pub(super) init: Option<InitProcess>,
 }
 
 /// Starts the application of a run. The caller must be a shim. An error is a sentence for the user.
 pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, String> {
     let specification = &stored.specification;
-    let lease = hold(specification)?;
+    let lease = check_lease(specification)?;
     let describe = |error: io::Error| {
         let program = specification.arguments.first();
         let program = program.map_or("", String::as_str);
@@ -59,11 +59,11 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, St
         .map(prepare)
         .transpose()
         .map(Option::unwrap_or_default);
-    let started = prepared
-        .and_then(|prepared| Ok((start(&plan, specification, &prepared)?, prepared.keeper)));
-    let ((record, output), keeper) = started.map_err(|error| {
+    let started =
+        prepared.and_then(|prepared| Ok((start(&plan, specification, &prepared)?, prepared.init)));
+    let ((record, output), init) = started.map_err(|error| {
         if let Some(sandbox) = sandbox {
-            sandbox.leave();
+            sandbox.clean_up();
         }
         describe(error)
     })?;
@@ -71,14 +71,14 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, St
         record,
         output,
         lease,
-        keeper,
+        init,
     })
 }
 
 /// The parts of a sandbox that exist before its process.
 #[derive(Default)]
 struct Namespaces {
-    keeper: Option<InitProcess>,
+    init: Option<InitProcess>,
     users: Option<File>,
 }
 
@@ -87,10 +87,9 @@ fn prepare(sandbox: &Sandbox) -> io::Result<Namespaces> {
     let users = super::users::namespace(sandbox)?;
     if sandbox.beside.is_some() {
         // This process ends with process 1 of the instance.
-        return sandbox.join_list().map(|()| Namespaces {
-            keeper: None,
-            users,
-        });
+        return sandbox
+            .join_list()
+            .map(|()| Namespaces { init: None, users });
     }
     sandbox.limit()?;
     let forwarder = sandbox
@@ -98,13 +97,13 @@ fn prepare(sandbox: &Sandbox) -> io::Result<Namespaces> {
         .as_ref()
         .map(WaitingForwarder::fork)
         .transpose()?;
-    let keeper = Some(InitProcess::begin(sandbox)?);
+    let init = Some(InitProcess::begin(sandbox)?);
     forwarder.map(WaitingForwarder::connect).transpose()?;
-    Ok(Namespaces { keeper, users })
+    Ok(Namespaces { init, users })
 }
 
 /// Checks the lease of an exclusive instance, without which it must not start.
-fn hold(specification: &Specification) -> Result<Option<LeaseWatcher>, String> {
+fn check_lease(specification: &Specification) -> Result<Option<LeaseWatcher>, String> {
     let Some(lease) = &specification.lease else {
         return Ok(None);
     };
@@ -131,14 +130,15 @@ fn start(
     let output_pipe = rustix::fs::fstat(&output)?.st_ino;
     let (failure, failure_sender) = pipe_with(PipeFlags::CLOEXEC)?;
     let group = sandbox.and_then(|sandbox| sandbox.group.as_ref());
-    let birthplace = group.map(Group::birthplace).transpose()?.flatten();
-    let child = match fork::fork_into(birthplace.as_ref())? {
+    let clone_target = group.map(Group::clone_target).transpose()?.flatten();
+    let child = match fork::fork_into(clone_target.as_ref())? {
         ForkSide::Parent(child) => child,
         ForkSide::Child => {
             let entered = match sandbox {
-                Some(sandbox) => enter(&application_output, streams)
+                Some(sandbox) => set_up_child(&application_output, streams)
                     .and_then(|()| sandbox.enter(namespaces.users.as_ref())),
-                None => enter(&application_output, streams).and_then(|()| die_with(shim.pid)),
+                None => set_up_child(&application_output, streams)
+                    .and_then(|()| die_with_parent(shim.pid)),
             };
             let entered = entered.and_then(|()| Ok(rustix::process::chdir(&plan.directory)?));
             let error = match entered {
@@ -160,10 +160,10 @@ fn start(
         Err(error)
     };
     let guard = namespaces
-        .keeper
+        .init
         .as_ref()
         .filter(|_| sandbox.is_some_and(Sandbox::runs_init));
-    if let Some(Err(error)) = guard.map(|keeper| keeper.guard(child)) {
+    if let Some(Err(error)) = guard.map(|init| init.guard(child)) {
         return failed(error);
     }
     let mut reason = String::new();
@@ -188,7 +188,7 @@ fn start(
 
 /// Sets up the calling process, a child of the shim, as applications expect: it leads a session, no signal is blocked,
 /// and its output goes to the shim.
-fn enter(output: &OwnedFd, streams: Option<&Streams>) -> io::Result<()> {
+fn set_up_child(output: &OwnedFd, streams: Option<&Streams>) -> io::Result<()> {
     rustix::process::setsid()?;
     match streams {
         Some(streams) => streams.take()?,
@@ -201,7 +201,7 @@ fn enter(output: &OwnedFd, streams: Option<&Streams>) -> io::Result<()> {
 }
 
 /// Makes the calling process die with the shim, for processes without a keeper.
-pub(super) fn die_with(shim: u32) -> io::Result<()> {
+pub(super) fn die_with_parent(shim: u32) -> io::Result<()> {
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     let parent = rustix::process::getppid();
     if parent.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()) != Some(shim) {
@@ -224,8 +224,8 @@ impl Plan {
     fn new(stored: &StoredSpecification) -> io::Result<Self> {
         let specification = &stored.specification;
         let Some(program) = specification.arguments.first() else {
-            let words = "the command is empty";
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, words));
+            let message = "the command is empty";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         };
         let environment = specification.environment.iter();
         let environment = environment.chain(&specification.secrets.variables);
@@ -267,9 +267,9 @@ pub(super) fn programs(program: &str, specification: &Specification) -> Vec<Stri
     if program.contains('/') {
         return vec![program.to_owned()];
     }
-    let places = path(specification).split(':');
-    let places = places.map(|place| if place.is_empty() { "." } else { place });
-    places.map(|place| format!("{place}/{program}")).collect()
+    let directories = path(specification).split(':');
+    let directories = directories.map(|dir| if dir.is_empty() { "." } else { dir });
+    directories.map(|dir| format!("{dir}/{program}")).collect()
 }
 
 /// The search path for programs.

@@ -120,7 +120,7 @@ pub(super) struct LeaseWatcher {
 impl LeaseWatcher {
     /// Starts to watch the lease; `None` if it has expired.
     pub(super) fn begin(lease: &Lease) -> io::Result<Option<Self>> {
-        let mut watched = Self {
+        let mut watcher = Self {
             file: File::open(&lease.file)?,
             boot: boot_bytes()?,
             timer: timerfd_create(
@@ -130,14 +130,14 @@ impl LeaseWatcher {
             grace: lease.grace,
             until: BootTime(0),
         };
-        Ok(watched.holds()?.then_some(watched))
+        Ok(watcher.is_valid()?.then_some(watcher))
     }
 
     /// Checks whether the lease has been extended, and sets the timer again if so.
     ///
     /// # Errors
     /// If the lease cannot be read. Treat this like an expired lease.
-    pub(super) fn holds(&mut self) -> io::Result<bool> {
+    pub(super) fn is_valid(&mut self) -> io::Result<bool> {
         let now = BootTime::now();
         let until = read(&self.file, &self.boot)?.unwrap_or_default();
         self.until = self.until.max(until);
@@ -258,10 +258,10 @@ mod tests {
 
         assert_eq!(decode(&record, &boot), Some(Some(BootTime(1 << 40))));
         assert_eq!(decode(&record, &[8; BOOT_ID_BYTES]), Some(None));
-        for place in 0..RECORD_BYTES {
+        for index in 0..RECORD_BYTES {
             let mut damaged = record;
-            damaged[place] ^= 1;
-            assert_eq!(decode(&damaged, &boot), None, "byte {place}");
+            damaged[index] ^= 1;
+            assert_eq!(decode(&damaged, &boot), None, "byte {index}");
         }
     }
 
@@ -278,10 +278,10 @@ mod tests {
 
         file.extend(BootTime::now().after(Span::seconds(60)))
             .unwrap();
-        let mut watched = LeaseWatcher::begin(&lease).unwrap().unwrap();
-        assert!(watched.holds().unwrap());
+        let mut watcher = LeaseWatcher::begin(&lease).unwrap().unwrap();
+        assert!(watcher.is_valid().unwrap());
 
         std::fs::write(&lease.file, "nonsense").unwrap();
-        assert!(!watched.holds().unwrap());
+        assert!(!watcher.is_valid().unwrap());
     }
 }

@@ -17,7 +17,7 @@ use rustix::process::geteuid;
 use super::fork::{self, ForkSide};
 use super::forwarder::Forwarder;
 use super::interfaces;
-use super::launch::die_with;
+use super::launch::die_with_parent;
 use crate::sandbox::network::Network;
 
 /// The forwarder's response if the network works. Anything else is a message.
@@ -59,7 +59,7 @@ impl WaitingForwarder {
 fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> {
     rustix::stdio::dup2_stdin(socket)?;
     fork::close_leaked_descriptors();
-    die_with(shim)?;
+    die_with_parent(shim)?;
     rustix::thread::set_name(c"pm-forwarder")?;
     // Without the privilege, the score stays ordinary.
     fs::write(
@@ -81,16 +81,16 @@ fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> 
 
 fn set_up(network: &Network, shim: u32) -> io::Result<Forwarder> {
     let open = |name: &str| File::open(format!("/proc/{shim}/ns/{name}"));
-    let inside = open("net")?;
+    let netns = open("net")?;
     let mut commands = if geteuid().is_root() {
         interfaces::add_veth(shim)?
     } else {
         interfaces::start_pasta(shim)?;
         // Only this gives an ordinary user rights over the new network. It cancels the signal for the shim's end.
         setns(open("user")?, CloneFlags::CLONE_NEWUSER)?;
-        die_with(shim)?;
+        die_with_parent(shim)?;
         String::new()
     };
     commands.push_str(&interfaces::commands_inside(network));
-    Forwarder::new(network, inside, commands)
+    Forwarder::new(network, netns, commands)
 }

@@ -16,10 +16,10 @@ use rustix::process::{Signal, pidfd_send_signal};
 use super::record::ProcessRecord;
 use super::specification::{self, RUN_VARIABLE, StoredSpecification};
 use super::tree::signal;
-use crate::machine::processes::{ProcessIdentity, ProcessStat, boot_id, every_process, pause};
+use crate::machine::processes::{ProcessIdentity, ProcessStat, all_processes, boot_id, sleep};
 
 /// How many searches to make before killing; a search that finds no new process ends the round earlier.
-const LOOKS: usize = 64;
+const SCANS_MAX: usize = 64;
 
 /// The time limit for everything. It takes only a moment, unless a process replaces itself faster than it is found.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ pub fn kill_tree(run_directory: &Path, instance: InstanceId) -> io::Result<()> {
     if let Ok(stored) = StoredSpecification::read(run_directory)
         && let Some(sandbox) = stored.specification.sandbox
     {
-        sandbox.leave();
+        sandbox.clean_up();
     }
     Ok(())
 }
@@ -60,8 +60,11 @@ pub fn kill_tree_of(
         Some(found) if found == *process => marker,
         _ => None,
     };
-    let is_of_this_boot = process.shim.boot_id == boot_id()?;
-    kill_run(Some(process).filter(|_| is_of_this_boot), marker.as_deref())
+    let is_from_this_boot = process.shim.boot_id == boot_id()?;
+    kill_run(
+        Some(process).filter(|_| is_from_this_boot),
+        marker.as_deref(),
+    )
 }
 
 /// Cancels a requested run that has not been answered: kills what exists of it, and makes a shim that has not started
@@ -69,7 +72,7 @@ pub fn kill_tree_of(
 ///
 /// # Errors
 /// The same as [`kill_tree`]. The specification may then still exist, and the caller can try again.
-pub fn call_off(run_directory: &Path, instance: InstanceId) -> io::Result<()> {
+pub fn cancel(run_directory: &Path, instance: InstanceId) -> io::Result<()> {
     let marker = marker_of(run_directory, instance)?;
     kill_recorded(run_directory, marker.as_deref())?;
     specification::remove(run_directory)?;
@@ -128,12 +131,12 @@ fn kill_shim(shim: &ProcessIdentity) -> io::Result<()> {
     }
 }
 
-fn kill_marked(marks: &RunMarkers) -> io::Result<()> {
+fn kill_marked(markers: &RunMarkers) -> io::Result<()> {
     let deadline = Instant::now() + LIMIT;
     loop {
         let mut stopped = BTreeMap::new();
-        for _ in 0..LOOKS {
-            let fresh: Vec<(u32, ProcessStat)> = marks
+        for _ in 0..SCANS_MAX {
+            let fresh: Vec<(u32, ProcessStat)> = markers
                 .marked()?
                 .into_iter()
                 .filter(|(pid, _)| !stopped.contains_key(pid))
@@ -158,7 +161,7 @@ fn kill_marked(marks: &RunMarkers) -> io::Result<()> {
                 format!("{} killed processes have not ended", stopped.len()),
             ));
         }
-        pause();
+        sleep();
     }
 }
 
@@ -175,11 +178,11 @@ struct RunMarkers {
 
 impl RunMarkers {
     fn marked(&self) -> io::Result<Processes> {
-        let mut processes: Processes = every_process()?
+        let mut processes: Processes = all_processes()?
             .into_iter()
             .filter(|(_, stat)| !stat.is_dead())
             .collect();
-        let own = std::process::id();
+        let own_pid = std::process::id();
         let mut marked: BTreeSet<u32> = processes
             .keys()
             .copied()
@@ -189,7 +192,7 @@ impl RunMarkers {
             marked.extend(session_of(application, &processes, &marked));
         }
         add_descendants(&processes, &mut marked);
-        processes.retain(|pid, _| marked.contains(pid) && *pid != own);
+        processes.retain(|pid, _| marked.contains(pid) && *pid != own_pid);
         Ok(processes)
     }
 
@@ -229,10 +232,10 @@ fn session_of(
         .filter(|(_, stat)| stat.session == application.pid)
         .map(|(pid, _)| *pid)
         .collect();
-    let leader_lives = processes
+    let is_leader_alive = processes
         .get(&application.pid)
         .is_some_and(|stat| stat.start_time_ticks == application.start_time_ticks);
-    if leader_lives || members.iter().any(|member| marked.contains(member)) {
+    if is_leader_alive || members.iter().any(|member| marked.contains(member)) {
         members
     } else {
         Vec::new()

@@ -30,11 +30,11 @@ pub(super) fn become_server() -> io::Result<()> {
     SigSet::from(nix::sys::signal::SIGPIPE).thread_block()?;
     rustix::thread::set_no_new_privs(true)?;
     let files = getrlimit(Resource::Nofile);
-    let most = files.maximum.unwrap_or(APPLICATION_FILES);
+    let max = files.maximum.unwrap_or(APPLICATION_FILES);
     setrlimit(
         Resource::Nofile,
         Rlimit {
-            current: Some(most.min(APPLICATION_FILES)),
+            current: Some(max.min(APPLICATION_FILES)),
             ..files
         },
     )?;
@@ -54,12 +54,12 @@ pub(super) fn become_server() -> io::Result<()> {
 /// # Errors
 /// If a system call fails.
 pub(super) fn become_shim() -> io::Result<SignalFd> {
-    let nothing = OpenOptions::new()
+    let dev_null = OpenOptions::new()
         .read(true)
         .write(true)
         .open("/dev/null")?;
-    rustix::stdio::dup2_stdin(&nothing)?;
-    fork::reap_oneself();
+    rustix::stdio::dup2_stdin(&dev_null)?;
+    fork::reap_manually();
     let events = SigSet::from_iter([
         nix::sys::signal::SIGTERM,
         nix::sys::signal::SIGINT,

@@ -11,7 +11,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 
 /// The platform's variables that contain credentials.
-const OF_PLATFORM: [&str; 2] = ["PM_SERVICES", "PM_CRON_KEY"];
+const PLATFORM_SECRETS: [&str; 2] = ["PM_SERVICES", "PM_CRON_KEY"];
 
 /// Secret variables, and the texts to mask in logs.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,9 +33,12 @@ impl Secrets {
     #[must_use]
     pub fn part(environment: &mut BTreeMap<String, String>, names: &BTreeSet<String>) -> Self {
         let mut secrets = Self::default();
-        let own = names.iter().map(String::as_str);
+        let secret_names = names.iter().map(String::as_str);
         // The program is searched in the `PATH` before secrets are available.
-        for name in own.filter(|name| *name != "PATH").chain(OF_PLATFORM) {
+        for name in secret_names
+            .filter(|name| *name != "PATH")
+            .chain(PLATFORM_SECRETS)
+        {
             let Some(value) = environment.remove(name) else {
                 continue;
             };
@@ -91,7 +94,7 @@ mod tests {
         let masked: Vec<&str> = secrets.masked.iter().map(String::as_str).collect();
         assert_eq!(masked, ["sesame opens", "wxyz1234"]);
         assert!(!format!("{secrets:?}").contains("sesame"));
-        let arrived = Secrets::from_memory(secrets.to_memory().unwrap());
-        assert_eq!(arrived.unwrap(), secrets);
+        let received = Secrets::from_memory(secrets.to_memory().unwrap());
+        assert_eq!(received.unwrap(), secrets);
     }
 }

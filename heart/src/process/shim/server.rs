@@ -31,18 +31,18 @@ use super::{prepare, supervise};
 /// If a system call fails, or a shim cannot do its work.
 pub(super) fn serve(control: BorrowedFd<'_>) -> io::Result<()> {
     prepare::become_server()?;
-    while let Some((mut order, answer)) = receive(control)? {
+    while let Some((mut request, answer)) = receive(control)? {
         match fork::fork() {
             Ok(ForkSide::Child) => {
-                let streams = order.streams.take();
-                return supervise::run(&order, streams, answer);
+                let streams = request.streams.take();
+                return supervise::run(&request, streams, answer);
             }
             Ok(ForkSide::Parent(_)) => {}
             // A limit of processes or memory, which must not end the server.
             Err(error) => {
                 let message = error.to_string();
                 // This fails if the heart was killed meanwhile.
-                supervise::tell(answer, &Started::Failed { message }).ok();
+                supervise::reply(answer, &Started::Failed { message }).ok();
             }
         }
     }
@@ -68,16 +68,19 @@ fn receive(control: BorrowedFd<'_>) -> io::Result<Option<(LaunchRequest, File)>>
         _ => Vec::new(),
     });
     let (answer, secrets) = (descriptors.next(), descriptors.next());
-    let Some(mut order) = message.get(..received.bytes).and_then(LaunchRequest::of) else {
+    let Some(mut request) = message
+        .get(..received.bytes)
+        .and_then(LaunchRequest::decode)
+    else {
         return Ok(None);
     };
     if let Some(secrets) = secrets {
-        order.secrets = Secrets::from_memory(secrets)?;
+        request.secrets = Secrets::from_memory(secrets)?;
     }
     let streams: Vec<OwnedFd> = descriptors.collect();
-    if let Ok(three) = <[OwnedFd; 3]>::try_from(streams) {
-        let is_terminal = rustix::termios::isatty(&three[0]);
-        order.streams = Some(Streams::new(three, is_terminal));
+    if let Ok(stdio) = <[OwnedFd; 3]>::try_from(streams) {
+        let is_terminal = rustix::termios::isatty(&stdio[0]);
+        request.streams = Some(Streams::new(stdio, is_terminal));
     }
-    Ok(answer.map(|answer| (order, File::from(answer))))
+    Ok(answer.map(|answer| (request, File::from(answer))))
 }

@@ -33,7 +33,7 @@ const ATTEMPTS: usize = 3;
 
 /// How long to wait until the server accepts a request, or a shim responds. Longer waits mean that the disk has
 /// failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts one shim per run of an instance.
 #[derive(Debug)]
@@ -64,13 +64,13 @@ pub enum SpawnError {
         #[source]
         source: io::Error,
     },
-    /// Could not communicate with the shim server. Call [`super::call_off`], because the request may have arrived.
+    /// Could not communicate with the shim server. Call [`super::cancel`], because the request may have arrived.
     #[error("could not send a request to the shim server")]
     Ask(#[source] io::Error),
     /// Several shims in a row ended before they could respond. Nothing is running.
     #[error("the shim ended before it started the application")]
     ShimDied,
-    /// The shim does not respond. It may still start the application, so call [`super::call_off`].
+    /// The shim does not respond. It may still start the application, so call [`super::cancel`].
     #[error("the shim did not respond within a minute")]
     NoAnswer,
 }
@@ -94,16 +94,16 @@ impl Spawner {
     ///
     /// # Errors
     /// If the shim itself failed.
-    pub fn spawn(&self, order: &LaunchRequest) -> Result<Started, SpawnError> {
+    pub fn spawn(&self, request: &LaunchRequest) -> Result<Started, SpawnError> {
         for _ in 0..ATTEMPTS {
             let control = self.control()?;
-            if let Some(started) = ask(&control, order)? {
+            if let Some(started) = request_start(&control, request)? {
                 return Ok(started);
             }
             self.discard(&control);
             // If the shim was killed before it could respond, there may be records and processes of it.
-            orphans::kill_recorded(&order.run_directory, Some(&order.marker))
-                .and_then(|()| record::remove_all(&order.run_directory))
+            orphans::kill_recorded(&request.run_directory, Some(&request.marker))
+                .and_then(|()| record::remove_all(&request.run_directory))
                 .map_err(SpawnError::Ask)?;
         }
         Err(SpawnError::ShimDied)
@@ -133,7 +133,7 @@ impl Spawner {
             SocketFlags::CLOEXEC,
             None,
         )?;
-        set_socket_timeout(&control, Timeout::Send, Some(PATIENCE))?;
+        set_socket_timeout(&control, Timeout::Send, Some(TIMEOUT))?;
         let program = self.program.as_ref().map_or_else(
             || self.shim_program.clone(),
             |program| format!("/proc/self/fd/{}", program.as_raw_fd()).into(),
@@ -180,26 +180,29 @@ impl Drop for Server {
 }
 
 /// Requests a start, and waits for the result; `None` if server or shim ended without a response.
-fn ask(control: &OwnedFd, order: &LaunchRequest) -> Result<Option<Started>, SpawnError> {
+fn request_start(
+    control: &OwnedFd,
+    request: &LaunchRequest,
+) -> Result<Option<Started>, SpawnError> {
     let (answer, answer_sender) =
         pipe_with(PipeFlags::CLOEXEC).map_err(|errno| SpawnError::Ask(errno.into()))?;
-    if !send(control, order, &answer_sender)? {
+    if !send(control, request, &answer_sender)? {
         return Ok(None);
     }
     // Now only the server and the shim hold it, so reading ends when they have died.
     drop(answer_sender);
     wait_readable(&answer)?;
-    let mut words = Vec::new();
-    let read = File::from(answer).read_to_end(&mut words);
+    let mut response = Vec::new();
+    let read = File::from(answer).read_to_end(&mut response);
     read.map_err(SpawnError::Ask)?;
-    Ok(serde_json::from_slice(&words).ok())
+    Ok(serde_json::from_slice(&response).ok())
 }
 
 /// Sends the request. Returns false if the server has ended.
 fn send(control: &OwnedFd, order: &LaunchRequest, answer: &OwnedFd) -> Result<bool, SpawnError> {
     let secrets = order.secrets.to_memory().map_err(SpawnError::Ask)?;
     let mut descriptors = vec![answer.as_fd(), secrets.as_fd()];
-    let streams = order.streams.iter().flat_map(Streams::three);
+    let streams = order.streams.iter().flat_map(Streams::stdio);
     descriptors.extend(streams.map(OwnedFd::as_fd));
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(5))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
@@ -218,9 +221,9 @@ fn send(control: &OwnedFd, order: &LaunchRequest, answer: &OwnedFd) -> Result<bo
 }
 
 fn wait_readable(pipe: &OwnedFd) -> Result<(), SpawnError> {
-    let patience = Timespec::try_from(PATIENCE).ok();
+    let timeout = Timespec::try_from(TIMEOUT).ok();
     let mut events = [PollFd::new(pipe, PollFlags::IN)];
-    match rustix::io::retry_on_intr(|| poll(&mut events, patience.as_ref())) {
+    match rustix::io::retry_on_intr(|| poll(&mut events, timeout.as_ref())) {
         Ok(0) => Err(SpawnError::NoAnswer),
         Ok(_) => Ok(()),
         Err(errno) => Err(SpawnError::Ask(errno.into())),

@@ -87,10 +87,10 @@ impl Specification {
     }
 
     /// The path on the node of what the application sees at `path`, which is absolute or relative to its directory.
-    pub(super) fn outside(&self, path: &Path) -> PathBuf {
+    pub(super) fn host_path(&self, path: &Path) -> PathBuf {
         let path = self.directory.join(path);
         match &self.sandbox {
-            Some(sandbox) => sandbox.outside(&path),
+            Some(sandbox) => sandbox.host_path(&path),
             None => path,
         }
     }

@@ -34,7 +34,7 @@ impl LaunchRequest {
     }
 
     /// Parses a [`Self::message`]; `None` if it is invalid.
-    pub(super) fn of(message: &[u8]) -> Option<Self> {
+    pub(super) fn decode(message: &[u8]) -> Option<Self> {
         let end = message.iter().position(|byte| *byte == 0)?;
         let (marker, directory) = message.split_at_checked(end)?;
         Some(Self {
@@ -46,7 +46,7 @@ impl LaunchRequest {
     }
 
     /// True if the run was canceled or replaced by another. An unreadable specification proves neither.
-    pub(super) fn is_called_off(&self) -> bool {
+    pub(super) fn is_cancelled(&self) -> bool {
         self.specification()
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     }
@@ -61,8 +61,8 @@ impl LaunchRequest {
             stored.specification.secrets = self.secrets.clone();
             Ok(stored)
         } else {
-            let words = "another run has taken its place";
-            Err(io::Error::new(io::ErrorKind::NotFound, words))
+            let message = "another run has taken its place";
+            Err(io::Error::new(io::ErrorKind::NotFound, message))
         }
     }
 }
@@ -73,14 +73,14 @@ mod tests {
 
     #[test]
     fn order_arrives_as_it_was_sent() {
-        let order = LaunchRequest {
+        let request = LaunchRequest {
             run_directory: Path::new(OsStr::from_bytes(b"/a b/\xff")).to_owned(),
             marker: "0123".to_owned(),
             secrets: Secrets::default(),
             streams: None,
         };
 
-        assert_eq!(LaunchRequest::of(&order.message()), Some(order));
-        assert_eq!(LaunchRequest::of(b"no order"), None);
+        assert_eq!(LaunchRequest::decode(&request.message()), Some(request));
+        assert_eq!(LaunchRequest::decode(b"no order"), None);
     }
 }

@@ -9,14 +9,14 @@ pub struct Streams(Arc<StreamDescriptors>);
 
 #[derive(Debug)]
 struct StreamDescriptors {
-    three: [OwnedFd; 3],
+    stdio: [OwnedFd; 3],
     is_terminal: bool,
 }
 
 /// Equal if the descriptors are the same.
 impl PartialEq for Streams {
     fn eq(&self, other: &Self) -> bool {
-        let numbers = |streams: &Self| streams.0.three.each_ref().map(|end| end.as_raw_fd());
+        let numbers = |streams: &Self| streams.0.stdio.each_ref().map(|end| end.as_raw_fd());
         numbers(self) == numbers(other)
     }
 }
@@ -26,17 +26,17 @@ impl Eq for Streams {}
 impl Streams {
     /// The streams of a process. For a terminal, all three are the same terminal.
     #[must_use]
-    pub fn new(three: [OwnedFd; 3], is_terminal: bool) -> Self {
-        Self(Arc::new(StreamDescriptors { three, is_terminal }))
+    pub fn new(stdio: [OwnedFd; 3], is_terminal: bool) -> Self {
+        Self(Arc::new(StreamDescriptors { stdio, is_terminal }))
     }
 
-    pub(super) fn three(&self) -> &[OwnedFd; 3] {
-        &self.0.three
+    pub(super) fn stdio(&self) -> &[OwnedFd; 3] {
+        &self.0.stdio
     }
 
     /// Makes them the streams of the calling process, which must lead a session.
     pub(super) fn take(&self) -> std::io::Result<()> {
-        let [input, output, errors] = &self.0.three;
+        let [input, output, errors] = &self.0.stdio;
         rustix::stdio::dup2_stdin(input)?;
         rustix::stdio::dup2_stdout(output)?;
         rustix::stdio::dup2_stderr(errors)?;

@@ -29,7 +29,7 @@ use crate::sandbox::{LimitEvents, Sandbox};
 const DISK_RETRY: Duration = Duration::from_secs(1);
 
 /// How often to check during a stop whether the main process's children have ended too.
-const ORPHANS_LOOK: Duration = Duration::from_millis(10);
+const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The out-of-memory killer should choose the shim last: it is small, and the application dies with it.
 pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
@@ -41,12 +41,16 @@ pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
 ///
 /// # Errors
 /// If no record could be written. Nothing is running then.
-pub(super) fn run(order: &LaunchRequest, streams: Option<Streams>, answer: File) -> io::Result<()> {
-    let (signals, mut stored) = match begin(order) {
+pub(super) fn run(
+    request: &LaunchRequest,
+    streams: Option<Streams>,
+    answer: File,
+) -> io::Result<()> {
+    let (signals, mut stored) = match set_up(request) {
         Ok(begun) => begun,
-        Err(message) => return tell(answer, &Started::Failed { message }),
+        Err(message) => return reply(answer, &Started::Failed { message }),
     };
-    let run_directory = &order.run_directory;
+    let run_directory = &request.run_directory;
     stored.specification.streams = streams;
     let launched = launch(&stored);
     // Close our copies: otherwise, the caller would never see the end of the output.
@@ -57,24 +61,24 @@ pub(super) fn run(order: &LaunchRequest, streams: Option<Streams>, answer: File)
             let failure = Ending::LaunchFailed {
                 message: message.clone(),
             };
-            let written = if order.is_called_off() {
+            let written = if request.is_cancelled() {
                 Ok(())
             } else {
                 exit_record(failure, false, 0).write(run_directory)
             };
-            return tell(answer, &Started::Failed { message }).and(written);
+            return reply(answer, &Started::Failed { message }).and(written);
         }
     };
-    let mut supervision = Supervision::new(order, stored.specification, launched, signals)?;
+    let mut supervision = Supervision::new(request, stored.specification, launched, signals)?;
     supervision.write_record();
     let started = Started::Running(supervision.record.clone());
     // This fails if the heart was killed meanwhile. The next one finds the record.
-    tell(answer, &started).ok();
+    reply(answer, &started).ok();
     // Without the privilege, as on a developer's machine, the score stays ordinary.
     fs::write("/proc/self/oom_score_adj", SHIM_OUT_OF_MEMORY_SCORE).ok();
     let ending = supervision.wait();
     supervision.clean_up();
-    if supervision.is_called_off || order.is_called_off() {
+    if supervision.is_cancelled || request.is_cancelled() {
         return supervision.record.remove(run_directory);
     }
     let lost = supervision.drain_output();
@@ -86,30 +90,30 @@ pub(super) fn run(order: &LaunchRequest, streams: Option<Streams>, answer: File)
 }
 
 /// Sets up the process as a shim, and reads what to run. An error is a sentence for the user.
-fn begin(order: &LaunchRequest) -> Result<(SignalFd, StoredSpecification), String> {
+fn set_up(request: &LaunchRequest) -> Result<(SignalFd, StoredSpecification), String> {
     let signals = prepare::become_shim()
         .map_err(|error| format!("could not set up the application's supervisor: {error}"))?;
-    let stored = order
+    let stored = request
         .specification()
         .map_err(|error| format!("could not read the specification: {error}"))?;
     Ok((signals, stored))
 }
 
 /// Sends the result of a start to the spawner. The response ends when the file is closed.
-pub(super) fn tell(mut answer: File, started: &Started) -> io::Result<()> {
+pub(super) fn reply(mut answer: File, started: &Started) -> io::Result<()> {
     answer.write_all(&serde_json::to_vec(started)?)
 }
 
 /// A running application under supervision.
 struct Supervision<'a> {
-    order: &'a LaunchRequest,
+    request: &'a LaunchRequest,
     specification: Specification,
     application: Pid,
     record: ProcessRecord,
     /// False until the record has been written to disk.
     is_recorded: bool,
     /// True once the specification is gone or belongs to another run.
-    is_called_off: bool,
+    is_cancelled: bool,
     /// The read end of the application's output; none once all writers have closed it.
     output: Option<OwnedFd>,
     /// The log, which is opened for the first output.
@@ -128,14 +132,14 @@ struct Supervision<'a> {
     /// True once the lease has expired.
     is_cut_off: bool,
     /// The keeper of the PID namespace, if there is a sandbox.
-    keeper: Option<InitProcess>,
+    init_process: Option<InitProcess>,
     /// How often limits stopped the processes in the sandbox.
     refused: LimitEvents,
 }
 
 impl<'a> Supervision<'a> {
     fn new(
-        order: &'a LaunchRequest,
+        request: &'a LaunchRequest,
         specification: Specification,
         launched: LaunchedProcess,
         signals: SignalFd,
@@ -144,18 +148,18 @@ impl<'a> Supervision<'a> {
             record,
             output,
             lease,
-            keeper,
+            init,
         } = launched;
         let application = i32::try_from(record.application.pid).ok();
         Ok(Self {
-            order,
+            request,
             specification,
             application: application
                 .and_then(Pid::from_raw)
                 .ok_or(io::ErrorKind::InvalidData)?,
             record,
             is_recorded: false,
-            is_called_off: false,
+            is_cancelled: false,
             output: Some(output),
             writer: None,
             signals,
@@ -165,7 +169,7 @@ impl<'a> Supervision<'a> {
             disk_retry: None,
             lease,
             is_cut_off: false,
-            keeper,
+            init_process: init,
             refused: LimitEvents::default(),
         })
     }
@@ -175,28 +179,28 @@ impl<'a> Supervision<'a> {
     /// Checks the specification before, to avoid overwriting the record of another run, and after, because canceling a
     /// run first removes the specification and then looks for the record.
     fn write_record(&mut self) {
-        self.is_called_off = self.order.is_called_off();
-        if self.is_called_off {
+        self.is_cancelled = self.request.is_cancelled();
+        if self.is_cancelled {
             return;
         }
-        match self.record.write(&self.order.run_directory) {
+        match self.record.write(&self.request.run_directory) {
             Ok(()) => self.is_recorded = true,
             Err(_) => self.disk_retry = Some(Instant::now() + DISK_RETRY),
         }
-        self.is_called_off = self.order.is_called_off();
+        self.is_cancelled = self.request.is_cancelled();
     }
 
     /// Waits until the main process has ended, or until the grace period of a stop is over.
     fn wait(&mut self) -> Ending {
         loop {
             self.reap();
-            if self.is_called_off {
+            if self.is_cancelled {
                 return Ending::Signalled {
                     signal: Signal::KILL.as_raw(),
                 };
             }
             if let Some(ending) = &self.ending
-                && !(self.deadline.is_some() && self.group_lives())
+                && !(self.deadline.is_some() && self.is_group_alive())
             {
                 return ending.clone();
             }
@@ -208,31 +212,31 @@ impl<'a> Supervision<'a> {
                     signal: Signal::KILL.as_raw(),
                 };
             }
-            self.take_events();
+            self.handle_events();
         }
     }
 
     /// During a stop, other processes in the main process's group may use the rest of the grace period.
-    fn group_lives(&self) -> bool {
+    fn is_group_alive(&self) -> bool {
         self.has_children && rustix::process::test_kill_process_group(self.application).is_ok()
     }
 
     /// Waits for the next event, and handles it.
-    fn take_events(&mut self) {
+    fn handle_events(&mut self) {
         let now = Instant::now();
         if self.disk_retry.is_some_and(|retry| retry <= now) {
             self.disk_retry = None;
             if !self.is_recorded {
                 self.write_record();
-                if self.is_called_off {
+                if self.is_cancelled {
                     return;
                 }
             }
         }
         // In a sandbox, the keeper reaps orphans, so this process is not notified when they end.
-        let is_left_to_orphans = self.keeper.is_some() && self.ending.is_some();
-        let look = is_left_to_orphans.then(|| now + ORPHANS_LOOK);
-        let wake = [self.deadline, self.disk_retry, look]
+        let has_only_orphans = self.init_process.is_some() && self.ending.is_some();
+        let next_poll = has_only_orphans.then(|| now + ORPHAN_POLL_INTERVAL);
+        let wake = [self.deadline, self.disk_retry, next_poll]
             .into_iter()
             .flatten()
             .min()
@@ -242,7 +246,7 @@ impl<'a> Supervision<'a> {
         let lease = lease.map(|lease| PollFd::new(lease, PollFlags::IN));
         let output = self.output.as_ref().filter(|_| self.disk_retry.is_none());
         let output = output.map(|output| PollFd::new(output, PollFlags::IN));
-        let has_place = output.is_some();
+        let polls_output = output.is_some();
         // Missing descriptors are replaced by one that is polled anyway.
         let mut events = [
             signals.clone(),
@@ -254,19 +258,19 @@ impl<'a> Supervision<'a> {
         }
         let [is_signalled, is_lease_due, is_readable] =
             events.each_ref().map(|event| !event.revents().is_empty());
-        let has_output = is_readable && has_place;
+        let has_output = is_readable && polls_output;
         if is_signalled {
-            self.take_signals();
+            self.handle_signals();
         }
         if is_lease_due {
-            self.look_at_lease();
+            self.check_lease();
         }
         if has_output {
-            self.take_output();
+            self.handle_output();
         }
     }
 
-    fn take_signals(&mut self) {
+    fn handle_signals(&mut self) {
         while let Ok(Some(signal)) = self.signals.read_signal() {
             if signal.ssi_signo == libc::SIGTERM.unsigned_abs() && self.deadline.is_none() {
                 self.begin_stop();
@@ -282,7 +286,7 @@ impl<'a> Supervision<'a> {
             .as_ref()
             .is_some_and(Sandbox::runs_init);
         let grace = if signal == Signal::KILL
-            || is_init && init::misses(self.record.application.pid, signal)
+            || is_init && init::ignores_signal(self.record.application.pid, signal)
         {
             Duration::ZERO
         } else {
@@ -297,9 +301,9 @@ impl<'a> Supervision<'a> {
     }
 
     /// Unless the lease has been extended, stops the application within the lease's grace period.
-    fn look_at_lease(&mut self) {
+    fn check_lease(&mut self) {
         let Some(lease) = &mut self.lease else { return };
-        if lease.holds().unwrap_or(false) {
+        if lease.is_valid().unwrap_or(false) {
             return;
         }
         let limit = Instant::now() + lease.grace_left();
@@ -312,7 +316,7 @@ impl<'a> Supervision<'a> {
         self.deadline = self.deadline.map(|deadline| deadline.min(limit));
     }
 
-    fn take_output(&mut self) {
+    fn handle_output(&mut self) {
         match self.move_output() {
             Ok(Step::Moved | Step::Empty) => {}
             Ok(Step::Ended) => self.output = None,
@@ -334,7 +338,7 @@ impl<'a> Supervision<'a> {
                     .insert(writer.masking(&specification.secrets.masked))
             }
         };
-        writer.take_from(output.as_fd())
+        writer.read_from(output.as_fd())
     }
 
     /// Reaps all children that have ended, including adopted ones.
@@ -359,8 +363,8 @@ impl<'a> Supervision<'a> {
 
     /// Kills and reaps everything that is left, and removes the sandbox.
     fn clean_up(&mut self) {
-        if let Some(keeper) = &self.keeper {
-            keeper.end();
+        if let Some(init_process) = &self.init_process {
+            init_process.end();
         }
         tree::kill_descendants(|| {
             self.reap();
@@ -370,7 +374,7 @@ impl<'a> Supervision<'a> {
         .ok();
         if let Some(sandbox) = &self.specification.sandbox {
             self.refused = sandbox.refused();
-            sandbox.leave();
+            sandbox.clean_up();
         }
     }
 
@@ -381,8 +385,8 @@ impl<'a> Supervision<'a> {
                 Ok(Step::Moved) => {}
                 Ok(Step::Empty | Step::Ended) => return 0,
                 Err(_) => {
-                    let left = self.output.as_ref().map(rustix::io::ioctl_fionread);
-                    return left.and_then(Result::ok).unwrap_or(0);
+                    let remaining = self.output.as_ref().map(rustix::io::ioctl_fionread);
+                    return remaining.and_then(Result::ok).unwrap_or(0);
                 }
             }
         }

@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use crate::machine::processes::{ProcessStat, children, pause};
+use crate::machine::processes::{ProcessStat, children, sleep};
 
 /// How many walks to make before killing; a walk that finds no new process ends the round earlier.
-const WALKS: usize = 64;
+const WALKS_MAX: usize = 64;
 
 /// How long killed processes may take to end once no new ones appear. Only processes in uninterruptible sleep take
 /// longer than a moment, and they die when they wake up.
-pub(crate) const VANISH_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The kernel runs a process with this priority before all ordinary ones.
 const HIGHEST_PRIORITY: i32 = -20;
@@ -33,10 +33,10 @@ pub(crate) fn kill_descendants(mut reap: impl FnMut() -> bool) -> io::Result<()>
     // Without the privilege, the race takes longer.
     rustix::process::setpriority_process(None, HIGHEST_PRIORITY).ok();
     let mut tree = Tree::default();
-    let mut deadline = Instant::now() + VANISH_LIMIT;
+    let mut deadline = Instant::now() + EXIT_TIMEOUT;
     while reap() {
         let mut found = 0;
-        for _ in 0..WALKS {
+        for _ in 0..WALKS_MAX {
             let fresh = tree.stop_all();
             found += fresh;
             if fresh == 0 {
@@ -46,11 +46,11 @@ pub(crate) fn kill_descendants(mut reap: impl FnMut() -> bool) -> io::Result<()>
         tree.kill_all();
         let now = Instant::now();
         if found > 0 {
-            deadline = now + VANISH_LIMIT;
+            deadline = now + EXIT_TIMEOUT;
         } else if now > deadline {
             return Err(io::ErrorKind::TimedOut.into());
         } else {
-            pause();
+            sleep();
         }
     }
     Ok(())
@@ -65,10 +65,10 @@ struct Tree {
 impl Tree {
     /// Walks the tree once, and stops all running processes. Returns how many were new.
     fn stop_all(&mut self) -> usize {
-        let own = std::process::id();
+        let own_pid = std::process::id();
         let mut fresh = 0;
-        let mut open = vec![own];
-        let mut seen = BTreeSet::from([own]);
+        let mut open = vec![own_pid];
+        let mut seen = BTreeSet::from([own_pid]);
         while let Some(parent) = open.pop() {
             for child in children(parent) {
                 if !seen.insert(child) {

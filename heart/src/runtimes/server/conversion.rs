@@ -12,13 +12,13 @@ use common::manifest::extensions::package;
 use common::manifest::service::ADMINISTRATOR;
 use host::remove_if_present;
 
-use super::postgres::{LIVE, initdb, major_of_data, of_version};
+use super::postgres::{LIVE, initdb, major_of_data, program_for};
 use super::{PASSWORD, ServerSettings, input, run};
 
 /// Options of a server that is tried. `pg_ctl` passes them to a shell, which expands the variable.
 const PRIVATE: &str = "-c listen_addresses= -c autovacuum=off -k \"$PGHOST\"";
 /// The time limit for a server to start or stop, in seconds. After a crash, it reads its log again.
-const PATIENCE: &str = "86400";
+const TIMEOUT: &str = "86400";
 /// Overrides settings that an application may have given its database.
 pub(super) const SESSION: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \
     -c default_transaction_read_only=off";
@@ -71,15 +71,15 @@ pub(super) fn convert(settings: &ServerSettings, copy: &Path, to: u32) -> io::Re
     // We hold the lock, so no server uses the data: this file was left by a kill.
     remove_if_present(&live.join("postmaster.pid"))?;
     let before = old.while_running(|| {
-        old.ask("postgres", FINISH_DROPS)?;
+        old.query("postgres", FINISH_DROPS)?;
         old.check_extensions(&new)?;
         old.count_rows()
     })?;
     // `pg_upgrade` copies the locale, or needs the same one: data before version 15 has the default.
     run(&mut initdb(&new.program, copy, settings)?).map_err(|error| {
-        let why = errors_in(&error.to_string());
-        why.map_or(error, |why| {
-            io::Error::other(format!("initdb failed: {why}"))
+        let reason = errors_in(&error.to_string());
+        reason.map_or(error, |reason| {
+            io::Error::other(format!("initdb failed: {reason}"))
         })
     })?;
     new.upgrade_from(&old)?;
@@ -92,9 +92,9 @@ pub(super) fn convert(settings: &ServerSettings, copy: &Path, to: u32) -> io::Re
         }
         for database in after.keys() {
             if to >= COLLATION_VERSIONS {
-                new.ask(database, REINDEX)?;
+                new.query(database, REINDEX)?;
             }
-            new.ask(database, ANALYZE)?;
+            new.query(database, ANALYZE)?;
         }
         Ok(())
     })
@@ -104,7 +104,7 @@ impl<'a> Installation<'a> {
     fn new(settings: &'a ServerSettings, data: &'a Path, major: u32) -> io::Result<Self> {
         Ok(Self {
             settings,
-            program: of_version(major)?,
+            program: program_for(major)?,
             major,
             data,
         })
@@ -123,19 +123,22 @@ impl<'a> Installation<'a> {
 
     fn while_running<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let log = env::temp_dir().join(format!("postgres-{}.log", self.major));
-        let control = |verb: &str| {
+        let pg_ctl = |verb: &str| {
             let mut command = self.command("pg_ctl");
-            command.args([verb, "--wait", "--timeout", PATIENCE, "--options", PRIVATE]);
+            command.args([verb, "--wait", "--timeout", TIMEOUT, "--options", PRIVATE]);
             command.arg("--pgdata").arg(self.data);
             run(command.arg("--log").arg(&log)).map_err(|error| {
-                let why = errors_in_log(&log).unwrap_or_else(|| error.to_string());
-                io::Error::other(format!("PostgreSQL {} did not {verb}: {why}", self.major))
+                let reason = errors_in_log(&log).unwrap_or_else(|| error.to_string());
+                io::Error::other(format!(
+                    "PostgreSQL {} did not {verb}: {reason}",
+                    self.major
+                ))
             })
         };
-        control("start")?;
-        let done = work();
-        let stopped = control("stop");
-        done.and_then(|done| stopped.map(|()| done))
+        pg_ctl("start")?;
+        let result = work();
+        let stopped = pg_ctl("stop");
+        result.and_then(|result| stopped.map(|()| result))
     }
 
     fn psql(&self, database: &str, script: &str) -> io::Result<Child> {
@@ -153,21 +156,21 @@ impl<'a> Installation<'a> {
     fn finish(&self, psql: Child) -> io::Result<Vec<String>> {
         let ended = psql.wait_with_output()?;
         if !ended.status.success() {
-            let said = String::from_utf8_lossy(&ended.stderr);
-            let said = said.find("ERROR").map_or(&*said, |at| &said[at..]).trim();
-            let why = format!("a check in PostgreSQL {} failed: {said}", self.major);
-            return Err(io::Error::other(why));
+            let text = String::from_utf8_lossy(&ended.stderr);
+            let text = text.find("ERROR").map_or(&*text, |at| &text[at..]).trim();
+            let reason = format!("a check in PostgreSQL {} failed: {text}", self.major);
+            return Err(io::Error::other(reason));
         }
         ended.stdout.lines().collect()
     }
 
-    fn ask(&self, database: &str, script: &str) -> io::Result<Vec<String>> {
+    fn query(&self, database: &str, script: &str) -> io::Result<Vec<String>> {
         self.finish(self.psql(database, script)?)
     }
 
     fn databases(&self) -> io::Result<Vec<String>> {
         let names = "SELECT datname FROM pg_database WHERE datallowconn";
-        self.ask("postgres", names)
+        self.query("postgres", names)
     }
 
     /// The number of rows in each database. Reading them also verifies the checksums of their pages.
@@ -192,7 +195,7 @@ impl<'a> Installation<'a> {
         let shared = new.command("pg_config").arg("--sharedir").output()?.stdout;
         let shared = Path::new(String::from_utf8_lossy(&shared).trim()).join("extension");
         for database in self.databases()? {
-            let mut used = self.ask(&database, "SELECT extname FROM pg_extension")?;
+            let mut used = self.query(&database, "SELECT extname FROM pg_extension")?;
             used.retain(|name| !shared.join(format!("{name}.control")).exists());
             if let Some(name) = used.first() {
                 let help = package(name, new.major).map_or_else(
@@ -200,8 +203,8 @@ impl<'a> Installation<'a> {
                     |package| format!("run `apt-get install {package}` on its machine"),
                 );
                 let major = new.major;
-                let why = format!("PostgreSQL {major} lacks the extension `{name}`: {help}");
-                return Err(io::Error::other(why));
+                let reason = format!("PostgreSQL {major} lacks the extension `{name}`: {help}");
+                return Err(io::Error::other(reason));
             }
         }
         Ok(())
@@ -218,9 +221,9 @@ impl<'a> Installation<'a> {
         if ended.status.success() {
             return Ok(());
         }
-        let said = [ended.stdout, ended.stderr].concat();
-        let why = explain(&String::from_utf8_lossy(&said));
-        Err(io::Error::other(format!("pg_upgrade failed: {why}")))
+        let text = [ended.stdout, ended.stderr].concat();
+        let reason = explain(&String::from_utf8_lossy(&text));
+        Err(io::Error::other(format!("pg_upgrade failed: {reason}")))
     }
 }
 
@@ -256,6 +259,6 @@ fn errors_in(text: &str) -> Option<String> {
 /// The first lines, as one.
 fn quote<'a>(lines: impl Iterator<Item = &'a str>) -> String {
     let lines = lines.filter(|line| !line.is_empty()).take(QUOTED_LINES);
-    let words: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
-    words.join(" ")
+    let parts: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
+    parts.join(" ")
 }

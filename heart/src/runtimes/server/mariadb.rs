@@ -14,14 +14,14 @@ pub(super) const MARIADB: ServerKind = ServerKind {
     programs: Language {
         program: "mariadbd",
         // Its directory is often missing in the `PATH`.
-        collections: &["/usr/*/"],
-        ..Language::USUAL
+        install_roots: &["/usr/*/"],
+        ..Language::DEFAULT
     },
     run: |settings| super::execute(command(&settings)?),
 };
 
-fn command(order: &ServerSettings) -> io::Result<Command> {
-    let data = order.directory("mariadb", |data| {
+fn command(settings: &ServerSettings) -> io::Result<Command> {
+    let data = settings.directory("mariadb", |data| {
         let mut init = Command::new("mariadb-install-db");
         init.args(["--no-defaults", "--skip-test-db"]);
         // Only the machine's root user could use this account, and no such user exists in the sandbox.
@@ -33,9 +33,9 @@ fn command(order: &ServerSettings) -> io::Result<Command> {
         "CREATE USER IF NOT EXISTS '{ADMINISTRATOR}'@'%';\n\
          ALTER USER '{ADMINISTRATOR}'@'%' IDENTIFIED BY '{}';\n\
          GRANT ALL PRIVILEGES ON *.* TO '{ADMINISTRATOR}'@'%' WITH GRANT OPTION;\n",
-        order.password.reveal()
+        settings.password.reveal()
     );
-    let mut command = Command::new(&order.program);
+    let mut command = Command::new(&settings.program);
     command.stdin(input(&account)?);
     command.args([
         "--no-defaults",
@@ -49,14 +49,14 @@ fn command(order: &ServerSettings) -> io::Result<Command> {
     command.arg("--event-scheduler=ON");
     command.args([
         format!("--datadir={}", data.display()),
-        format!("--port={}", order.port),
+        format!("--port={}", settings.port),
         format!(
             "--bind-address={}",
-            if order.is_local { "127.0.0.1" } else { "*" }
+            if settings.is_local { "127.0.0.1" } else { "*" }
         ),
         // Relative to the data directory, because the path of a socket must be short.
         "--socket=socket".to_owned(),
-        format!("--innodb-buffer-pool-size={}", order.memory),
+        format!("--innodb-buffer-pool-size={}", settings.memory),
     ]);
     Ok(command)
 }

@@ -20,13 +20,13 @@ pub(super) const POSTGRES: ServerKind = ServerKind {
     runtime: "paasmaker.server.postgres",
     programs: Language {
         program: "postgres",
-        collections: &[
+        install_roots: &[
             "/usr/lib/postgresql/*/bin",
             "/usr/*/bin",
             ".local/share/mise/installs/postgres/*/bin",
         ],
-        lacks: |program| !program.with_file_name("initdb").exists(),
-        ..Language::USUAL
+        is_incomplete: |program| !program.with_file_name("initdb").exists(),
+        ..Language::DEFAULT
     },
     run: super::supervisor::run,
 };
@@ -41,11 +41,11 @@ const VERSION_MAX_BYTES: u64 = 16;
 const ACCESS: &str = "host all all all scram-sha-256\nhost replication all all scram-sha-256\n";
 
 /// Creates the data directory, unless it exists.
-pub(super) fn create_data(order: &ServerSettings) -> io::Result<()> {
-    let created = order.directory(LIVE, |data| {
+pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
+    let created = settings.directory(LIVE, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
         let newest = newest()?;
-        let mut init = initdb(&newest.program, data, order)?;
+        let mut init = initdb(&newest.program, data, settings)?;
         if has_icu(&newest) {
             init.args(["--locale-provider=icu", "--icu-locale=und"]);
         }
@@ -56,18 +56,18 @@ pub(super) fn create_data(order: &ServerSettings) -> io::Result<()> {
 
 /// The command that starts the server on an address, with the settings in a file in addition to ours.
 pub(super) fn command(
-    order: &ServerSettings,
+    server: &ServerSettings,
     address: SocketAddr,
     file: &Path,
 ) -> io::Result<Command> {
-    let data = order.data.join(LIVE);
-    let program = of_version(major_of_data(&data)?)?;
+    let data = server.data.join(LIVE);
+    let program = program_for(major_of_data(&data)?)?;
     // We hold the lock, so no server uses the data: this file was left by a power cut.
     remove_if_present(&data.join("postmaster.pid"))?;
-    let access = order.data.join("access.conf");
+    let access = server.data.join("access.conf");
     fs::write(&access, ACCESS)?;
-    let (memory, cached) = (order.memory >> 20, order.memory >> 18);
-    let encryption = encryption(&program, &order.data)?;
+    let (memory, cached) = (server.memory >> 20, server.memory >> 18);
+    let tls = tls_settings(&program, &server.data)?;
     let settings = [
         format!("port={}", address.port()),
         format!("listen_addresses={}", address.ip()),
@@ -87,7 +87,7 @@ pub(super) fn command(
         .arg(&data)
         .env_remove(PASSWORD)
         .env_remove("PM_SERVICES");
-    for setting in settings.into_iter().chain(encryption) {
+    for setting in settings.into_iter().chain(tls) {
         command.arg("-c").arg(setting);
     }
     Ok(command)
@@ -95,12 +95,12 @@ pub(super) fn command(
 
 /// Settings for clients that require TLS, such as applications from Heroku; none if the program was built without it.
 /// The certificate is self-signed, and clients do not check it.
-fn encryption(program: &Path, place: &Path) -> io::Result<Vec<String>> {
+fn tls_settings(program: &Path, directory: &Path) -> io::Result<Vec<String>> {
     if !build_options(program).contains("openssl") {
         return Ok(Vec::new());
     }
     // Created again at each start, because a power cut may have left incomplete files.
-    let (certificate, key) = (place.join("server.crt"), place.join("server.key"));
+    let (certificate, key) = (directory.join("server.crt"), directory.join("server.key"));
     let pair = KeyPair::generate().map_err(io::Error::other)?;
     let signed = CertificateParams::default().self_signed(&pair);
     remove_if_present(&key)?;
@@ -114,13 +114,17 @@ fn encryption(program: &Path, place: &Path) -> io::Result<Vec<String>> {
 }
 
 /// The command that creates a data directory.
-pub(super) fn initdb(program: &Path, data: &Path, order: &ServerSettings) -> io::Result<Command> {
+pub(super) fn initdb(
+    program: &Path,
+    data: &Path,
+    settings: &ServerSettings,
+) -> io::Result<Command> {
     let mut init = Command::new(program.with_file_name("initdb"));
     init.arg("--pgdata").arg(data);
     init.args(["--username", ADMINISTRATOR, "--encoding=UTF8"]);
     init.args(["--auth=scram-sha-256", "--pwfile=/dev/stdin"]);
     init.args(["--data-checksums", "--no-instructions"]);
-    init.stdin(input(order.password.reveal())?);
+    init.stdin(input(settings.password.reveal())?);
     Ok(init)
 }
 
@@ -159,16 +163,16 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
 /// The options with which a program was built; empty if they are unknown.
 fn build_options(program: &Path) -> String {
     let mut config = Command::new(program.with_file_name("pg_config"));
-    let asked = config.arg("--configure").output();
-    String::from_utf8_lossy(&asked.map(|asked| asked.stdout).unwrap_or_default()).into_owned()
+    let output = config.arg("--configure").output();
+    String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
 }
 
 /// Removes the incomplete copies that upgrades have left. The caller must hold the lock.
-pub(super) fn remove_partial_copies(place: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(place)? {
+pub(super) fn remove_partial_copies(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let name = entry?.file_name().display().to_string();
         if name.starts_with(&format!("{LIVE}.")) && name.ends_with(".partial") {
-            remove_if_present(&place.join(name))?;
+            remove_if_present(&directory.join(name))?;
         }
     }
     Ok(())
@@ -190,7 +194,7 @@ pub(super) fn newest() -> io::Result<Installed> {
 }
 
 /// The program for data of a major version, because newer programs cannot read older data.
-pub(super) fn of_version(major: u32) -> io::Result<PathBuf> {
+pub(super) fn program_for(major: u32) -> io::Result<PathBuf> {
     let mut installed = POSTGRES.programs.installed().into_iter().rev();
     let found = installed.find(|installed| installed.version.major() == major);
     found.map(|installed| installed.program).ok_or_else(|| {

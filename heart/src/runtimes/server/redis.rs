@@ -15,7 +15,7 @@ pub(super) const REDIS: ServerKind = ServerKind {
     runtime: "paasmaker.server.redis",
     programs: Language {
         program: "redis-server",
-        ..Language::USUAL
+        ..Language::DEFAULT
     },
     run: |settings| super::execute(command(&settings)?),
 };
@@ -23,18 +23,18 @@ pub(super) const REDIS: ServerKind = ServerKind {
 /// The beginning of the default account's line in the file of accounts.
 const DEFAULT: &str = "user default ";
 
-fn command(order: &ServerSettings) -> io::Result<Command> {
-    let data = order.directory("redis", |data| fs::create_dir(data))?;
-    let mut command = Command::new(&order.program);
+fn command(settings: &ServerSettings) -> io::Result<Command> {
+    let data = settings.directory("redis", |data| fs::create_dir(data))?;
+    let mut command = Command::new(&settings.program);
     // The program behaves differently depending on its name.
     command.arg0("redis-server");
     let accounts = data.join("users.acl");
-    let known = fs::read_to_string(&accounts).or_else(|error| match error.kind() {
+    let stored = fs::read_to_string(&accounts).or_else(|error| match error.kind() {
         io::ErrorKind::NotFound => Ok(String::new()),
         _ => Err(error),
     })?;
-    let wanted = with_administrator(&known, &order.password);
-    if wanted != known {
+    let wanted = with_administrator(&stored, &settings.password);
+    if wanted != stored {
         // The file also has the application's password, which a power cut must not lose.
         host::write_private(&accounts, wanted.as_bytes())?;
     }
@@ -42,19 +42,19 @@ fn command(order: &ServerSettings) -> io::Result<Command> {
     // This writes each change to disk within a second.
     command.args(["--appendonly", "yes", "--bind"]);
     // The second address is ignored on machines without IPv6.
-    command.args(match order.is_local {
+    command.args(match settings.is_local {
         true => ["127.0.0.1", "-::1"],
         false => ["*", "-::*"],
     });
-    command.arg("--port").arg(order.port.to_string());
+    command.arg("--port").arg(settings.port.to_string());
     command.arg("--dir").arg(data);
     Ok(command)
 }
 
 /// The stored accounts, with this password added to the default one. Without such a file, Redis would accept everyone.
-fn with_administrator(known: &str, password: &Secret) -> String {
+fn with_administrator(stored: &str, password: &Secret) -> String {
     let password = format!("#{}", Digest::of(password.reveal().as_bytes()));
-    let mut lines: Vec<String> = known.lines().map(str::to_owned).collect();
+    let mut lines: Vec<String> = stored.lines().map(str::to_owned).collect();
     match lines.iter_mut().find(|line| line.starts_with(DEFAULT)) {
         Some(line) if line.contains(&password) => {}
         Some(line) => *line = format!("{line} {password}"),
@@ -72,15 +72,15 @@ mod tests {
         let password = Secret::new("new".to_owned());
 
         let first = with_administrator("", &password);
-        let kept = "user default on #aa ~* &* +@all\nuser other off\n";
-        let later = with_administrator(kept, &password);
+        let stored = "user default on #aa ~* &* +@all\nuser other off\n";
+        let updated = with_administrator(stored, &password);
 
         assert!(first.starts_with("user default on #11507a0e"), "{first}");
         assert_eq!(with_administrator(&first, &password), first);
         assert!(
-            later.starts_with("user default on #aa ~* &* +@all #11507a0e"),
-            "{later}"
+            updated.starts_with("user default on #aa ~* &* +@all #11507a0e"),
+            "{updated}"
         );
-        assert!(later.ends_with("\nuser other off\n"), "{later}");
+        assert!(updated.ends_with("\nuser other off\n"), "{updated}");
     }
 }

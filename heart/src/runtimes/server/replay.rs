@@ -17,17 +17,17 @@ use flate2::bufread::MultiGzDecoder;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use super::postgres::of_version;
+use super::postgres::program_for;
 use super::{input, run};
 
 /// The directory of the socket: the data directory, in which server and clients run. Its real path may be too long.
 const SOCKETS: &str = "/proc/self/cwd";
 /// Disk space that the copy leaves free, for the live server on the same machine.
-const DISK_LEFT_BYTES: u64 = 128 << 20;
+const FREE_MIN_BYTES: u64 = 128 << 20;
 /// The longest description of a part; paths have less than 100 bytes.
 const LINE_MAX_BYTES: u64 = 4_096;
 /// The time between two looks at the server.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The settings of the temporary server.
 const SETTINGS: &[&str] = &[
     "listen_addresses=",
@@ -53,12 +53,12 @@ pub(super) fn main() -> ExitCode {
 }
 
 fn recover() -> io::Result<()> {
-    let words: Vec<String> = env::args().skip(3).collect();
-    let [major, database, time] = words.as_slice() else {
+    let args: Vec<String> = env::args().skip(3).collect();
+    let [major, database, time] = args.as_slice() else {
         let usage = "`pm server replay` is started by the leader: MAJOR DATABASE TIME";
         return Err(io::Error::other(usage));
     };
-    let program = of_version(major.parse().map_err(io::Error::other)?)?;
+    let program = program_for(major.parse().map_err(io::Error::other)?)?;
     let data = env::temp_dir().join("replay");
     DirBuilder::new().mode(0o700).create(&data)?;
     unpack(&data)?;
@@ -88,7 +88,7 @@ fn unpack(data: &Path) -> io::Result<()> {
             fs::create_dir_all(path)?;
             continue;
         }
-        check_room(data)?;
+        check_space(data)?;
         let mut file = File::options()
             .write(true)
             .create(true)
@@ -113,12 +113,12 @@ fn newest_timeline(data: &Path) -> io::Result<String> {
         .map_or_else(|| "current".to_owned(), |timeline| timeline.to_string()))
 }
 
-fn check_room(data: &Path) -> io::Result<()> {
-    if host::free_bytes(data).is_none_or(|free| free >= DISK_LEFT_BYTES) {
+fn check_space(data: &Path) -> io::Result<()> {
+    if host::free_bytes(data).is_none_or(|free| free >= FREE_MIN_BYTES) {
         return Ok(());
     }
-    let why = "the node does not have enough disk space for a copy of the server and its log";
-    Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    let reason = "the node does not have enough disk space for a copy of the server and its log";
+    Err(io::Error::new(io::ErrorKind::StorageFull, reason))
 }
 
 struct TemporaryServer {
@@ -131,7 +131,7 @@ impl TemporaryServer {
     fn start(program: PathBuf, data: PathBuf, time: &str) -> io::Result<Self> {
         fs::write(data.join("recovery.signal"), "")?;
         fs::write(data.join("pg_hba.conf"), "local all all trust\n")?;
-        let own = [
+        let overrides = [
             format!("recovery_target_timeline={}", newest_timeline(&data)?),
             format!("unix_socket_directories={SOCKETS}"),
             // The server reads its settings before it knows the names of time zones.
@@ -142,7 +142,7 @@ impl TemporaryServer {
         for setting in SETTINGS
             .iter()
             .copied()
-            .chain(own.iter().map(String::as_str))
+            .chain(overrides.iter().map(String::as_str))
         {
             command.args(["-c", setting]);
         }
@@ -163,8 +163,8 @@ impl TemporaryServer {
             if status.lines().any(|line| line.trim() == "ready") {
                 return Ok(());
             }
-            check_room(&self.data)?;
-            std::thread::park_timeout(LOOK_INTERVAL);
+            check_space(&self.data)?;
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         let log = fs::read(self.data.join("log"))?;
         let log = String::from_utf8_lossy(&log);
@@ -173,12 +173,12 @@ impl TemporaryServer {
             line.strip_prefix("FATAL:")
                 .or_else(|| line.strip_prefix("PANIC:"))
         });
-        let why = fatal
+        let reason = fatal
             .or_else(|| log.lines().next_back())
             .unwrap_or_default();
         Err(io::Error::other(format!(
             "PostgreSQL stopped: {}",
-            why.trim()
+            reason.trim()
         )))
     }
 

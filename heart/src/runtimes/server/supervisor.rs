@@ -28,7 +28,7 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
-use common::replication::{PLACE, SECOND_PLACE, ServerDuty};
+use common::replication::{SLOT_VARIABLE, STANDBY_SLOT, ServerDuty};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::member::Member;
@@ -39,10 +39,10 @@ use super::postgres::{create_data, remove_partial_copies};
 /// Runs the server until it is told to stop, or a primary's PostgreSQL ends.
 pub(super) fn run(settings: ServerSettings) -> io::Result<()> {
     remove_partial_copies(&settings.data)?;
-    let place = std::env::var(PLACE).ok();
-    let joins = place.as_deref() == Some(SECOND_PLACE);
+    let slot = std::env::var(SLOT_VARIABLE).ok();
+    let joins = slot.as_deref() == Some(STANDBY_SLOT);
     let member = Arc::new(Member::load(settings, joins)?);
-    if place.is_none() && member.duty() == Some(ServerDuty::Single) {
+    if slot.is_none() && member.duty() == Some(ServerDuty::Single) {
         create_data(&member.settings)?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -68,7 +68,7 @@ async fn supervise(member: &Arc<Member>) -> io::Result<()> {
             _ = stop.recv() => break,
             _ = roles.changed() => {}
             Err(error) = &mut gate => return Err(error),
-            Err(error) = carry_out(member, &mut postgres) => return Err(error),
+            Err(error) = run_role(member, &mut postgres) => return Err(error),
         }
     }
     // Connections stay open meanwhile, so the standby gets the end of the log.
@@ -76,7 +76,7 @@ async fn supervise(member: &Arc<Member>) -> io::Result<()> {
     Ok(())
 }
 
-async fn carry_out(member: &Arc<Member>, postgres: &mut Postgres) -> io::Result<Infallible> {
+async fn run_role(member: &Arc<Member>, postgres: &mut Postgres) -> io::Result<Infallible> {
     match member.duty() {
         None => std::future::pending().await,
         Some(ServerDuty::Standby(primary)) => Ok(standby::follow(member, postgres, primary).await),

@@ -12,22 +12,22 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 use common::size::ByteSize;
 use host::{free_bytes, remove_if_present, sync_directory};
 use rustix::fs::{CWD, FlockOperation, RenameFlags, renameat_with};
 
 use super::conversion::convert;
-use super::postgres::{LIVE, major_of_data, newest, of_version, remove_partial_copies};
+use super::postgres::{LIVE, major_of_data, newest, program_for, remove_partial_copies};
 use super::{ServerSettings, lock};
 
 /// Space for the catalogs and the write-ahead log of the new version, in addition to the copy.
 const OVERHEAD_BYTES: u64 = 100 << 20;
 
 /// Runs the task that these arguments name.
-pub(super) fn run(words: &[String]) -> io::Result<()> {
+pub(super) fn run(args: &[String]) -> io::Result<()> {
     let usage = || io::Error::other("`pm server task` is started by the leader: TASK NUMBERS");
-    let (task, numbers) = words.split_first().ok_or_else(usage)?;
+    let (task, numbers) = args.split_first().ok_or_else(usage)?;
     let numbers: Result<Vec<u64>, _> = numbers.iter().map(|word| word.parse()).collect();
     let major = |number: &u64| u32::try_from(*number).map_err(|_| usage());
     // A task chooses its own programs, and opens no port.
@@ -47,7 +47,7 @@ pub(super) fn run(words: &[String]) -> io::Result<()> {
 /// be stopped if its programs are gone.
 fn check(data: &Path) -> io::Result<()> {
     let from = major_of_data(&data.join(LIVE))?;
-    of_version(from).map_err(|error| {
+    program_for(from).map_err(|error| {
         io::Error::other(format!(
             "{error}. An upgrade needs the old programs too. If the server still runs, make a backup now, and do not reboot"
         ))
@@ -59,7 +59,7 @@ fn check(data: &Path) -> io::Result<()> {
         )));
     }
     let needed = host::directory_size(&data.join(LIVE)).saturating_add(OVERHEAD_BYTES);
-    let free = free_bytes(data).map_or(u64::MAX, |free| free.saturating_sub(DISK_KEPT_BYTES));
+    let free = free_bytes(data).map_or(u64::MAX, |free| free.saturating_sub(DISK_RESERVE_BYTES));
     if free < needed {
         return Err(io::Error::other(format!(
             "the upgraded copy needs {} next to the live data, but its machine only has {} of disk space free",
@@ -77,7 +77,7 @@ fn check_undo(data: &Path, number: u64) -> io::Result<()> {
         return Err(io::Error::other("the old data is not on its machine"));
     }
     let (from, to) = (major_of_data(&data.join(LIVE))?, major_of_data(&old)?);
-    of_version(to)?;
+    program_for(to)?;
     writeln!(io::stdout(), "{from} {to}")
 }
 
@@ -94,7 +94,7 @@ fn upgrade(settings: &ServerSettings, number: u64, to: u32) -> io::Result<()> {
     let copied = settings.directory(&name(number), |copy| convert(settings, copy, to));
     let copy = copied.map_err(|error| {
         // On a full disk, the programs often cannot even log why they fail.
-        let is_full = free_bytes(data).is_some_and(|free| free < DISK_KEPT_BYTES);
+        let is_full = free_bytes(data).is_some_and(|free| free < DISK_RESERVE_BYTES);
         let cause = if is_full { "the disk is full: " } else { "" };
         // The first error is the one to report. The server removes the copy too, when it starts.
         remove_partial_copies(data).unwrap_or_default();
@@ -120,13 +120,13 @@ fn exchange(data: &Path, other: &Path) -> io::Result<()> {
 /// Deletes the data with a number. It is renamed first, so that no remains are ever taken for complete data.
 fn delete(data: &Path, number: u64) -> io::Result<()> {
     let old = data.join(name(number));
-    let remains = data.join(format!("{}.partial", name(number)));
-    remove_if_present(&remains)?;
+    let leftover = data.join(format!("{}.partial", name(number)));
+    remove_if_present(&leftover)?;
     if old.try_exists()? {
-        fs::rename(&old, &remains)?;
+        fs::rename(&old, &leftover)?;
         sync_directory(data)?;
     }
-    remove_if_present(&remains)
+    remove_if_present(&leftover)
 }
 
 fn name(number: u64) -> String {

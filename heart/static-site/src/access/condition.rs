@@ -31,30 +31,30 @@ pub(super) enum Condition {
 
 impl Condition {
     /// Parses the words after `Require` or `Require not`.
-    pub(super) fn of_require(words: &[String]) -> Self {
-        let Some((kind, words)) = words.split_first() else {
+    pub(super) fn parse_require(args: &[String]) -> Self {
+        let Some((kind, args)) = args.split_first() else {
             return Self::Unknown;
         };
-        match (kind.to_ascii_lowercase().as_str(), words) {
+        match (kind.to_ascii_lowercase().as_str(), args) {
             ("all", [all]) if all.eq_ignore_ascii_case("granted") => Self::Everyone,
             ("all", [all]) if all.eq_ignore_ascii_case("denied") => Self::Nobody,
             ("ip", [_, ..]) => {
-                let networks: Option<_> = words.iter().map(|word| network(word)).collect();
+                let networks: Option<_> = args.iter().map(|arg| network(arg)).collect();
                 networks.map_or(Self::Unknown, Self::From)
             }
             ("local", []) => Self::SameMachine,
-            ("method", [_, ..]) => Self::Method(words.to_vec()),
-            ("env", [_, ..]) => Self::Variable(words.to_vec()),
+            ("method", [_, ..]) => Self::Method(args.to_vec()),
+            ("env", [_, ..]) => Self::Variable(args.to_vec()),
             _ => Self::Unknown,
         }
     }
 
     /// Parses a word after `Allow from` or `Deny from`.
-    pub(super) fn of_client(word: &str) -> Self {
-        if word.eq_ignore_ascii_case("all") {
+    pub(super) fn parse_client(arg: &str) -> Self {
+        if arg.eq_ignore_ascii_case("all") {
             return Self::Everyone;
         }
-        match (word.split_once('='), network(word)) {
+        match (arg.split_once('='), network(arg)) {
             (Some((env, name)), _) if env.eq_ignore_ascii_case("env") && !name.starts_with('!') => {
                 Self::Variable(vec![name.to_owned()])
             }
@@ -68,10 +68,10 @@ impl Condition {
     }
 
     /// Whether the visitor meets the condition; none if unknown.
-    pub(super) fn is_met(&self, asked: &AccessRequest<'_>) -> Option<bool> {
+    pub(super) fn is_met(&self, request: &AccessRequest<'_>) -> Option<bool> {
         let Visitor {
             address, method, ..
-        } = asked.visitor;
+        } = request.visitor;
         match self {
             Self::Everyone => Some(true),
             Self::Nobody => Some(false),
@@ -81,7 +81,7 @@ impl Condition {
             Self::Variable(names) => {
                 let mut are_set = names
                     .iter()
-                    .map(|name| variables::is_set(&asked.variables, name, &asked.visitor));
+                    .map(|name| variables::is_set(&request.variables, name, &request.visitor));
                 are_set.try_fold(false, |any, is_set| Some(any || is_set?))
             }
             Self::Unknown => None,
@@ -115,14 +115,14 @@ pub(super) enum Verdict {
 }
 
 impl Requirement {
-    pub(super) fn verdict(&self, asked: &AccessRequest<'_>) -> Verdict {
+    pub(super) fn verdict(&self, request: &AccessRequest<'_>) -> Verdict {
         match self {
-            Self::Is(condition) => match condition.is_met(asked) {
+            Self::Is(condition) => match condition.is_met(request) {
                 Some(true) => Verdict::Granted,
                 Some(false) => Verdict::Denied,
                 None => Verdict::Unknown,
             },
-            Self::Group(logic, all) => logic.verdict(all.iter(), asked),
+            Self::Group(logic, all) => logic.verdict(all.iter(), request),
         }
     }
 }
@@ -132,9 +132,9 @@ impl Combinator {
     pub(super) fn verdict<'a>(
         self,
         all: impl Iterator<Item = &'a Requirement>,
-        asked: &AccessRequest<'_>,
+        request: &AccessRequest<'_>,
     ) -> Verdict {
-        let verdicts: Vec<Verdict> = all.map(|one| one.verdict(asked)).collect();
+        let verdicts: Vec<Verdict> = all.map(|one| one.verdict(request)).collect();
         let first_of = |order: [Verdict; 3]| {
             let mut order = order.into_iter();
             let found = order.find(|verdict| verdicts.contains(verdict));

@@ -9,7 +9,7 @@ use fancy_regex::Regex;
 use http::Method;
 
 use super::condition::{Combinator, Condition, Requirement};
-use super::lines::{lines, words};
+use super::lines::{lines, split_words};
 use super::pattern;
 use super::rewrite::Rewrites;
 use super::variables::Variable;
@@ -27,7 +27,7 @@ pub(super) struct Htaccess {
     /// Paths that `Redirect` and `RedirectMatch` refuse.
     pub(super) refused: Vec<Regex>,
     /// Access rules that cannot be evaluated, with their line numbers.
-    pub(super) unclear: Vec<(usize, String)>,
+    pub(super) unsupported: Vec<(usize, String)>,
 }
 
 /// Rules for some files, or for all.
@@ -41,7 +41,7 @@ pub(super) struct Section {
 #[derive(Debug)]
 pub(super) struct Statement {
     pub(super) methods: Methods,
-    pub(super) says: Directive,
+    pub(super) directive: Directive,
 }
 
 #[derive(Debug)]
@@ -100,38 +100,41 @@ impl Htaccess {
         let mut reader = Reader::default();
         for (number, line) in lines(text) {
             if !reader.read(&line) {
-                reader.said.unclear.push((number, line));
+                reader.parsed.unsupported.push((number, line));
             }
         }
         if let Some(open) = reader.open.last() {
             let missing = format!("missing </{}>", open.name);
-            reader.said.unclear.push((text.lines().count(), missing));
+            reader
+                .parsed
+                .unsupported
+                .push((text.lines().count(), missing));
             reader.refuse_all();
         }
-        reader.said
+        reader.parsed
     }
 
     /// The rules for an unreadable file.
-    pub(super) fn refusing() -> Self {
+    pub(super) fn denying_all() -> Self {
         let mut reader = Reader::default();
         reader.refuse_all();
-        reader.said
+        reader.parsed
     }
 }
 
 /// The state of parsing a file.
 #[derive(Debug)]
 struct Reader {
-    said: Htaccess,
+    parsed: Htaccess,
     open: Vec<OpenSection>,
-    here: Context,
+    context: Context,
 }
 
 /// An open section.
 #[derive(Debug)]
 struct OpenSection {
     name: String,
-    outside: Context,
+    outer: Context,
     /// The content of `<RequireAll>` and similar sections so far.
     group: Option<(Combinator, Vec<Requirement>)>,
 }
@@ -147,14 +150,14 @@ struct Context {
 
 impl Default for Reader {
     fn default() -> Self {
-        let said = Htaccess {
+        let parsed = Htaccess {
             sections: vec![Section::default()],
             ..Htaccess::default()
         };
         Self {
-            said,
+            parsed,
             open: Vec::new(),
-            here: Context {
+            context: Context {
                 section: 0,
                 methods: Methods::All,
                 counts: Some(true),
@@ -173,59 +176,55 @@ impl Reader {
             Some(line) => (line.strip_suffix('>').unwrap_or(line), true),
             None => (line, false),
         };
-        let words = words(line);
-        let Some((name, words)) = words.split_first() else {
+        let args = split_words(line);
+        let Some((name, args)) = args.split_first() else {
             return true;
         };
         let name = name.to_ascii_lowercase();
         if is_section {
-            return self.begin(name, words);
+            return self.open_section(name, args);
         }
-        self.here.counts == Some(false) || self.directive(&name, words)
+        self.context.counts == Some(false) || self.directive(&name, args)
     }
 
-    fn begin(&mut self, name: String, words: &[String]) -> bool {
-        let mut inside = self.here.clone();
+    fn open_section(&mut self, name: String, args: &[String]) -> bool {
+        let mut inner = self.context.clone();
         let mut group = None;
-        let mut is_clear = true;
+        let mut is_supported = true;
         let mut condition = Some(true);
         match name.as_str() {
             "files" | "filesmatch" => {
-                let files = match words {
-                    [sign, text] if sign == "~" => pattern::regex(text),
+                let files = match args {
+                    [operator, text] if operator == "~" => pattern::regex(text),
                     [text] if name == "filesmatch" => pattern::regex(text),
                     [text] => pattern::wildcard(text),
                     _ => None,
                 };
-                is_clear = files.is_some();
-                condition = is_clear.then_some(true);
-                inside.section = self.said.sections.len();
-                self.said.sections.push(Section {
+                is_supported = files.is_some();
+                condition = is_supported.then_some(true);
+                inner.section = self.parsed.sections.len();
+                self.parsed.sections.push(Section {
                     files,
                     statements: Vec::new(),
                 });
             }
-            "limit" => inside.methods = Methods::Only(words.to_vec()),
-            "limitexcept" => inside.methods = Methods::Except(words.to_vec()),
+            "limit" => inner.methods = Methods::Only(args.to_vec()),
+            "limitexcept" => inner.methods = Methods::Except(args.to_vec()),
             "requireall" => group = Some((Combinator::All, Vec::new())),
             "requireany" => group = Some((Combinator::Any, Vec::new())),
             "requirenone" => group = Some((Combinator::None, Vec::new())),
-            "ifmodule" => condition = has_module(words),
-            "ifversion" => condition = has_version(words),
+            "ifmodule" => condition = has_module(args),
+            "ifversion" => condition = has_version(args),
             _ => condition = None,
         }
-        inside.counts = match (inside.counts, condition) {
+        inner.counts = match (inner.counts, condition) {
             (Some(false), _) | (_, Some(false)) => Some(false),
             (Some(true), Some(true)) => Some(true),
             _ => None,
         };
-        let outside = std::mem::replace(&mut self.here, inside);
-        self.open.push(OpenSection {
-            name,
-            outside,
-            group,
-        });
-        is_clear
+        let outer = std::mem::replace(&mut self.context, inner);
+        self.open.push(OpenSection { name, outer, group });
+        is_supported
     }
 
     fn end(&mut self, name: &str) -> bool {
@@ -236,58 +235,58 @@ impl Reader {
         if let Some((logic, all)) = ended.group {
             self.require(Requirement::Group(logic, all));
         }
-        self.here = ended.outside;
-        let is_whole = ended.name.eq_ignore_ascii_case(name);
-        if !is_whole {
+        self.context = ended.outer;
+        let is_matched = ended.name.eq_ignore_ascii_case(name);
+        if !is_matched {
             // Apache would refuse all requests with such a file.
             self.refuse_all();
         }
-        is_whole
+        is_matched
     }
 
-    fn directive(&mut self, name: &str, words: &[String]) -> bool {
-        match (name, words) {
-            ("require", [not, words @ ..]) if not.eq_ignore_ascii_case("not") => {
-                let condition = Condition::of_require(words);
-                let is_clear = !condition.is_unknown();
+    fn directive(&mut self, name: &str, args: &[String]) -> bool {
+        match (name, args) {
+            ("require", [not, args @ ..]) if not.eq_ignore_ascii_case("not") => {
+                let condition = Condition::parse_require(args);
+                let is_supported = !condition.is_unknown();
                 let none = Requirement::Group(Combinator::None, vec![Requirement::Is(condition)]);
-                self.require(none) && is_clear
+                self.require(none) && is_supported
             }
-            ("require", words) => {
-                let condition = Condition::of_require(words);
-                let is_clear = !condition.is_unknown();
-                self.require(Requirement::Is(condition)) && is_clear
+            ("require", args) => {
+                let condition = Condition::parse_require(args);
+                let is_supported = !condition.is_unknown();
+                self.require(Requirement::Is(condition)) && is_supported
             }
-            ("allow" | "deny", [from, words @ ..]) if from.eq_ignore_ascii_case("from") => {
-                let mut is_clear = true;
-                for word in words {
-                    let condition = Condition::of_client(word);
-                    is_clear &= !condition.is_unknown();
-                    is_clear &= self.say(match name {
+            ("allow" | "deny", [from, args @ ..]) if from.eq_ignore_ascii_case("from") => {
+                let mut is_supported = true;
+                for arg in args {
+                    let condition = Condition::parse_client(arg);
+                    is_supported &= !condition.is_unknown();
+                    is_supported &= self.add_directive(match name {
                         "allow" => Directive::Allow(condition),
                         _ => Directive::Deny(condition),
                     });
                 }
-                is_clear
+                is_supported
             }
-            ("order", words) => match words.concat().to_ascii_lowercase().as_str() {
-                "deny,allow" => self.say(Directive::Order(AccessOrder::AllowLast)),
+            ("order", args) => match args.concat().to_ascii_lowercase().as_str() {
+                "deny,allow" => self.add_directive(Directive::Order(AccessOrder::AllowLast)),
                 "allow,deny" | "mutual-failure" => {
-                    self.say(Directive::Order(AccessOrder::DenyLast))
+                    self.add_directive(Directive::Order(AccessOrder::DenyLast))
                 }
                 _ => self.refuse(),
             },
-            ("satisfy", [word]) => self.say(Directive::Satisfy {
-                any: word.eq_ignore_ascii_case("any"),
+            ("satisfy", [arg]) => self.add_directive(Directive::Satisfy {
+                any: arg.eq_ignore_ascii_case("any"),
             }),
-            ("setenvif" | "setenvifnocase" | "browsermatch" | "browsermatchnocase", words) => {
-                let variable = Variable::of(name, words);
-                let is_clear = variable.is_some();
-                self.said.variables.extend(variable);
-                is_clear || self.refuse()
+            ("setenvif" | "setenvifnocase" | "browsermatch" | "browsermatchnocase", args) => {
+                let variable = Variable::parse(name, args);
+                let is_supported = variable.is_some();
+                self.parsed.variables.extend(variable);
+                is_supported || self.refuse()
             }
-            (name, words) if name.starts_with("rewrite") => {
-                self.said.rewrites.read(name, words) || self.refuse()
+            (name, args) if name.starts_with("rewrite") => {
+                self.parsed.rewrites.read(name, args) || self.refuse()
             }
             ("redirect" | "redirectmatch", [status, address, ..]) if is_refusal(status) => {
                 let refused = match name {
@@ -296,20 +295,20 @@ impl Reader {
                     }
                     _ => pattern::regex(address),
                 };
-                let is_clear = refused.is_some();
-                self.said.refused.extend(refused);
-                is_clear || self.refuse()
+                let is_supported = refused.is_some();
+                self.parsed.refused.extend(refused);
+                is_supported || self.refuse()
             }
             ("php_flag" | "php_admin_flag", [flag, state])
                 if flag == "engine" && !matches!(&*state.to_ascii_lowercase(), "on" | "1") =>
             {
-                self.run_no_scripts()
+                self.disable_scripts()
             }
             // Applications use this in directories for uploads.
             ("sethandler", [handler]) if !handler.to_ascii_lowercase().contains("php") => {
-                self.run_no_scripts()
+                self.disable_scripts()
             }
-            ("authmerging", [word]) if word.eq_ignore_ascii_case("off") => true,
+            ("authmerging", [arg]) if arg.eq_ignore_ascii_case("off") => true,
             ("allow" | "deny" | "satisfy" | "authmerging", _) => self.refuse(),
             _ => true,
         }
@@ -318,57 +317,57 @@ impl Reader {
     fn require(&mut self, requirement: Requirement) -> bool {
         let mut groups = self.open.iter_mut().rev();
         match groups.find_map(|open| open.group.as_mut()) {
-            Some((_, all)) if self.here.counts == Some(true) => {
+            Some((_, all)) if self.context.counts == Some(true) => {
                 all.push(requirement);
                 true
             }
-            _ => self.say(Directive::Require(requirement)),
+            _ => self.add_directive(Directive::Require(requirement)),
         }
     }
 
     /// Adds the rule of a line, if it applies. Returns false if that is unknown.
-    fn say(&mut self, says: Directive) -> bool {
-        let is_clear = match self.here.counts {
+    fn add_directive(&mut self, directive: Directive) -> bool {
+        let is_supported = match self.context.counts {
             Some(false) => return true,
             Some(true) => true,
             None => false,
         };
         let grants = matches!(
-            says,
+            directive,
             Directive::Require(Requirement::Is(Condition::Everyone))
                 | Directive::Allow(_)
                 | Directive::Order(_)
                 | Directive::Satisfy { .. }
         );
-        let says = match is_clear {
-            true => says,
+        let directive = match is_supported {
+            true => directive,
             false if grants => return false,
             false => Directive::Refuse,
         };
         let statement = Statement {
-            methods: self.here.methods.clone(),
-            says,
+            methods: self.context.methods.clone(),
+            directive,
         };
-        if let Some(section) = self.said.sections.get_mut(self.here.section) {
+        if let Some(section) = self.parsed.sections.get_mut(self.context.section) {
             section.statements.push(statement);
         }
-        is_clear
+        is_supported
     }
 
     /// Denies all access to the files of a rule that cannot be evaluated.
     fn refuse(&mut self) -> bool {
-        self.say(Directive::Refuse);
+        self.add_directive(Directive::Refuse);
         false
     }
 
     /// Denies access to PHP scripts. Sections for some files are ignored, because they may be about other files.
-    fn run_no_scripts(&mut self) -> bool {
-        if self.here.section == 0 {
-            self.said.sections.push(Section {
+    fn disable_scripts(&mut self) -> bool {
+        if self.context.section == 0 {
+            self.parsed.sections.push(Section {
                 files: pattern::regex(r"(?i)\.php"),
                 statements: vec![Statement {
                     methods: Methods::All,
-                    says: Directive::Refuse,
+                    directive: Directive::Refuse,
                 }],
             });
         }
@@ -376,10 +375,10 @@ impl Reader {
     }
 
     fn refuse_all(&mut self) {
-        if let Some(section) = self.said.sections.first_mut() {
+        if let Some(section) = self.parsed.sections.first_mut() {
             section.statements.push(Statement {
                 methods: Methods::All,
-                says: Directive::Refuse,
+                directive: Directive::Refuse,
             });
         }
     }
@@ -393,7 +392,7 @@ fn is_refusal(status: &str) -> bool {
 
 /// Assumes that every module is loaded. So a condition on the absence of a module is false if its directives are
 /// evaluated here, and otherwise unknown (`None`).
-fn has_module(words: &[String]) -> Option<bool> {
+fn has_module(args: &[String]) -> Option<bool> {
     const EVALUATED: [&str; 7] = [
         "authz_core",
         "authz_host",
@@ -403,37 +402,37 @@ fn has_module(words: &[String]) -> Option<bool> {
         "rewrite",
         "alias",
     ];
-    let name = words.first()?;
-    let Some(without) = name.strip_prefix('!') else {
+    let name = args.first()?;
+    let Some(negated) = name.strip_prefix('!') else {
         return Some(true);
     };
     EVALUATED
         .iter()
-        .any(|module| without.contains(module))
+        .any(|module| negated.contains(module))
         .then_some(false)
 }
 
 /// Compares the version of Apache; none if this is not a comparison.
-fn has_version(words: &[String]) -> Option<bool> {
-    let (sign, version) = match words {
+fn has_version(args: &[String]) -> Option<bool> {
+    let (operator, version) = match args {
         [version] => ("=", version),
-        [sign, version] => (&**sign, version),
+        [operator, version] => (&**operator, version),
         _ => return None,
     };
     let numbers = version.split('.').map(|number| number.parse().ok());
     let numbers: Vec<u32> = numbers.collect::<Option<_>>()?;
-    let order = VERSION.get(..numbers.len())?.cmp(numbers.as_slice());
-    let (is_negated, sign) = match sign.strip_prefix('!') {
-        Some(sign) => (true, sign),
-        None => (false, sign),
+    let ordering = VERSION.get(..numbers.len())?.cmp(numbers.as_slice());
+    let (is_negated, operator) = match operator.strip_prefix('!') {
+        Some(operator) => (true, operator),
+        None => (false, operator),
     };
-    let is_so = match sign {
-        "=" | "==" | "" => order == Ordering::Equal,
-        ">" => order == Ordering::Greater,
-        ">=" => order != Ordering::Less,
-        "<" => order == Ordering::Less,
-        "<=" => order != Ordering::Greater,
+    let is_true = match operator {
+        "=" | "==" | "" => ordering == Ordering::Equal,
+        ">" => ordering == Ordering::Greater,
+        ">=" => ordering != Ordering::Less,
+        "<" => ordering == Ordering::Less,
+        "<=" => ordering != Ordering::Greater,
         _ => return None,
     };
-    Some(is_so != is_negated)
+    Some(is_true != is_negated)
 }

@@ -25,7 +25,7 @@ pub(super) fn lines(text: &str) -> Vec<(usize, String)> {
 
 /// Splits a line into words. Quotation marks and backslashes protect spaces. Other backslashes stay, because patterns
 /// need them.
-pub(super) fn words(line: &str) -> Vec<String> {
+pub(super) fn split_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -75,7 +75,7 @@ mod tests {
             ("a ''", vec!["a", ""]),
             ("", vec![]),
         ] {
-            assert_eq!(words(line), found, "{line}");
+            assert_eq!(split_words(line), found, "{line}");
         }
     }
 }

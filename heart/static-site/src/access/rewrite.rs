@@ -16,8 +16,8 @@ use condition::Condition;
 #[derive(Debug, Default)]
 pub(super) struct Rewrites {
     /// True if there are any. Then the rules of outer directories are ignored.
-    are_there: bool,
-    is_on: bool,
+    is_present: bool,
+    is_enabled: bool,
     /// The conditions of the next rule.
     conditions: Vec<Condition>,
     rules: Vec<Rule>,
@@ -65,29 +65,29 @@ pub(super) enum RewriteOutcome {
 }
 
 /// Evaluates the files of all directories that apply to a request, the outermost first.
-pub(super) fn fate<'a>(
+pub(super) fn evaluate<'a>(
     all: impl DoubleEndedIterator<Item = (&'a str, &'a Rewrites)>,
     request: &Request<'_>,
 ) -> RewriteOutcome {
-    let innermost = all.rev().find(|(_, rewrites)| rewrites.are_there);
+    let innermost = all.rev().find(|(_, rewrites)| rewrites.is_present);
     innermost.map_or(RewriteOutcome::Served, |(directory, rewrites)| {
-        rewrites.fate(directory, request)
+        rewrites.evaluate(directory, request)
     })
 }
 
 impl Rewrites {
     /// Parses a directive. Returns false if it protects files, but cannot be evaluated.
-    pub(super) fn read(&mut self, directive: &str, words: &[String]) -> bool {
-        self.are_there = true;
-        let flags = words.get(2).map(|flags| flags.to_ascii_lowercase());
+    pub(super) fn read(&mut self, directive: &str, args: &[String]) -> bool {
+        self.is_present = true;
+        let flags = args.get(2).map(|flags| flags.to_ascii_lowercase());
         let flags = flags.unwrap_or_default();
         let flags: Vec<&str> = flags
             .trim_matches(['[', ']'])
             .split(',')
             .map(str::trim)
             .collect();
-        match (directive, words) {
-            ("rewriteengine", [state, ..]) => self.is_on = state.eq_ignore_ascii_case("on"),
+        match (directive, args) {
+            ("rewriteengine", [state, ..]) => self.is_enabled = state.eq_ignore_ascii_case("on"),
             ("rewritecond", [text, test, ..]) => {
                 self.conditions.push(Condition::of(text, test, &flags));
             }
@@ -96,22 +96,22 @@ impl Rewrites {
                 let Some(rule) = Rule::of(conditions, pattern, target, &flags) else {
                     return false;
                 };
-                let is_unclear = rule.conditions.iter().any(Condition::is_unknown);
-                let is_clear = rule.effect == Effect::Nothing || !is_unclear;
+                let has_unknown = rule.conditions.iter().any(Condition::is_unknown);
+                let is_supported = rule.effect == Effect::Nothing || !has_unknown;
                 self.rules.push(rule);
-                return is_clear;
+                return is_supported;
             }
             _ => {}
         }
         true
     }
 
-    fn fate(&self, directory: &str, request: &Request<'_>) -> RewriteOutcome {
-        let inside = request.path.strip_prefix(directory);
-        let inside = inside.unwrap_or(request.path).trim_start_matches('/');
-        let mut rules = self.rules.iter().filter(|_| self.is_on);
+    fn evaluate(&self, directory: &str, request: &Request<'_>) -> RewriteOutcome {
+        let relative = request.path.strip_prefix(directory);
+        let relative = relative.unwrap_or(request.path).trim_start_matches('/');
+        let mut rules = self.rules.iter().filter(|_| self.is_enabled);
         while let Some(rule) = rules.next() {
-            let Some(groups) = rule.pattern.find(inside) else {
+            let Some(groups) = rule.pattern.find(relative) else {
                 continue;
             };
             if !condition::are_met(&rule.conditions, &groups, request) {
@@ -119,7 +119,7 @@ impl Rewrites {
             }
             match &rule.effect {
                 Effect::Refuse => return RewriteOutcome::Refused,
-                Effect::Replace(path) if path != inside && path != request.path => {
+                Effect::Replace(path) if path != relative && path != request.path => {
                     return RewriteOutcome::Hidden;
                 }
                 Effect::Replace(_) | Effect::Nothing if rule.is_last => break,

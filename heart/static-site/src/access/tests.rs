@@ -8,10 +8,10 @@ use super::*;
 
 /// Whether a visitor from `10.1.2.3` may access the file `name` in nested directories with these `.htaccess` files.
 fn gets(name: &str, texts: &[&str]) -> bool {
-    gets_with(&Method::GET, name, texts)
+    allows_with(&Method::GET, name, texts)
 }
 
-fn gets_with(method: &Method, name: &str, texts: &[&str]) -> bool {
+fn allows_with(method: &Method, name: &str, texts: &[&str]) -> bool {
     let headers = HeaderMap::from_iter([(USER_AGENT, "BadBot/1".parse().unwrap())]);
     let visitor = Visitor {
         address: "10.1.2.3".parse().unwrap(),
@@ -66,7 +66,7 @@ fn what_is_allowed_stays_public() {
         "<If \"%{HTTPS} == 'off'\">\nHeader set X-A b\n</If>",
     ] {
         assert!(gets("a.db", &[text]), "{text}");
-        assert!(gets_with(&Method::HEAD, "a.db", &[text]), "{text}");
+        assert!(allows_with(&Method::HEAD, "a.db", &[text]), "{text}");
     }
 }
 
@@ -82,8 +82,8 @@ fn an_inner_directory_lifts_what_an_outer_one_says() {
     let section = "<FilesMatch \"\\.(db|sqlite)$\">\nRequire all denied\n</FilesMatch>";
     assert!(!gets("a.db", &[section, granted]));
     assert!(gets("a.css", &[section, granted]));
-    let but = "Deny from all\n<Files ~ \"\\.(css|js)$\">\nAllow from all\n</Files>";
-    assert!(gets("a.css", &[but]) && !gets("a.db", &[but]));
+    let exception = "Deny from all\n<Files ~ \"\\.(css|js)$\">\nAllow from all\n</Files>";
+    assert!(gets("a.css", &[exception]) && !gets("a.db", &[exception]));
 }
 
 #[test]

@@ -18,12 +18,12 @@ pub(super) struct Variable {
 
 impl Variable {
     /// Parses the words of a directive; none if Apache would refuse them too.
-    pub(super) fn of(directive: &str, words: &[String]) -> Option<Self> {
-        let (attribute, words) = match directive.strip_prefix("setenvif") {
-            Some(_) => words.split_first().map(|(first, rest)| (&**first, rest))?,
-            None => ("user-agent", words),
+    pub(super) fn parse(directive: &str, args: &[String]) -> Option<Self> {
+        let (attribute, args) = match directive.strip_prefix("setenvif") {
+            Some(_) => args.split_first().map(|(first, rest)| (&**first, rest))?,
+            None => ("user-agent", args),
         };
-        let (text, names) = words.split_first()?;
+        let (text, names) = args.split_first()?;
         let pattern = match directive.ends_with("nocase") {
             true => pattern::regex(&format!("(?i){text}")),
             false => pattern::regex(text),

@@ -22,11 +22,11 @@ use super::record::{RecordKind, ResponsePart, read, request, write};
 /// The largest head of a response, which is also the router's limit.
 const HEAD_MAX_BYTES: usize = 64 << 10;
 /// How many pieces of a response to buffer for a slow client, so that the program is free for other requests.
-const PIECES: usize = 256;
+const QUEUED_CHUNKS: usize = 256;
 /// The largest body: PHP's limit for uploads, plus the overhead of forms.
 const BODY_MAX_BYTES: u64 = 257 << 20;
 /// How much of a stored body to read at once.
-const PIECE_BYTES: usize = 32 << 10;
+const CHUNK_BYTES: usize = 32 << 10;
 
 /// The complete body of a request, in a file. So a slow client does not occupy one of the few PHP processes.
 #[derive(Debug)]
@@ -48,12 +48,12 @@ impl Upload {
         let mut file = tempfile::tempfile()?;
         let mut length = 0;
         while let Some(frame) = body.frame().await {
-            if let Ok(piece) = frame.map_err(io::Error::other)?.into_data() {
-                length += piece.len() as u64;
+            if let Ok(chunk) = frame.map_err(io::Error::other)?.into_data() {
+                length += chunk.len() as u64;
                 if length > BODY_MAX_BYTES {
                     return Err(too_long());
                 }
-                file.write_all(&piece)?;
+                file.write_all(&chunk)?;
             }
         }
         file.rewind()?;
@@ -62,13 +62,13 @@ impl Upload {
 
     /// The next piece; empty at the end.
     fn next(&mut self) -> io::Result<Vec<u8>> {
-        let mut piece = vec![0; PIECE_BYTES];
+        let mut chunk = vec![0; CHUNK_BYTES];
         let length = match &mut self.0 {
-            Some(file) => file.read(&mut piece)?,
+            Some(file) => file.read(&mut chunk)?,
             None => 0,
         };
-        piece.truncate(length);
-        Ok(piece)
+        chunk.truncate(length);
+        Ok(chunk)
     }
 }
 
@@ -90,25 +90,25 @@ pub(super) async fn exchange(
             return Err(io::Error::other("the headers of its response are too long"));
         }
         match next(&mut source).await? {
-            Some(piece) => start.extend(piece),
+            Some(chunk) => start.extend(chunk),
             None => return Err(io::Error::other("it ended without a response")),
         }
     };
     let rest = start.split_off(length);
-    let mut response = head(&start)?;
-    let (sender, receiver) = mpsc::channel(PIECES);
+    let mut response = parse_head(&start)?;
+    let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
     tokio::task::spawn_local(async move {
-        let mut piece = Ok(Some(rest));
+        let mut chunk = Ok(Some(rest));
         // If the client has disconnected, stop reading, so that the program notices.
-        while let Some(found) = piece.transpose() {
-            let is_over = found.is_err();
-            if sender.send(found.map(Bytes::from)).await.is_err() || is_over {
+        while let Some(found) = chunk.transpose() {
+            let has_failed = found.is_err();
+            if sender.send(found.map(Bytes::from)).await.is_err() || has_failed {
                 return;
             }
-            piece = next(&mut source).await;
+            chunk = next(&mut source).await;
         }
     });
-    *response.body_mut() = ResponseBody::Arriving(receiver);
+    *response.body_mut() = ResponseBody::Streaming(receiver);
     Ok(response)
 }
 
@@ -120,8 +120,8 @@ async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload
         }
         records.clear();
         match upload.next() {
-            Ok(piece) if piece.is_empty() => break,
-            Ok(piece) => write(&mut records, RecordKind::Body, &piece),
+            Ok(chunk) if chunk.is_empty() => break,
+            Ok(chunk) => write(&mut records, RecordKind::Body, &chunk),
             // The file is unreadable, so the request ends incomplete.
             Err(_) => return,
         }
@@ -137,7 +137,7 @@ async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload
 async fn next(source: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8>>> {
     loop {
         match read(source).await? {
-            ResponsePart::Answer(piece) => return Ok(Some(piece)),
+            ResponsePart::Answer(chunk) => return Ok(Some(chunk)),
             ResponsePart::End => return Ok(None),
             ResponsePart::Complaint(text) => {
                 let mut log = io::stderr();
@@ -154,13 +154,13 @@ async fn next(source: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8
 fn head_length(text: &[u8]) -> Option<usize> {
     let find = |end: &[u8]| {
         let found = text.windows(end.len()).position(|part| part == end);
-        found.map(|place| place + end.len())
+        found.map(|location| location + end.len())
     };
     find(b"\r\n\r\n").or_else(|| find(b"\n\n"))
 }
 
 /// Parses the head of a response, in which `Status` is an ordinary header.
-fn head(text: &[u8]) -> io::Result<Response<ResponseBody>> {
+fn parse_head(text: &[u8]) -> io::Result<Response<ResponseBody>> {
     let mut response = Response::new(ResponseBody::empty());
     for line in text.split(|byte| *byte == b'\n') {
         let line = line.trim_ascii();
@@ -190,11 +190,12 @@ mod tests {
         assert_eq!(head_length(b"A: 1\n\nbody"), Some(6));
         assert_eq!(head_length(b"A: 1\r\n"), None);
 
-        let response = head(b"Status: 404 Not Found\r\nSet-Cookie: a\r\nSet-Cookie: b\r\n\r\n");
+        let response =
+            parse_head(b"Status: 404 Not Found\r\nSet-Cookie: a\r\nSet-Cookie: b\r\n\r\n");
         let response = response.unwrap();
 
         assert_eq!(response.status(), StatusCode::NOT_FOUND);
         assert_eq!(response.headers().get_all("set-cookie").iter().count(), 2);
-        assert!(head(b"a b: 1\n\n").is_err());
+        assert!(parse_head(b"a b: 1\n\n").is_err());
     }
 }

@@ -41,7 +41,7 @@ pub(in super::super) struct Pool {
 
 impl Pool {
     /// Starts `php-fpm`. Returns when it accepts requests.
-    pub(in super::super) async fn start(manager: &Path, project: &Path) -> io::Result<Self> {
+    pub(in super::super) async fn start(fpm: &Path, project: &Path) -> io::Result<Self> {
         let temporary = std::env::temp_dir();
         let directory = temporary.join(format!("php-fpm-{}", std::process::id()));
         // A killed process with the same PID may have left it behind.
@@ -50,12 +50,12 @@ impl Pool {
         }
         DirBuilder::new().mode(0o700).create(&directory)?;
         let configuration = directory.join("php-fpm.conf");
-        let version = Command::new(manager).args(["-n", "-v"]).output().await?;
+        let version = Command::new(fpm).args(["-n", "-v"]).output().await?;
         fs::write(
             &configuration,
             settings(&directory, &String::from_utf8_lossy(&version.stdout)),
         )?;
-        let mut command = Command::new(manager);
+        let mut command = Command::new(fpm);
         command.args(["--nodaemonize", "--force-stderr", "--fpm-config"]);
         command.arg(&configuration);
         if is_root() {
@@ -70,7 +70,7 @@ impl Pool {
         // In its own process group, because a signal to ours would interrupt running requests.
         let child = command.process_group(0).kill_on_drop(true).spawn()?;
         let mut pool = Self { child, directory };
-        pool.wait_until_it_listens().await?;
+        pool.wait_until_listening().await?;
         Ok(pool)
     }
 
@@ -83,7 +83,7 @@ impl Pool {
         clippy::disallowed_methods,
         reason = "there is no event for another program starting to listen"
     )]
-    async fn wait_until_it_listens(&mut self) -> io::Result<()> {
+    async fn wait_until_listening(&mut self) -> io::Result<()> {
         let deadline = Instant::now() + START_LIMIT;
         while UnixStream::connect(self.socket()).await.is_err() {
             if let Some(status) = self.child.try_wait()? {
@@ -149,8 +149,8 @@ fn uses_short_tags(directory: &Path, depth: u8) -> bool {
 }
 
 fn has_short_tag(text: &str) -> bool {
-    let mut after_marks = text.match_indices('?').filter_map(|(place, _)| {
-        let (before, rest) = text.split_at(place);
+    let mut after_marks = text.match_indices('?').filter_map(|(index, _)| {
+        let (before, rest) = text.split_at(index);
         rest.get(1..).filter(|_| before.ends_with('<'))
     });
     after_marks.any(|rest| {

@@ -20,16 +20,16 @@ pub(super) enum RecordKind {
 
 /// Appends a part of a stream as records, without ending the stream.
 pub(super) fn write(records: &mut Vec<u8>, kind: RecordKind, content: &[u8]) {
-    let mut pieces = content.chunks(CONTENT_MAX);
-    let first = pieces.next().unwrap_or_default();
-    for piece in [first].into_iter().chain(pieces) {
+    let mut chunks = content.chunks(CONTENT_MAX);
+    let first = chunks.next().unwrap_or_default();
+    for chunk in [first].into_iter().chain(chunks) {
         // This fits, because pieces are not larger than the limit.
-        let length = u16::try_from(piece.len()).unwrap_or(u16::MAX);
+        let length = u16::try_from(chunk.len()).unwrap_or(u16::MAX);
         records.extend([1, kind as u8]);
         records.extend(REQUEST);
         records.extend(length.to_be_bytes());
         records.extend([0, 0]);
-        records.extend(piece);
+        records.extend(chunk);
     }
 }
 

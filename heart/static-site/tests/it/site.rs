@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 /// No visitor waits longer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test]
 async fn files_directories_and_types_are_served() {
@@ -145,9 +145,9 @@ async fn unchanged_files_are_not_sent_again() {
 #[tokio::test]
 async fn ranges_are_served() {
     let site = Site::start().await;
-    let whole = site.get("/large.bin").await;
-    let tag = whole.headers()[ETAG].to_str().unwrap().to_owned();
-    let whole = whole.bytes().await.unwrap();
+    let full = site.get("/large.bin").await;
+    let tag = full.headers()[ETAG].to_str().unwrap().to_owned();
+    let full = full.bytes().await.unwrap();
 
     for (range, first, last) in [
         ("bytes=0-0", 0, 0),
@@ -163,7 +163,7 @@ async fn ranges_are_served() {
             response.headers()[CONTENT_RANGE],
             format!("bytes {first}-{last}/100000")
         );
-        assert_eq!(response.bytes().await.unwrap(), whole[first..=last]);
+        assert_eq!(response.bytes().await.unwrap(), full[first..=last]);
     }
     for range in ["bytes=100000-", "bytes=-0"] {
         let response = site.get_with("/large.bin", &[(RANGE, range)]).await;
@@ -214,7 +214,7 @@ async fn large_file_has_one_tag_on_all_instances_of_a_version() {
     let tag_of = async |package: &str, content: &[u8]| {
         let project = tempfile::tempdir().unwrap();
         fs::write(project.path().join("film.bin"), content).unwrap();
-        let site = Site::of(project, "", Some(package)).await;
+        let site = Site::for_project(project, "", Some(package)).await;
         let response = site.send(Method::HEAD, "/film.bin", &[]).await;
         response.headers()[ETAG].to_str().unwrap().to_owned()
     };
@@ -256,7 +256,7 @@ async fn manifest_of_the_project_is_no_part_of_its_site() {
         (".", "/public/manifest.yml", found),
         ("./public", "/manifest.yml", found),
     ] {
-        let site = Site::of(project(), root, None).await;
+        let site = Site::for_project(project(), root, None).await;
         assert_eq!(site.get(path).await.status(), status, "{root}: {path}");
     }
 }
@@ -288,7 +288,7 @@ async fn files_that_the_site_forbids_are_served_to_nobody() {
         project.path().join("public/broken/.htaccess"),
     )
     .unwrap();
-    let site = Site::of(project, "public", None).await;
+    let site = Site::for_project(project, "public", None).await;
 
     for (path, status) in [
         ("/", StatusCode::OK),
@@ -327,7 +327,7 @@ async fn sources_and_manifests_are_served_under_no_name() {
     for (name, text) in files {
         fs::write(project.path().join(name), text).unwrap();
     }
-    let site = Site::of(project, ".", None).await;
+    let site = Site::for_project(project, ".", None).await;
 
     for (name, text) in files {
         let is_public = text.contains("goods") || name.ends_with("txt");
@@ -338,18 +338,18 @@ async fn sources_and_manifests_are_served_under_no_name() {
 
 #[tokio::test]
 async fn links_are_followed_inside_the_application_only() {
-    let elsewhere = tempfile::tempdir().unwrap();
-    fs::write(elsewhere.path().join("secret.txt"), "secret").unwrap();
+    let other_dir = tempfile::tempdir().unwrap();
+    fs::write(other_dir.path().join("secret.txt"), "secret").unwrap();
     let project = tempfile::tempdir().unwrap();
     for directory in ["public", "media"] {
         fs::create_dir(project.path().join(directory)).unwrap();
     }
     fs::write(project.path().join("media/cat.txt"), "miaow").unwrap();
     symlink("../media", project.path().join("public/media")).unwrap();
-    symlink(elsewhere.path(), project.path().join("public/out")).unwrap();
-    let up = Path::new("../..").join(elsewhere.path().file_name().unwrap());
+    symlink(other_dir.path(), project.path().join("public/out")).unwrap();
+    let up = Path::new("../..").join(other_dir.path().file_name().unwrap());
     symlink(up, project.path().join("public/up")).unwrap();
-    symlink(elsewhere.path(), project.path().join("site")).unwrap();
+    symlink(other_dir.path(), project.path().join("site")).unwrap();
 
     let refused = static_site::Site {
         project: project.path().to_owned(),
@@ -361,7 +361,7 @@ async fn links_are_followed_inside_the_application_only() {
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let refused = static_site::serve(&refused, listener, CancellationToken::new()).await;
-    let site = Site::of(project, "public", None).await;
+    let site = Site::for_project(project, "public", None).await;
 
     let source = std::error::Error::source(&refused.unwrap_err()).map(ToString::to_string);
     assert_eq!(source.unwrap(), "it leads out of the application");
@@ -393,7 +393,7 @@ async fn site_says_what_moved_and_what_is_kept() {
     ] {
         fs::write(project.path().join(name), text).unwrap();
     }
-    let site = Site::of(project, "", None).await;
+    let site = Site::for_project(project, "", None).await;
 
     fs::create_dir(site.root().join("about")).unwrap();
     let moved = site.get("/old/staff?b=1").await;
@@ -404,8 +404,11 @@ async fn site_says_what_moved_and_what_is_kept() {
         "/about?b=1"
     );
     assert_eq!(site.get("/about").await.text().await.unwrap(), "who we are");
-    let kept = site.get("/assets/app.js").await;
-    assert_eq!(kept.headers()[CACHE_CONTROL], "max-age=31536000, immutable");
+    let asset = site.get("/assets/app.js").await;
+    assert_eq!(
+        asset.headers()[CACHE_CONTROL],
+        "max-age=31536000, immutable"
+    );
     for path in ["/shop/7", "/assets/gone.js", "/_redirects", "/assets/"] {
         let answer = site.get(path).await;
         assert_eq!(answer.status(), StatusCode::OK, "{path}");
@@ -419,7 +422,7 @@ async fn texts_are_compressed_for_who_takes_it() {
     let project = tempfile::tempdir().unwrap();
     let page = "again and again. ".repeat(1000);
     fs::write(project.path().join("index.html"), &page).unwrap();
-    let site = Site::of(project, "", None).await;
+    let site = Site::for_project(project, "", None).await;
 
     let plain = site.get("/").await;
     let packed = site.get_with("/", &[(ACCEPT_ENCODING, "br, gzip")]).await;
@@ -450,13 +453,13 @@ async fn what_is_in_flight_at_shutdown_is_finished() {
     let response = site.get("/huge.bin").await;
 
     site.shutdown.cancel();
-    let served = tokio::time::timeout(PATIENCE, response.bytes())
+    let served = tokio::time::timeout(TIMEOUT, response.bytes())
         .await
         .unwrap();
 
     assert_eq!(served.unwrap().len(), 30 << 20);
     let ended = tokio::task::spawn_blocking(move || site.thread.join());
-    let ended = tokio::time::timeout(PATIENCE, ended).await.unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, ended).await.unwrap();
     ended.unwrap().unwrap();
     drop(idle);
 }
@@ -472,11 +475,15 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
-        Self::of(sample(), "", None).await
+        Self::for_project(sample(), "", None).await
     }
 
     /// The files below `document_root` of a project.
-    async fn of(root: tempfile::TempDir, document_root: &str, package: Option<&str>) -> Self {
+    async fn for_project(
+        root: tempfile::TempDir,
+        document_root: &str,
+        package: Option<&str>,
+    ) -> Self {
         let site = static_site::Site {
             project: root.path().to_owned(),
             document_root: document_root.into(),
@@ -548,7 +555,7 @@ impl Site {
     /// What is answered to exactly these bytes.
     fn raw(&self, request: &str) -> String {
         let mut stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
@@ -559,7 +566,7 @@ impl Site {
 fn client() -> reqwest::Client {
     reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
-        .timeout(PATIENCE)
+        .timeout(TIMEOUT)
         .build()
         .unwrap()
 }

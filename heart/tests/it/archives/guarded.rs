@@ -9,29 +9,29 @@ use std::process::Command;
 use package::{Limits, UnpackError, unpack};
 
 /// A destination with neighbours that must not change.
-pub(super) struct Guarded {
-    place: tempfile::TempDir,
+pub(super) struct GuardedDir {
+    temp: tempfile::TempDir,
     before: BTreeMap<PathBuf, String>,
 }
 
-impl Guarded {
+impl GuardedDir {
     pub(super) fn new() -> Self {
-        let place = tempfile::tempdir().unwrap();
-        let neighbour = place.path().join("neighbour");
+        let temp = tempfile::tempdir().unwrap();
+        let neighbour = temp.path().join("neighbour");
         fs::create_dir(&neighbour).unwrap();
         fs::write(neighbour.join("file"), "precious").unwrap();
-        fs::write(place.path().join("x"), "precious").unwrap();
-        symlink("neighbour", place.path().join("link")).unwrap();
-        let before = audit(place.path());
-        Self { place, before }
+        fs::write(temp.path().join("x"), "precious").unwrap();
+        symlink("neighbour", temp.path().join("link")).unwrap();
+        let before = audit(temp.path());
+        Self { temp, before }
     }
 
     pub(super) fn destination(&self) -> PathBuf {
-        self.place.path().join("out")
+        self.temp.path().join("out")
     }
 
     pub(super) fn check_outside(&self) {
-        let mut after = audit(self.place.path());
+        let mut after = audit(self.temp.path());
         after.retain(|path, _| !path.starts_with("out"));
         assert_eq!(after, self.before);
         for path in ["/tmp/escaped", "/escaped", "/etc/escaped"] {
@@ -48,7 +48,7 @@ impl Guarded {
             let mode = fs::symlink_metadata(root.join(path)).unwrap().mode();
             assert_eq!(mode & 0o7000, 0);
         }
-        let archive = self.place.path().join("archive.tar");
+        let archive = self.temp.path().join("archive.tar");
         fs::write(&archive, bytes).unwrap();
         let listed = Command::new("tar")
             .args(["--list", "--quoting-style=literal", "-f"])
@@ -99,8 +99,8 @@ pub(super) fn audit(root: &Path) -> BTreeMap<PathBuf, String> {
 }
 
 /// Expects a refusal that leaves nothing inside and changes nothing outside.
-pub(super) fn refuse(bytes: &[u8], name: &str) -> UnpackError {
-    let guarded = Guarded::new();
+pub(super) fn assert_refused(bytes: &[u8], name: &str) -> UnpackError {
+    let guarded = GuardedDir::new();
     let result = unpack(bytes, &guarded.destination(), &Limits::default());
     guarded.check_outside();
     assert!(!guarded.destination().exists(), "{name}");

@@ -10,9 +10,9 @@ use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use tar::EntryType;
 
-use super::guarded::{Guarded, refuse};
+use super::guarded::{GuardedDir, assert_refused};
 use super::pieces::{
-    Piece, any_piece, archive, directory, extended, file, global, hard_link, link, long_name,
+    TarEntry, any_entry, archive, directory, extended, file, global, hard_link, link, long_name,
     special, with_mode,
 };
 
@@ -27,8 +27,8 @@ fn each_hostile_kind_is_refused() {
         hostile_kinds(),
         hostile_extensions(),
     ];
-    for (name, pieces) in cases.into_iter().flatten() {
-        let error = refuse(&archive(&pieces), name);
+    for (name, entries) in cases.into_iter().flatten() {
+        let error = assert_refused(&archive(&entries), name);
         assert!(
             !matches!(
                 error,
@@ -39,7 +39,7 @@ fn each_hostile_kind_is_refused() {
     }
 }
 
-type Case = (&'static str, Vec<Piece>);
+type Case = (&'static str, Vec<TarEntry>);
 
 fn hostile_paths() -> Vec<Case> {
     vec![
@@ -174,12 +174,12 @@ fn generated_archives_never_reach_outside() {
         TestRng::deterministic_rng(RngAlgorithm::ChaCha),
     );
     let mut refused = 0;
-    let mut taken = 0;
-    let counts = std::cell::RefCell::new((&mut refused, &mut taken));
+    let mut accepted = 0;
+    let counts = std::cell::RefCell::new((&mut refused, &mut accepted));
     runner
-        .run(&proptest::collection::vec(any_piece(), 1..12), |pieces| {
-            let bytes = archive(&pieces);
-            let guarded = Guarded::new();
+        .run(&proptest::collection::vec(any_entry(), 1..12), |entries| {
+            let bytes = archive(&entries);
+            let guarded = GuardedDir::new();
             let result = unpack(&bytes[..], &guarded.destination(), &Limits::default());
             guarded.check_outside();
             let mut counts = counts.borrow_mut();
@@ -194,14 +194,14 @@ fn generated_archives_never_reach_outside() {
         })
         .unwrap();
     assert!(
-        refused > 50 && taken > 20,
-        "{refused} refused, {taken} taken"
+        refused > 50 && accepted > 20,
+        "{refused} refused, {accepted} taken"
     );
 }
 
 #[test]
 fn a_directory_swapped_for_a_link_meanwhile_leads_nowhere() {
-    let guarded = Guarded::new();
+    let guarded = GuardedDir::new();
     let bytes = archive(&[
         directory("a"),
         directory("b"),
@@ -213,7 +213,7 @@ fn a_directory_swapped_for_a_link_meanwhile_leads_nowhere() {
     let last = bytes.len() - 2048;
     let destination = guarded.destination();
     let swap = Swap {
-        place: destination.clone(),
+        path: destination.clone(),
         is_done: false,
     };
     let package = bytes[..last].chain(swap).chain(&bytes[last..]);
@@ -229,15 +229,15 @@ fn a_directory_swapped_for_a_link_meanwhile_leads_nowhere() {
 
 /// Reads nothing, and meanwhile somebody of the same user swaps a directory for a link.
 struct Swap {
-    place: PathBuf,
+    path: PathBuf,
     is_done: bool,
 }
 
 impl io::Read for Swap {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
         if !std::mem::replace(&mut self.is_done, true) {
-            fs::rename(self.place.join("a"), self.place.join("moved"))?;
-            symlink("../neighbour", self.place.join("a"))?;
+            fs::rename(self.path.join("a"), self.path.join("moved"))?;
+            symlink("../neighbour", self.path.join("a"))?;
         }
         Ok(0)
     }

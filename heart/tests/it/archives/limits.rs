@@ -7,15 +7,15 @@ use package::{Contents, Limits, UnpackError, unpack};
 use tar::EntryType;
 use testing::{SmallDisk, need, require};
 
-use super::guarded::{Guarded, refuse};
-use super::pieces::{Piece, archive, directory, hard_link, header, long_name};
+use super::guarded::{GuardedDir, assert_refused};
+use super::pieces::{TarEntry, archive, directory, hard_link, header, long_name};
 use super::{pack, sample};
 
 #[test]
 fn a_cut_is_noticed_and_a_flipped_bit_does_no_harm() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = sample(&place.path().join("first"));
-    let package = place.path().join("package");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = sample(&temp.path().join("first"));
+    let package = temp.path().join("package");
     pack(&directory, &package);
     let zstd = fs::read(&package).unwrap();
     let mut plain = Vec::new();
@@ -27,36 +27,36 @@ fn a_cut_is_noticed_and_a_flipped_bit_does_no_harm() {
 
     for bytes in [&zstd, &gzip, &plain] {
         for percent in 0..100 {
-            let cut = bytes.len() * percent / 100;
-            refuse(&bytes[..cut], &format!("cut at {percent} %"));
+            let cut_at = bytes.len() * percent / 100;
+            assert_refused(&bytes[..cut_at], &format!("cut at {percent} %"));
 
-            let guarded = Guarded::new();
+            let guarded = GuardedDir::new();
             let mut flipped = bytes.clone();
-            flipped[cut] ^= 0x10;
+            flipped[cut_at] ^= 0x10;
             let result = unpack(&flipped[..], &guarded.destination(), &Limits::default());
             guarded.check_outside();
             assert_eq!(result.is_ok(), guarded.destination().exists());
         }
         let mut followed = bytes.clone();
         followed.extend_from_slice(b"garbage");
-        refuse(&followed, "followed by garbage");
+        assert_refused(&followed, "followed by garbage");
     }
-    refuse(b"", "nothing");
-    refuse(b"not an archive at all, only some words", "words");
+    assert_refused(b"", "nothing");
+    assert_refused(b"not an archive at all, only some words", "words");
 }
 
 #[test]
 fn each_hard_link_counts_as_a_file_of_its_own() {
-    let mut pieces = vec![Piece::new("file", EntryType::Regular, &[7; 1_000])];
-    pieces.extend((0..9).map(|number| hard_link(&format!("link{number}"), "file")));
-    let bytes = archive(&pieces);
-    let place = tempfile::tempdir().unwrap();
+    let mut entries = vec![TarEntry::new("file", EntryType::Regular, &[7; 1_000])];
+    entries.extend((0..9).map(|number| hard_link(&format!("link{number}"), "file")));
+    let bytes = archive(&entries);
+    let temp = tempfile::tempdir().unwrap();
     let mut limits = Limits {
         total_bytes: 10_000,
         ..Limits::default()
     };
 
-    let summary = unpack(&bytes[..], &place.path().join("fits"), &limits).unwrap();
+    let summary = unpack(&bytes[..], &temp.path().join("fits"), &limits).unwrap();
     assert_eq!((summary.files, summary.bytes), (10, 10_000));
 
     limits.total_bytes = 9_999;
@@ -73,7 +73,7 @@ fn bombs_are_stopped_early() {
     });
     limit_exceeded(&zeros, &Limits::default());
 
-    let huge = archive(&[Piece::raw(header(
+    let huge = archive(&[TarEntry::raw(header(
         "huge",
         EntryType::Regular,
         8 << 60,
@@ -107,13 +107,13 @@ fn bombs_are_stopped_early() {
 fn a_disk_that_fills_up_anywhere_leaves_nothing() {
     require(&[need::ROOT]);
     let disk = SmallDisk::new(2 << 20);
-    let place = tempfile::tempdir().unwrap();
-    let directory = sample(&place.path().join("first"));
-    let package = place.path().join("package");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = sample(&temp.path().join("first"));
+    let package = temp.path().join("package");
     pack(&directory, &package);
     let ballast = disk.path().join("ballast");
     let destination = disk.path().join("out");
-    let mut full = 0;
+    let mut full_count = 0;
 
     for percent in 0..100_u64 {
         let free = 400_000 * percent / 100;
@@ -131,24 +131,24 @@ fn a_disk_that_fills_up_anywhere_leaves_nothing() {
             Err(error) => {
                 assert!(matches!(error, UnpackError::StorageFull { .. }), "{error}");
                 assert!(!destination.exists());
-                full += 1;
+                full_count += 1;
             }
         }
         // The package itself cannot be written either, and is not half there afterwards.
         let copy = disk.path().join("package");
-        let contents = Contents::of_source(&directory).unwrap();
+        let contents = Contents::from_source(&directory).unwrap();
         if percent < 5 && contents.pack(&copy, &|_| {}).is_err() {
             assert!(!copy.exists());
         }
         fs::remove_file(&ballast).unwrap();
         drop(fs::remove_file(&copy));
     }
-    assert!((50..100).contains(&full), "{full} times");
+    assert!((50..100).contains(&full_count), "{full_count} times");
 }
 
 fn limit_exceeded(bytes: &[u8], limits: &Limits) {
-    let place = tempfile::tempdir().unwrap();
-    let destination = place.path().join("out");
+    let temp = tempfile::tempdir().unwrap();
+    let destination = temp.path().join("out");
     let error = unpack(bytes, &destination, limits).unwrap_err();
     assert!(
         matches!(error, UnpackError::LimitExceeded { .. }),

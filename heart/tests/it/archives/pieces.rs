@@ -5,12 +5,12 @@ use tar::{EntryType, Header};
 
 /// A header and what follows it.
 #[derive(Clone, Debug)]
-pub(super) struct Piece {
+pub(super) struct TarEntry {
     header: Header,
     content: Vec<u8>,
 }
 
-impl Piece {
+impl TarEntry {
     pub(super) fn new(name: &str, kind: EntryType, content: &[u8]) -> Self {
         Self {
             header: header(name, kind, content.len() as u64, 0o644),
@@ -42,50 +42,50 @@ pub(super) fn header(name: &str, kind: EntryType, size: u64, mode: u32) -> Heade
     header
 }
 
-pub(super) fn file(name: &str) -> Piece {
-    Piece::new(name, EntryType::Regular, b"content")
+pub(super) fn file(name: &str) -> TarEntry {
+    TarEntry::new(name, EntryType::Regular, b"content")
 }
 
-pub(super) fn directory(name: &str) -> Piece {
-    Piece::raw(header(name, EntryType::Directory, 0, 0o755))
+pub(super) fn directory(name: &str) -> TarEntry {
+    TarEntry::raw(header(name, EntryType::Directory, 0, 0o755))
 }
 
-pub(super) fn with_target(name: &str, kind: EntryType, target: &str) -> Piece {
-    let mut piece = Piece::new(name, kind, b"");
-    let field = &mut piece.header.as_old_mut().linkname;
+pub(super) fn with_target(name: &str, kind: EntryType, target: &str) -> TarEntry {
+    let mut entry = TarEntry::new(name, kind, b"");
+    let field = &mut entry.header.as_old_mut().linkname;
     field[..target.len()].copy_from_slice(target.as_bytes());
-    piece.header.set_cksum();
-    piece
+    entry.header.set_cksum();
+    entry
 }
 
-pub(super) fn link(name: &str, target: &str) -> Piece {
+pub(super) fn link(name: &str, target: &str) -> TarEntry {
     with_target(name, EntryType::Symlink, target)
 }
 
-pub(super) fn hard_link(name: &str, target: &str) -> Piece {
+pub(super) fn hard_link(name: &str, target: &str) -> TarEntry {
     with_target(name, EntryType::Link, target)
 }
 
-pub(super) fn special(kind: EntryType) -> Piece {
-    Piece::new("special", kind, b"")
+pub(super) fn special(kind: EntryType) -> TarEntry {
+    TarEntry::new("special", kind, b"")
 }
 
-pub(super) fn with_mode(name: &str, mode: u32) -> Piece {
-    Piece::raw(header(name, EntryType::Regular, 0, mode))
+pub(super) fn with_mode(name: &str, mode: u32) -> TarEntry {
+    TarEntry::raw(header(name, EntryType::Regular, 0, mode))
 }
 
-pub(super) fn long_name(name: &str) -> Piece {
+pub(super) fn long_name(name: &str) -> TarEntry {
     let mut content = name.as_bytes().to_vec();
     content.push(0);
-    Piece::new("././@LongLink", EntryType::GNULongName, &content)
+    TarEntry::new("././@LongLink", EntryType::GNULongName, &content)
 }
 
-pub(super) fn extended(records: &[(&str, &str)]) -> Piece {
-    Piece::new("pax", EntryType::XHeader, &pax(records))
+pub(super) fn extended(records: &[(&str, &str)]) -> TarEntry {
+    TarEntry::new("pax", EntryType::XHeader, &pax(records))
 }
 
-pub(super) fn global(records: &[(&str, &str)]) -> Piece {
-    Piece::new("pax", EntryType::XGlobalHeader, &pax(records))
+pub(super) fn global(records: &[(&str, &str)]) -> TarEntry {
+    TarEntry::new("pax", EntryType::XGlobalHeader, &pax(records))
 }
 
 pub(super) fn pax(records: &[(&str, &str)]) -> Vec<u8> {
@@ -101,11 +101,11 @@ pub(super) fn pax(records: &[(&str, &str)]) -> Vec<u8> {
     content.into_bytes()
 }
 
-pub(super) fn archive(pieces: &[Piece]) -> Vec<u8> {
+pub(super) fn archive(entries: &[TarEntry]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    for piece in pieces {
-        bytes.extend_from_slice(piece.header.as_bytes());
-        bytes.extend_from_slice(&piece.content);
+    for entry in entries {
+        bytes.extend_from_slice(entry.header.as_bytes());
+        bytes.extend_from_slice(&entry.content);
         bytes.resize(bytes.len().next_multiple_of(512), 0);
     }
     bytes.resize(bytes.len() + 1024, 0);
@@ -123,7 +123,7 @@ pub(super) fn any_name() -> impl Strategy<Value = String> {
     proptest::collection::vec(part, 1..4).prop_map(|parts| parts.join("/"))
 }
 
-pub(super) fn any_piece() -> impl Strategy<Value = Piece> {
+pub(super) fn any_entry() -> impl Strategy<Value = TarEntry> {
     prop_oneof![
         8 => any_name().prop_map(|name| file(&name)),
         4 => any_name().prop_map(|name| directory(&name)),
@@ -136,6 +136,6 @@ pub(super) fn any_piece() -> impl Strategy<Value = Piece> {
         1 => (any_name(), 0..0o10000_u32).prop_map(|(name, mode)| with_mode(&name, mode)),
         1 => any::<u8>().prop_map(|kind| special(EntryType::new(kind))),
         1 => (any_name(), any::<u64>())
-            .prop_map(|(name, size)| Piece::raw(header(&name, EntryType::Regular, size, 0o644))),
+            .prop_map(|(name, size)| TarEntry::raw(header(&name, EntryType::Regular, size, 0o644))),
     ]
 }

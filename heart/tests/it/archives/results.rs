@@ -16,8 +16,8 @@ const DEPLOYED: u64 = 1_700_000_000;
 
 #[test]
 fn a_build_keeps_modes_and_times() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("built");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("built");
     fs::create_dir_all(directory.join("cache/module")).unwrap();
     let modes = [
         ("cache/module/file", 0o444),
@@ -36,9 +36,9 @@ fn a_build_keeps_modes_and_times() {
         opened.set_modified(time).unwrap();
         opened.set_permissions(mode(bits)).unwrap();
     }
-    let package = place.path().join("package");
+    let package = temp.path().join("package");
 
-    let contents = Contents::of_build(&directory).unwrap();
+    let contents = Contents::from_build(&directory).unwrap();
     contents.pack(&package, &|_| {}).unwrap();
     let instance = instance_of(&package);
 
@@ -51,18 +51,18 @@ fn a_build_keeps_modes_and_times() {
 
 #[test]
 fn a_build_has_what_pmignore_names() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("built");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("built");
     fs::create_dir_all(directory.join("node_modules")).unwrap();
     fs::write(directory.join(".pmignore"), "node_modules").unwrap();
 
-    let contents = Contents::of_build(&directory).unwrap();
+    let contents = Contents::from_build(&directory).unwrap();
     contents
-        .pack(&place.path().join("package"), &|_| {})
+        .pack(&temp.path().join("package"), &|_| {})
         .unwrap();
 
     assert!(
-        unpacked(&place.path().join("package"))
+        unpacked(&temp.path().join("package"))
             .join("node_modules")
             .is_dir()
     );
@@ -70,8 +70,8 @@ fn a_build_has_what_pmignore_names() {
 
 #[test]
 fn what_python_compiled_in_a_build_is_used() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("built");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("built");
     fs::create_dir(&directory).unwrap();
     fs::write(directory.join("module.py"), "print('imported')\n").unwrap();
     let compiled = Command::new("python3")
@@ -79,26 +79,26 @@ fn what_python_compiled_in_a_build_is_used() {
         .arg(&directory)
         .status();
     assert!(compiled.unwrap().success());
-    let package = place.path().join("package");
+    let package = temp.path().join("package");
 
-    let contents = Contents::of_build(&directory).unwrap();
+    let contents = Contents::from_build(&directory).unwrap();
     contents.pack(&package, &|_| {}).unwrap();
     let output = Command::new("python3")
         .args(["-v", "-c", "import module"])
         .env("PYTHONPATH", instance_of(&package))
-        .current_dir(place.path())
+        .current_dir(temp.path())
         .output()
         .unwrap();
 
-    let told = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let uses = |line: &str| line.contains("module.cpython") && line.contains(".pyc matches ");
-    assert!(told.lines().any(uses), "{told}");
+    assert!(stderr.lines().any(uses), "{stderr}");
 }
 
 #[test]
 fn a_source_has_plain_modes_and_the_time_of_its_deployment() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("source");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("source");
     fs::create_dir_all(directory.join(".ssh")).unwrap();
     let modes = [
         (".pgpass", 0o600, 0o600),
@@ -115,7 +115,7 @@ fn a_source_has_plain_modes_and_the_time_of_its_deployment() {
         }
         fs::set_permissions(directory.join(name), mode(bits)).unwrap();
     }
-    let package = place.path().join("package");
+    let package = temp.path().join("package");
 
     pack(&directory, &package);
 
@@ -131,8 +131,8 @@ fn a_source_has_plain_modes_and_the_time_of_its_deployment() {
 /// Zip knows no time before 1980, and browsers keep for years what seems to be old.
 #[test]
 fn a_package_of_the_first_release_has_the_time_of_its_deployment() {
-    let place = tempfile::tempdir().unwrap();
-    let package = place.path().join("package");
+    let temp = tempfile::tempdir().unwrap();
+    let package = temp.path().join("package");
     fs::write(&package, archive(&[file("page")])).unwrap();
 
     let page = instance_of(&package).join("page");

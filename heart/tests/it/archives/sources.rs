@@ -9,7 +9,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use package::{Contents, LeftOut, Limits, PackError, Reason, copy_tree, unpack};
+use package::{Contents, Limits, PackError, Reason, SkippedFile, copy_tree, unpack};
 
 use super::guarded::audit;
 use super::{mode, pack, permissions, unpacked};
@@ -19,12 +19,12 @@ const LARGE: u64 = 11_000_000;
 
 #[test]
 fn links_arrive_as_they_are_wherever_they_lead() {
-    let place = tempfile::tempdir().unwrap();
-    let (directory, package) = (place.path().join("source"), place.path().join("package"));
+    let temp = tempfile::tempdir().unwrap();
+    let (directory, package) = (temp.path().join("source"), temp.path().join("package"));
     fs::create_dir_all(directory.join("bin")).unwrap();
-    fs::write(place.path().join("secret"), "secret").unwrap();
+    fs::write(temp.path().join("secret"), "secret").unwrap();
     let exactly_full = "x".repeat(100);
-    let too_long_for_a_head = format!("/{}", "long/".repeat(80));
+    let too_long_for_header = format!("/{}", "long/".repeat(80));
     let targets = [
         "/usr/bin/python3",
         "..",
@@ -34,7 +34,7 @@ fn links_arrive_as_they_are_wherever_they_lead() {
         "nowhere",
         "link-5",
         exactly_full.as_str(),
-        too_long_for_a_head.as_str(),
+        too_long_for_header.as_str(),
     ];
     for (number, target) in targets.iter().enumerate() {
         symlink(target, directory.join(format!("link-{number}"))).unwrap();
@@ -42,40 +42,40 @@ fn links_arrive_as_they_are_wherever_they_lead() {
 
     let packed = pack(&directory, &package);
     let out = unpacked(&package);
-    let copy = place.path().join("copy");
+    let copy = temp.path().join("copy");
     copy_tree(&out, &copy, SystemTime::now(), None).unwrap();
 
     for (number, target) in targets.iter().enumerate() {
         let found = fs::read_link(copy.join(format!("link-{number}"))).unwrap();
         assert_eq!(found.as_os_str(), *target);
     }
-    assert_eq!(pack(&copy, &place.path().join("again")), packed);
+    assert_eq!(pack(&copy, &temp.path().join("again")), packed);
 }
 
 #[test]
 fn sockets_and_pipes_are_left_out_and_named() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("source");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("source");
     fs::create_dir_all(directory.join("tmp/sockets")).unwrap();
     fs::write(directory.join("app"), "").unwrap();
     drop(UnixListener::bind(directory.join("tmp/sockets/puma.sock")).unwrap());
     nix::unistd::mkfifo(&directory.join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
 
-    let contents = Contents::of_source(&directory).unwrap();
-    let packed = contents.pack(&place.path().join("package"), &|_| {});
+    let contents = Contents::from_source(&directory).unwrap();
+    let packed = contents.pack(&temp.path().join("package"), &|_| {});
 
-    let notice = LeftOut::notice(&packed.unwrap().left_out).unwrap();
+    let notice = SkippedFile::notice(&packed.unwrap().left_out).unwrap();
     let expected = "not in the package: pipe (a pipe), tmp/sockets/puma.sock (a socket)";
     assert_eq!(notice, expected);
-    let out = unpacked(&place.path().join("package"));
+    let out = unpacked(&temp.path().join("package"));
     assert_eq!(names(&out), ["app", "tmp", "tmp/sockets"]);
-    assert_eq!(LeftOut::notice(&[]), None);
+    assert_eq!(SkippedFile::notice(&[]), None);
 }
 
 #[test]
 fn what_vanishes_or_becomes_a_link_meanwhile_is_left_out() {
-    let place = tempfile::tempdir().unwrap();
-    let (directory, outside) = (place.path().join("source"), place.path().join("outside"));
+    let temp = tempfile::tempdir().unwrap();
+    let (directory, outside) = (temp.path().join("source"), temp.path().join("outside"));
     for path in ["a", "b", "c"] {
         fs::create_dir_all(directory.join(path)).unwrap();
         fs::write(directory.join(path).join("file"), "mine").unwrap();
@@ -83,26 +83,26 @@ fn what_vanishes_or_becomes_a_link_meanwhile_is_left_out() {
     fs::create_dir(&outside).unwrap();
     fs::write(outside.join("file"), "secret").unwrap();
 
-    let contents = Contents::of_source(&directory).unwrap();
+    let contents = Contents::from_source(&directory).unwrap();
     fs::remove_file(directory.join("a/file")).unwrap();
     fs::remove_dir_all(directory.join("b")).unwrap();
     symlink(&outside, directory.join("b")).unwrap();
     fs::remove_file(directory.join("c/file")).unwrap();
     symlink(outside.join("file"), directory.join("c/file")).unwrap();
-    let packed = contents.pack(&place.path().join("package"), &|_| {});
+    let packed = contents.pack(&temp.path().join("package"), &|_| {});
 
-    let left_out = ["a/file", "b", "c/file"].map(|path| LeftOut {
+    let left_out = ["a/file", "b", "c/file"].map(|path| SkippedFile {
         path: PathBuf::from(path),
         reason: Reason::Vanished,
     });
     assert_eq!(packed.unwrap().left_out, left_out);
-    assert_eq!(names(&unpacked(&place.path().join("package"))), ["a", "c"]);
+    assert_eq!(names(&unpacked(&temp.path().join("package"))), ["a", "c"]);
 }
 
 #[test]
 fn a_log_that_is_rotated_meanwhile_is_packed_whole() {
-    let (place, log) = large_log();
-    let contents = Contents::of_source(&place.path().join("source")).unwrap();
+    let (temp, log) = large_log();
+    let contents = Contents::from_source(&temp.path().join("source")).unwrap();
     let is_rotated = Cell::new(false);
     let rotate = |_| {
         if !is_rotated.replace(true) {
@@ -110,57 +110,57 @@ fn a_log_that_is_rotated_meanwhile_is_packed_whole() {
         }
     };
 
-    let packed = contents.pack(&place.path().join("package"), &rotate);
+    let packed = contents.pack(&temp.path().join("package"), &rotate);
 
     assert_eq!(packed.unwrap().left_out, []);
-    let out = unpacked(&place.path().join("package"));
+    let out = unpacked(&temp.path().join("package"));
     assert_eq!(fs::metadata(out.join("log")).unwrap().len(), LARGE / 2);
 }
 
 #[test]
 fn a_file_that_becomes_shorter_all_the_time_is_left_out() {
-    let (place, log) = large_log();
-    let contents = Contents::of_source(&place.path().join("source")).unwrap();
+    let (temp, log) = large_log();
+    let contents = Contents::from_source(&temp.path().join("source")).unwrap();
     let shorten = |_| {
         let length = log.metadata().unwrap().len();
         log.set_len(length - 1).unwrap();
     };
 
-    let packed = contents.pack(&place.path().join("package"), &shorten);
+    let packed = contents.pack(&temp.path().join("package"), &shorten);
 
     let left_out = packed.unwrap().left_out;
     assert_eq!(left_out[0].reason, Reason::Changing);
-    assert_eq!(names(&unpacked(&place.path().join("package"))), ["readme"]);
+    assert_eq!(names(&unpacked(&temp.path().join("package"))), ["readme"]);
 }
 
 /// A directory with a large file that is open for writing.
 fn large_log() -> (tempfile::TempDir, File) {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("source");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("source");
     fs::create_dir(&directory).unwrap();
     fs::write(directory.join("readme"), "").unwrap();
     let log = File::create(directory.join("log")).unwrap();
     log.set_len(LARGE).unwrap();
-    (place, log)
+    (temp, log)
 }
 
 #[test]
 fn a_file_that_cannot_be_read_is_named() {
     const NOBODY: u32 = 65_534;
-    let place = tempfile::tempdir().unwrap();
-    fs::set_permissions(place.path(), mode(0o777)).unwrap();
-    let directory = place.path().join("source");
+    let temp = tempfile::tempdir().unwrap();
+    fs::set_permissions(temp.path(), mode(0o777)).unwrap();
+    let directory = temp.path().join("source");
     fs::create_dir(&directory).unwrap();
     fs::write(directory.join("key"), "").unwrap();
     fs::set_permissions(directory.join("key"), mode(0o000)).unwrap();
-    let out = place.path().join("package");
+    let out = temp.path().join("package");
 
     let packing = std::thread::spawn({
         let out = out.clone();
         move || {
             // Root may read everything. This changes who the thread is, and no other.
             nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
-            Contents::of_source(&directory)?.pack(&out, &|_| {})
+            Contents::from_source(&directory)?.pack(&out, &|_| {})
         }
     });
 
@@ -168,13 +168,13 @@ fn a_file_that_cannot_be_read_is_named() {
     assert!(matches!(error, PackError::Read { .. }), "{error}");
     assert!(error.to_string().ends_with("source/key"), "{error}");
     assert!(!out.exists());
-    assert!(Contents::of_source(&place.path().join("absent")).is_err());
+    assert!(Contents::from_source(&temp.path().join("absent")).is_err());
 }
 
 #[test]
 fn pmignore_names_what_is_left_out() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("source");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("source");
     for path in [
         "manifest.yml",
         "app.py",
@@ -195,7 +195,7 @@ fn pmignore_names_what_is_left_out() {
     fs::write(directory.join(".pmignore"), patterns).unwrap();
     fs::write(directory.join("lib/.pmignore"), "/secret").unwrap();
     fs::write(directory.join("logs/.pmignore"), "!kept.log").unwrap();
-    let package = place.path().join("package");
+    let package = temp.path().join("package");
 
     pack(&directory, &package);
 
@@ -214,7 +214,7 @@ fn pmignore_names_what_is_left_out() {
     assert_eq!(names(&unpacked(&package)), expected);
 
     fs::write(directory.join("lib/.pmignore"), "a\n[z-a]").unwrap();
-    let error = Contents::of_source(&directory).unwrap_err().to_string();
+    let error = Contents::from_source(&directory).unwrap_err().to_string();
     assert!(
         error.contains("lib/.pmignore: line 2 is not a valid gitignore pattern"),
         "{error}"
@@ -223,8 +223,8 @@ fn pmignore_names_what_is_left_out() {
 
 #[test]
 fn what_is_large_and_ignored_by_git_is_named_with_the_line_to_write() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("services/[shop]");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("services/[shop]");
     for path in [
         ".venv/lib",
         "web/node modules*",
@@ -235,9 +235,9 @@ fn what_is_large_and_ignored_by_git_is_named_with_the_line_to_write() {
     ] {
         fs::create_dir_all(directory.join(path)).unwrap();
     }
-    fs::create_dir(place.path().join(".git")).unwrap();
+    fs::create_dir(temp.path().join(".git")).unwrap();
     let ignored = "small\ndist\nnode modules\\*\n*.sql\n";
-    fs::write(place.path().join(".gitignore"), ignored).unwrap();
+    fs::write(temp.path().join(".gitignore"), ignored).unwrap();
     // `python3 -m venv` writes this.
     fs::write(directory.join(".venv/.gitignore"), "*").unwrap();
     for (path, length) in [
@@ -254,8 +254,8 @@ fn what_is_large_and_ignored_by_git_is_named_with_the_line_to_write() {
     for number in 0..1_001 {
         fs::write(directory.join(format!("web/node modules*/{number}")), "").unwrap();
     }
-    let named = |directory: &Path| {
-        let found = Contents::of_source(directory).unwrap().git_ignored();
+    let ignored_in = |directory: &Path| {
+        let found = Contents::from_source(directory).unwrap().git_ignored();
         found
             .into_iter()
             .map(|found| found.pattern)
@@ -263,7 +263,7 @@ fn what_is_large_and_ignored_by_git_is_named_with_the_line_to_write() {
     };
 
     let all = ["/.venv/", "/dump.sql", "/dist/", "/web/node modules\\*/"];
-    assert_eq!(named(&directory), all);
+    assert_eq!(ignored_in(&directory), all);
 
     // Written down as wanted, and taken at its word.
     fs::write(
@@ -271,15 +271,15 @@ fn what_is_large_and_ignored_by_git_is_named_with_the_line_to_write() {
         format!("!/dist/\n{}\n{}", all[0], all[3]),
     )
     .unwrap();
-    assert_eq!(named(&directory), ["/dump.sql"]);
+    assert_eq!(ignored_in(&directory), ["/dump.sql"]);
     // Whoever deploys an ignored directory means it.
-    assert!(named(&directory.join("dist")).is_empty());
+    assert!(ignored_in(&directory.join("dist")).is_empty());
 }
 
 #[test]
 fn odd_names_and_long_paths_arrive() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("source");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("source");
     let deep = vec!["d".repeat(200); 12].join("/");
     fs::create_dir_all(directory.join(&deep)).unwrap();
     let long = format!("{deep}/{}", "f".repeat(255));
@@ -301,7 +301,7 @@ fn odd_names_and_long_paths_arrive() {
     fs::create_dir(directory.join("read-only")).unwrap();
     fs::write(directory.join("read-only/file"), "").unwrap();
     fs::set_permissions(directory.join("read-only"), mode(0o555)).unwrap();
-    let package = place.path().join("package");
+    let package = temp.path().join("package");
 
     pack(&directory, &package);
     let out = unpacked(&package);
@@ -313,8 +313,8 @@ fn odd_names_and_long_paths_arrive() {
 
 #[test]
 fn a_log_of_equal_lines_is_packed_however_well_it_compresses() {
-    let place = tempfile::tempdir().unwrap();
-    let (directory, package) = (place.path().join("source"), place.path().join("package"));
+    let temp = tempfile::tempdir().unwrap();
+    let (directory, package) = (temp.path().join("source"), temp.path().join("package"));
     fs::create_dir(&directory).unwrap();
     let log = "#0 Connection.php(600): Connection->runQueryCallback()\n".repeat(2_000_000);
     fs::write(directory.join("laravel.log"), &log).unwrap();
@@ -328,8 +328,8 @@ fn a_log_of_equal_lines_is_packed_however_well_it_compresses() {
 
 #[test]
 fn more_than_any_node_unpacks_is_refused_with_the_largest_files() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("large");
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path().join("large");
     fs::create_dir_all(directory.join("data")).unwrap();
     for (path, length) in [
         ("data/disk.img", 10_u64 << 40),
@@ -340,9 +340,9 @@ fn more_than_any_node_unpacks_is_refused_with_the_largest_files() {
         file.set_len(length).unwrap();
     }
 
-    let error = Contents::of_source(&directory).unwrap_err();
+    let error = Contents::from_source(&directory).unwrap_err();
 
-    assert!(error.is_too_much());
+    assert!(error.exceeds_limit());
     let expected = "there are 10241.0 GiB to pack, but the limit is 8.0 GiB; \
                     the largest files are data/disk.img (10240.0 GiB), data/more (1.0 GiB), app (0 bytes)";
     assert_eq!(error.to_string(), expected);
@@ -350,18 +350,18 @@ fn more_than_any_node_unpacks_is_refused_with_the_largest_files() {
 
 #[test]
 fn a_tree_deeper_than_any_node_unpacks_is_not_packed() {
-    let place = tempfile::tempdir().unwrap();
-    let (directory, out) = (place.path().join("deep"), place.path().join("package"));
+    let temp = tempfile::tempdir().unwrap();
+    let (directory, out) = (temp.path().join("deep"), temp.path().join("package"));
     let mut deep = directory.clone();
     deep.extend(std::iter::repeat_n("d", 400));
     fs::create_dir_all(&deep).unwrap();
 
-    let error = Contents::of_source(&directory).unwrap_err();
+    let error = Contents::from_source(&directory).unwrap_err();
 
     assert!(matches!(error, PackError::TooDeep { .. }), "{error}");
     assert!(error.to_string().contains("deep/d/d/d"), "{error}");
 
-    let (allowed, unpacked) = (place.path().join("allowed"), place.path().join("unpacked"));
+    let (allowed, unpacked) = (temp.path().join("allowed"), temp.path().join("unpacked"));
     let mut deepest = allowed.clone();
     deepest.extend(std::iter::repeat_n("d", Limits::default().depth));
     fs::create_dir_all(&deepest).unwrap();
@@ -371,21 +371,23 @@ fn a_tree_deeper_than_any_node_unpacks_is_not_packed() {
 
 #[test]
 fn progress_ends_with_all_bytes() {
-    let (place, _log) = large_log();
-    let contents = Contents::of_source(&place.path().join("source")).unwrap();
-    let told = Cell::new(Vec::new());
-    let note = |bytes| {
-        let mut all = told.take();
+    let (temp, _log) = large_log();
+    let contents = Contents::from_source(&temp.path().join("source")).unwrap();
+    let reported = Cell::new(Vec::new());
+    let record = |bytes| {
+        let mut all = reported.take();
         all.push(bytes);
-        told.set(all);
+        reported.set(all);
     };
 
-    contents.pack(&place.path().join("package"), &note).unwrap();
+    contents
+        .pack(&temp.path().join("package"), &record)
+        .unwrap();
 
-    let told = told.take();
-    assert!(told.is_sorted());
-    assert!(told.len() > 100, "{}", told.len());
-    assert_eq!(told.last(), Some(&contents.bytes()));
+    let reported = reported.take();
+    assert!(reported.is_sorted());
+    assert!(reported.len() > 100, "{}", reported.len());
+    assert_eq!(reported.last(), Some(&contents.bytes()));
 }
 
 /// All paths below `root`, in order.

@@ -8,7 +8,7 @@ use common::id::InstanceId;
 use common::instance::{FailureCode, InstanceGoal, InstanceState};
 use testing::need;
 
-use super::{inputs, isolation, node_with, says};
+use super::{inputs, isolation, node_with, wait_for_output};
 use crate::node::{Node, eventually};
 
 const IDLE: &str = "exec sleep 1000";
@@ -20,7 +20,7 @@ async fn node_with_groups() -> (Node, u32) {
     let version = found.control_groups.unwrap();
     node.pacemaker
         .assign_instances(vec![inputs(&node, 6, 1, IDLE)]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     (node, version)
 }
 
@@ -28,9 +28,9 @@ async fn node_with_groups() -> (Node, u32) {
 fn group(node: &Node, controller: &str) -> PathBuf {
     let text = fs::read(node.instance_directory(1).join("run/specification.json")).unwrap();
     let stored: serde_json::Value = serde_json::from_slice(&text).unwrap();
-    let places = &stored["specification"]["house"]["group"]["places"];
-    let place = places[controller].as_str().or_else(|| places[""].as_str());
-    place.unwrap().into()
+    let paths = &stored["specification"]["house"]["group"]["places"];
+    let path = paths[controller].as_str().or_else(|| paths[""].as_str());
+    path.unwrap().into()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,7 +99,7 @@ async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
     greedy.limits.memory = Some(4 << 30);
     node.pacemaker.assign_instances(vec![greedy]);
 
-    let failed = node.fails(2, FailureCode::Exited).await;
+    let failed = node.wait_failed(2, FailureCode::Exited).await;
     let message = failed.failure.unwrap().message;
     assert!(
         message.ends_with(": the machine ran out of memory"),
@@ -116,13 +116,13 @@ async fn missing_controller_leaves_the_other_limits_in_force() {
 
     node.pacemaker.assign_instances(vec![forks]);
 
-    says(&node, 2, "more than its 20 processes").await;
-    let lacks = isolation(&node).await.lacks.join("; ");
+    wait_for_output(&node, 2, "more than its 20 processes").await;
+    let missing = isolation(&node).await.lacks.join("; ");
     let options = fs::read_to_string("/proc/cmdline").unwrap();
     assert_eq!(
-        lacks.contains("`limits.memory` is not enforced"),
+        missing.contains("`limits.memory` is not enforced"),
         options.contains("cgroup_disable=memory"),
-        "{lacks}"
+        "{missing}"
     );
 }
 
@@ -148,7 +148,7 @@ async fn quota_projects_are_counted_and_those_of_earlier_versions_stay() {
     let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
     let mut old = inputs(&node, 6, 1, IDLE);
     node.pacemaker.assign_instances(vec![old.clone()]);
-    node.reaches(1, InstanceState::Running).await;
+    node.wait_for_state(1, InstanceState::Running).await;
     old.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![old.clone()]);
     let stopped = || {
@@ -157,10 +157,10 @@ async fn quota_projects_are_counted_and_those_of_earlier_versions_stay() {
     };
     eventually("it has stopped", stopped, String::new).await;
     // An earlier version gave it the number that the counter reaches next.
-    let taken = projects(&node, 1)[0] + 1;
+    let used_id = projects(&node, 1)[0] + 1;
     let mut chattr = Command::new("chattr");
     chattr
-        .args(["-p", &taken.to_string()])
+        .args(["-p", &used_id.to_string()])
         .args(with_quota(&node, 1));
     assert!(chattr.status().unwrap().success());
 
@@ -168,9 +168,9 @@ async fn quota_projects_are_counted_and_those_of_earlier_versions_stay() {
     node.pacemaker
         .assign_instances(vec![old, inputs(&node, 7, 2, IDLE)]);
     for id in [1, 2] {
-        node.reaches(id, InstanceState::Running).await;
+        node.wait_for_state(id, InstanceState::Running).await;
     }
 
-    assert_eq!(projects(&node, 1), [taken; 3]);
-    assert_eq!(projects(&node, 2), [taken + 1; 3]);
+    assert_eq!(projects(&node, 1), [used_id; 3]);
+    assert_eq!(projects(&node, 2), [used_id + 1; 3]);
 }

@@ -64,8 +64,8 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
         need::EXT4,
         need::XFS,
     ]);
-    let place = tempfile::tempdir().unwrap();
-    let init = place.path().join("init");
+    let temp = tempfile::tempdir().unwrap();
+    let init = temp.path().join("init");
     let tests = std::env::current_exe().unwrap();
     let text = INIT
         .replace("DIRECTORY", env!("CARGO_MANIFEST_DIR"))
@@ -74,14 +74,14 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
     fs::write(&init, text).unwrap();
     fs::set_permissions(&init, Permissions::from_mode(0o755)).unwrap();
 
-    let disk = place.path().join("disk");
+    let disk = temp.path().join("disk");
     File::create(&disk).unwrap().set_len(DISK_BYTES).unwrap();
-    let made = Command::new(mkfs[0])
+    let formatted = Command::new(mkfs[0])
         .args(&mkfs[1..])
         .arg(&disk)
         .status()
         .unwrap();
-    assert!(made.success());
+    assert!(formatted.success());
 
     let output = Command::new(KERNEL)
         .arg(format!("ubd0={}", disk.display()))
@@ -101,13 +101,13 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
         .output()
         .unwrap();
 
-    let said = String::from_utf8_lossy(&output.stdout);
-    if said.contains(UNKNOWN_REGISTERS) {
-        drop(place);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    if printed.contains(UNKNOWN_REGISTERS) {
+        drop(temp);
         need::KNOWN_PROCESSOR.skip();
     }
     assert!(
-        said.contains("test result: ok.") && !said.contains("ok. 0 passed"),
-        "{said}"
+        printed.contains("test result: ok.") && !printed.contains("ok. 0 passed"),
+        "{printed}"
     );
 }

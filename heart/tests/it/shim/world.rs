@@ -17,11 +17,11 @@ use heart::process::shim::{
 use super::INSTANCE;
 
 /// How long a level may take to be reached.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One run directory, its log, its working directory.
 pub(super) struct Run {
-    place: tempfile::TempDir,
+    temp: tempfile::TempDir,
     pub(super) spawner: std::sync::Arc<Spawner>,
 }
 
@@ -32,21 +32,21 @@ impl Run {
     }
 
     pub(super) fn with_spawner(spawner: std::sync::Arc<Spawner>) -> Self {
-        let place = tempfile::tempdir().unwrap();
-        fs::create_dir(place.path().join("code")).unwrap();
-        Self { place, spawner }
+        let temp = tempfile::tempdir().unwrap();
+        fs::create_dir(temp.path().join("code")).unwrap();
+        Self { temp, spawner }
     }
 
     pub(super) fn records(&self) -> PathBuf {
-        self.place.path().join("run")
+        self.temp.path().join("run")
     }
 
     pub(super) fn log(&self) -> PathBuf {
-        self.place.path().join("log")
+        self.temp.path().join("log")
     }
 
     pub(super) fn directory(&self) -> PathBuf {
-        self.place.path().join("code")
+        self.temp.path().join("code")
     }
 
     pub(super) fn shell(&self, script: &str) -> Specification {
@@ -67,8 +67,8 @@ impl Run {
     }
 
     pub(super) fn start(&self, specification: &Specification) {
-        let order = specification.write(&self.records()).unwrap();
-        match self.spawner.spawn(&order).unwrap() {
+        let request = specification.write(&self.records()).unwrap();
+        match self.spawner.spawn(&request).unwrap() {
             Started::Running(record) => assert_eq!(self.process(), record),
             Started::Failed { .. } => {}
         }
@@ -121,11 +121,11 @@ impl Drop for Run {
 }
 
 /// A process that has nothing to do with any run.
-pub(super) struct Stranger {
+pub(super) struct Bystander {
     pub(super) child: Child,
 }
 
-impl Stranger {
+impl Bystander {
     pub(super) fn new() -> Self {
         let child = Command::new("sleep")
             .arg("1000")
@@ -136,12 +136,12 @@ impl Stranger {
         Self { child }
     }
 
-    pub(super) fn lives(&mut self) -> bool {
+    pub(super) fn is_alive(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
 }
 
-impl Drop for Stranger {
+impl Drop for Bystander {
     fn drop(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -150,7 +150,7 @@ impl Drop for Stranger {
 
 /// A daemon that double-forks and ignores SIGTERM, one without environment and output, and
 /// processes that replace themselves by a new one all the time, in new sessions.
-pub(super) fn write_escape_artists(directory: &Path) {
+pub(super) fn write_escape_scripts(directory: &Path) {
     write_script(
         directory,
         "escape",
@@ -212,10 +212,10 @@ pub(super) fn descendants(root: u32) -> Vec<u32> {
 
 /// The only child of this test's process is the server (each test is a process of its own).
 pub(super) fn server_of_this_process() -> u32 {
-    let own = std::process::id();
+    let own_pid = std::process::id();
     let mut children = processes()
         .into_iter()
-        .filter(|pid| parent_of(*pid) == Some(own));
+        .filter(|pid| parent_of(*pid) == Some(own_pid));
     let server = children.next().unwrap();
     assert_eq!(children.next(), None, "run these tests with nextest");
     server
@@ -232,7 +232,7 @@ pub(super) fn kill(pid: u32) {
 
 #[expect(clippy::disallowed_methods, reason = "the pause between two looks")]
 pub(super) fn eventually(level: &str, reached: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !reached() {
         assert!(Instant::now() < deadline, "never reached: {level}");
         std::thread::sleep(Duration::from_millis(2));

@@ -64,21 +64,21 @@ impl Authority {
         let [acme, .., last] = first(&ports);
         let public = [last + 1, last + 2];
         let mut authority = Self::launch(cluster, (ports, public[1]), 90 * 24 * 3600, None).await?;
-        let place = authority.directory.path();
-        fs::write(place.join("front.py"), include_str!("front.py"))?;
+        let dir = authority.directory.path();
+        fs::write(dir.join("front.py"), include_str!("front.py"))?;
         let arguments =
             [acme, public[0], cluster.router()?.port(), public[1]].map(|port| port.to_string());
         authority.processes.push(run(
-            place,
+            dir,
             "python3",
             &[&["front.py"][..], &arguments.each_ref().map(String::as_str)].concat(),
         )?);
-        let listens = || async {
+        let is_listening = || async {
             tokio::net::TcpStream::connect(("127.0.0.1", public[0]))
                 .await
                 .ok()
         };
-        eventually("the proxies listen", listens).await?;
+        eventually("the proxies listen", is_listening).await?;
         Ok(Self {
             public,
             ..authority
@@ -97,13 +97,13 @@ impl Authority {
         name_server: Option<u16>,
     ) -> Result<Self> {
         let directory = tempfile::tempdir()?;
-        let place = directory.path();
-        let made = Command::new("sh")
+        let dir = directory.path();
+        let generated = Command::new("sh")
             .args(["-ec", OWN_CERTIFICATE])
-            .current_dir(place)
+            .current_dir(dir)
             .output()
             .await?;
-        ensure!(made.status.success(), "{made:?}");
+        ensure!(generated.status.success(), "{generated:?}");
         let [acme, management, dns, records] = first(&ports);
         let config = json!({ "pebble": {
             "listenAddress": format!("127.0.0.1:{acme}"),
@@ -114,7 +114,7 @@ impl Authority {
             "tlsPort": router,
             "certificateValidityPeriod": life_seconds,
         }});
-        fs::write(place.join("config.json"), config.to_string())?;
+        fs::write(dir.join("config.json"), config.to_string())?;
         let program = cluster.data().join("dns");
         fs::write(&program, DNS.replace("PORT", &records.to_string()))?;
         fs::set_permissions(&program, Permissions::from_mode(0o755))?;
@@ -130,16 +130,16 @@ impl Authority {
         let server = format!("127.0.0.1:{}", name_server.unwrap_or(dns));
         let pebble = ["-config", "config.json", "-dnsserver", &server];
         let processes = vec![
-            run(place, "pebble-challtestsrv", &names.collect::<Vec<_>>())?,
-            run(place, "pebble", &pebble)?,
+            run(dir, "pebble-challtestsrv", &names.collect::<Vec<_>>())?,
+            run(dir, "pebble", &pebble)?,
         ];
         for port in [acme, management, records] {
-            let listens = || async move {
+            let is_listening = || async move {
                 tokio::net::TcpStream::connect(("127.0.0.1", port))
                     .await
                     .ok()
             };
-            eventually("the authority listens", listens).await?;
+            eventually("the authority listens", is_listening).await?;
         }
         Ok(Self {
             directory,
@@ -164,9 +164,9 @@ impl Authority {
     /// What browsers would have to trust.
     pub(super) async fn root(&self) -> Result<String> {
         let [_, management, ..] = first(&self.ports);
-        let own = fs::read(self.directory.path().join("ca.pem"))?;
+        let ca_pem = fs::read(self.directory.path().join("ca.pem"))?;
         let client = reqwest::Client::builder().no_proxy();
-        let client = client.tls_certs_only([reqwest::Certificate::from_pem(&own)?]);
+        let client = client.tls_certs_only([reqwest::Certificate::from_pem(&ca_pem)?]);
         let url = format!("https://127.0.0.1:{management}/roots/0");
         Ok(client.build()?.get(url).send().await?.text().await?)
     }
@@ -177,11 +177,11 @@ fn first(ports: &PortRange) -> [u16; 4] {
     [first, first + 1, first + 2, first + 3]
 }
 
-pub(super) fn run(place: &Path, program: &str, arguments: &[&str]) -> Result<Child> {
-    let log = fs::File::create(place.join(program))?;
+pub(super) fn run(dir: &Path, program: &str, arguments: &[&str]) -> Result<Child> {
+    let log = fs::File::create(dir.join(program))?;
     let child = Command::new(program)
         .args(arguments)
-        .current_dir(place)
+        .current_dir(dir)
         // It looks at once, and refuses no request for a try.
         .env("PEBBLE_VA_NOSLEEP", "1")
         .env("PEBBLE_WFE_NONCEREJECT", "0")

@@ -27,11 +27,11 @@ pub(super) async fn opens(root: &str, url: Url, words: &str) -> Result<()> {
     let file = home.path().join("root.pem");
     fs::write(&file, root)?;
     let store = format!("sql:{}", trusted.display());
-    let made = Command::new("certutil")
+    let created = Command::new("certutil")
         .args(["-N", "--empty-password", "-d", &store])
         .output()
         .await?;
-    ensure!(made.status.success(), "{made:?}");
+    ensure!(created.status.success(), "{created:?}");
     let trusting = Command::new("certutil")
         .args(["-A", "-n", "test", "-t", "C,,", "-d", &store, "-i"])
         .arg(file)
@@ -47,12 +47,12 @@ pub(super) async fn opens(root: &str, url: Url, words: &str) -> Result<()> {
     }
     let profile = home.path().join("profile");
     browser.arg(format!("--user-data-dir={}", profile.display()));
-    let shown = browser
+    let output = browser
         .args(["--dump-dom", url.as_str()])
         .kill_on_drop(true)
         .output()
         .await?;
-    let page = String::from_utf8_lossy(&shown.stdout);
-    ensure!(page.contains(words), "{url} shows {page}; {shown:?}");
+    let page = String::from_utf8_lossy(&output.stdout);
+    ensure!(page.contains(words), "{url} shows {page}; {output:?}");
     Ok(())
 }

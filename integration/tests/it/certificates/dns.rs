@@ -24,9 +24,9 @@ async fn set(dev: &DevProcess, words: &str, secret: &str) -> Result<PmOutput> {
     PmOutput::with_input(&dev.config_home(), &arguments, secret).await
 }
 
-async fn listens(port: u16) -> Result<()> {
-    let look = || async { TcpStream::connect(("127.0.0.1", port)).await.ok().map(drop) };
-    eventually("the server listens", look).await
+async fn wait_for_port(port: u16) -> Result<()> {
+    let poll = || async { TcpStream::connect(("127.0.0.1", port)).await.ok().map(drop) };
+    eventually("the server listens", poll).await
 }
 
 #[tokio::test]
@@ -37,17 +37,17 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
         ..DevOptions::default()
     };
     let dev = DevProcess::start_with(options).await?;
-    let (place, ports) = (dev.directory(), PortRange::take()?);
-    let (port, directory) = (*ports.ports().start(), place.display());
+    let (dir, ports) = (dev.directory(), PortRange::take()?);
+    let (port, directory) = (*ports.ports().start(), dir.display());
     let configuration = format!(
         "server:\n  listen: 127.0.0.1@{port}\n  rundir: {directory}\ndatabase:\n  storage: {directory}\n\
          key:\n  - id: acme\n    algorithm: hmac-sha256\n    secret: {KEY}\n\
          acl:\n  - id: acme\n    key: acme\n    action: update\n\
          zone:\n  - domain: example.test\n    file: {directory}/zone\n    acl: acme\n"
     );
-    fs::write(place.join("knot.conf"), configuration)?;
-    fs::write(place.join("zone"), ZONE)?;
-    let _knot = run(place, "knotd", &["-c", "knot.conf"])?;
+    fs::write(dir.join("knot.conf"), configuration)?;
+    fs::write(dir.join("zone"), ZONE)?;
+    let _knot = run(dir, "knotd", &["-c", "knot.conf"])?;
     let records = async || {
         let mut query = tokio::process::Command::new("kdig");
         query.args(["@127.0.0.1", "+tcp", "+short", "-p", &port.to_string()]);
@@ -78,7 +78,7 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
     })
     .await?;
     ensure!(records().await.as_deref() == Some("\"foreign\"\n"));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -96,7 +96,7 @@ async fn records_come_and_go_at_providers_and_those_of_others_stay() -> Result<(
         .args([script, &port.to_string()])
         .current_dir(dev.directory());
     let _servers = servers.kill_on_drop(true).spawn()?;
-    listens(port).await?;
+    wait_for_port(port).await?;
 
     for (provider, port) in [
         ("cloudflare", port),
@@ -139,6 +139,6 @@ async fn records_come_and_go_at_providers_and_those_of_others_stay() -> Result<(
             .stdout
             .contains("example.test")
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -6,46 +6,46 @@ use anyhow::{Result, ensure};
 use integration::{ALL_ROLES, NamespaceCluster, eventually};
 use testing::check_speed;
 
-use super::{THREE, places, servers};
+use super::{THREE, placements, servers};
 
 /// Added to the last number of the address of a machine that moves.
-const MOVED_BY: u8 = 100;
+const ADDRESS_OFFSET: u8 = 100;
 /// Requests that are answered before and after.
 const REQUESTS: u64 = 50;
 
 /// Three machines, of which only the first was told where it is reached.
-async fn three_that_find_out() -> Result<NamespaceCluster> {
-    let mut cluster = NamespaceCluster::start_with_room(&[ALL_ROLES], 2).await?;
+async fn start_autodetecting() -> Result<NamespaceCluster> {
+    let mut cluster = NamespaceCluster::start_with_spares(&[ALL_ROLES], 2).await?;
     for machine in [2, 3] {
         let token = cluster.make_token(ALL_ROLES).await?;
         cluster.join_unaddressed(machine, ALL_ROLES, &token)?;
     }
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
     Ok(cluster)
 }
 
 /// Waits until `pm cluster status` says that instances of a node cannot be reached, or did, in these words.
-async fn is_said_of(cluster: &NamespaceCluster, machine: u8) -> Result<String> {
-    let named = format!(" on node {} ", cluster.node(machine)?);
-    let other = cluster.pacemakers_but(&[machine])[0];
+async fn wait_unreachable(cluster: &NamespaceCluster, machine: u8) -> Result<String> {
+    let needle = format!(" on node {} ", cluster.node(machine)?);
+    let other = cluster.pacemakers_except(&[machine])[0];
     cluster
-        .reports(other, &[&named, "cannot be reached from"])
+        .reports(other, &[&needle, "cannot be reached from"])
         .await
 }
 
 #[tokio::test]
 async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<()> {
-    let mut cluster = three_that_find_out().await?;
+    let mut cluster = start_autodetecting().await?;
     // Whoever leads in the end was not told its address.
     while cluster.leader().await? == 1 {
         cluster.end_agent(1).await?;
         cluster.leader_among(&[2, 3]).await?;
         cluster.start_agent(1)?;
-        cluster.all_take_part().await?;
+        cluster.wait_all_joined().await?;
     }
     // Only now: if that restart takes longer than a node may be silent, its instances are replaced.
     cluster.deploy(&servers(3)?).await?;
-    let before = places(&cluster).await?;
+    let before = placements(&cluster).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let leader = cluster.leader().await?;
     let follower = 5 - leader;
@@ -54,7 +54,9 @@ async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<(
         load.wait_for(REQUESTS).await?;
 
         let moved = Instant::now();
-        cluster.network.readdress(machine, machine + MOVED_BY)?;
+        cluster
+            .network
+            .readdress(machine, machine + ADDRESS_OFFSET)?;
 
         cluster.answers_through(&[machine], "web").await?;
         let served = moved.elapsed();
@@ -78,18 +80,21 @@ async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<(
         tally.all_answered()?;
         cluster.answers_through(&[1, 2, 3], "web").await?;
         cluster.leader().await?;
-        cluster.all_is_well().await?;
+        cluster.wait_healthy().await?;
         println!("all was well after {:?}", moved.elapsed());
     }
-    ensure!(before == places(&cluster).await?, "something was restarted");
+    ensure!(
+        before == placements(&cluster).await?,
+        "something was restarted"
+    );
 
     // What was found last is where the next start begins.
     cluster.end_agent(follower).await?;
     cluster.start_agent(follower)?;
-    cluster.all_take_part().await?;
-    cluster.all_is_well().await?;
+    cluster.wait_all_joined().await?;
+    cluster.wait_healthy().await?;
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -99,25 +104,27 @@ async fn a_wrong_address_that_was_given_is_said_and_counts_once_it_is_corrected(
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let leader = cluster.leader().await?;
-    let machine = cluster.pacemakers_but(&[leader])[0];
+    let machine = cluster.pacemakers_except(&[leader])[0];
     let load = cluster.load(leader, "web", 4);
     load.wait_for(REQUESTS).await?;
 
     let moved = Instant::now();
-    cluster.network.readdress(machine, machine + MOVED_BY)?;
-    let said = is_said_of(&cluster, machine).await?;
-    println!("after {:?}: {said}", moved.elapsed());
-    cluster.runs_exactly("web", 3, &[machine]).await?;
+    cluster
+        .network
+        .readdress(machine, machine + ADDRESS_OFFSET)?;
+    let output = wait_unreachable(&cluster, machine).await?;
+    println!("after {:?}: {output}", moved.elapsed());
+    cluster.wait_for_exactly("web", 3, &[machine]).await?;
     println!("replaced after {:?}", moved.elapsed());
     load.wait_for(REQUESTS).await?;
     load.stop().await.all_answered()?;
 
     cluster.end_agent(machine).await?;
     cluster.start_agent(machine)?;
-    cluster.all_take_part().await?;
-    cluster.all_is_well().await?;
+    cluster.wait_all_joined().await?;
+    cluster.wait_healthy().await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -126,21 +133,21 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
-    let place = cluster.instances("web").await?[0].node;
-    let machine = cluster.machine_of(place)?;
-    let others = cluster.pacemakers_but(&[machine]);
+    let node = cluster.instances("web").await?[0].node;
+    let machine = cluster.machine_of(node)?;
+    let others = cluster.pacemakers_except(&[machine]);
 
     // Requests go through one router only.
-    let cut = Instant::now();
-    cluster.network.close_instances(machine)?;
+    let cut_at = Instant::now();
+    cluster.network.block_instances(machine)?;
     let load = cluster.load(others[0], "web", 1);
-    let said = is_said_of(&cluster, machine).await?;
-    println!("after {:?}: {said}", cut.elapsed());
+    let text = wait_unreachable(&cluster, machine).await?;
+    println!("after {:?}: {text}", cut_at.elapsed());
     let status = cluster.pm(&["status", "web"]).await?.success()?;
-    let why = cluster.pm(&["why", "web"]).await?.success()?;
-    cluster.runs_exactly("web", 1, &[machine]).await?;
+    let reason = cluster.pm(&["why", "web"]).await?.success()?;
+    cluster.wait_for_exactly("web", 1, &[machine]).await?;
     cluster.answers_through(&others, "web").await?;
-    let answered = cut.elapsed();
+    let answered = cut_at.elapsed();
     load.wait_for(REQUESTS).await?;
     let tally = load.stop().await;
 
@@ -148,16 +155,16 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
         "answered again after {answered:?}; {} requests failed meanwhile: {:?}",
         tally.failed, tally.failures
     );
-    for output in [status.stdout, why.stdout] {
+    for output in [status.stdout, reason.stdout] {
         println!("{output}");
         ensure!(output.contains("cannot be reached from"), "{output}");
     }
     check_speed("the replacement", answered, Duration::from_secs(60));
-    cluster.all_is_well().await?;
+    cluster.wait_healthy().await?;
     // Its machine is the emptiest, and avoided; a leader that does not know why finds out.
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&others, "web").await?;
-    cluster.runs_exactly("web", 1, &[machine]).await?;
-    cluster.passed();
+    cluster.wait_for_exactly("web", 1, &[machine]).await?;
+    cluster.mark_passed();
     Ok(())
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use integration::{ALL_ROLES, History, HistoryOptions, NamespaceCluster, eventually};
 
-use super::exclusive::exclusive;
+use super::exclusive::exclusive_app;
 use super::pacemakers::clients;
 use super::{PACEMAKERS, THREE, servers};
 
@@ -20,7 +20,7 @@ async fn e5_commits_go_on_when_a_pacemakers_clock_is_set() -> Result<()> {
     history.wait_for(10).await?;
     for (is_leader, ahead) in [(false, DAY), (false, -DAY), (true, -DAY), (true, DAY)] {
         let leader = cluster.leader().await?;
-        let others = cluster.pacemakers_but(&[leader]);
+        let others = cluster.pacemakers_except(&[leader]);
         let set = if is_leader { leader } else { others[0] };
 
         cluster.set_clock(set, ahead)?;
@@ -35,13 +35,13 @@ async fn e5_commits_go_on_when_a_pacemakers_clock_is_set() -> Result<()> {
     }
     history.stop().await.check(&clients).await?;
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<()> {
-    let mut cluster = NamespaceCluster::start_with_clocks_and_room(&THREE, 1).await?;
+    let mut cluster = NamespaceCluster::start_with_clocks_and_spares(&THREE, 1).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let loads = [1, 2, 3].map(|machine| cluster.load(machine, "web", 2));
@@ -54,11 +54,11 @@ async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<
     }
     eventually("the clock is named, with how much it is ahead", || async {
         let status = cluster.pm(&["cluster", "status"]).await.ok()?;
-        let said = |line: &str| {
+        let output = |line: &str| {
             let is_named = line.contains("clock") && line.contains(&name);
             is_named && line.contains("60 min ahead")
         };
-        (status.code == Some(3) && status.stdout.lines().any(said)).then_some(())
+        (status.code == Some(3) && status.stdout.lines().any(output)).then_some(())
     })
     .await?;
     // What is written now takes the log's time an hour ahead of every clock.
@@ -67,18 +67,18 @@ async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<
 
     let token = cluster.make_token(ALL_ROLES).await?;
     cluster.join(4, ALL_ROLES, &token)?;
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
     for load in loads {
         load.stop().await.all_answered()?;
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn e5_a_machine_whose_clock_is_set_runs_nothing_twice_and_loses_no_request() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_clocks(&THREE).await?;
-    let (mut single, taken) = exclusive(&cluster)?;
+    let (mut single, overlap_file) = exclusive_app(&cluster)?;
     single.set("/application/name", "single".into())?;
     cluster.deploy(&single).await?;
     cluster.deploy(&servers(3)?).await?;
@@ -87,29 +87,29 @@ async fn e5_a_machine_whose_clock_is_set_runs_nothing_twice_and_loses_no_request
     let loads = [1, 2, 3].map(|machine| cluster.load(machine, "web", 2));
     for ahead in [DAY, -DAY] {
         let leader = cluster.leader().await?;
-        let place = cluster.instances("single").await?;
-        let place = place.first().context("there is an instance")?;
-        let holder = cluster.machine_of(place.node)?;
+        let placement = cluster.instances("single").await?;
+        let placement = placement.first().context("there is an instance")?;
+        let holder = cluster.machine_of(placement.node)?;
         for machine in [leader, holder] {
             cluster.set_clock(machine, ahead)?;
             for load in &loads {
                 load.wait_for(100).await?;
             }
-            ensure!(!taken.exists(), "two were alive at the same time");
+            ensure!(!overlap_file.exists(), "two were alive at the same time");
             cluster.set_clock(machine, 0)?;
-            cluster.all_take_part().await?;
+            cluster.wait_all_joined().await?;
         }
     }
 
     // Three of the one and one of the other, wherever they are in the end.
-    cluster.runs_exactly("web", 3, &[]).await?;
-    cluster.runs_exactly("single", 1, &[]).await?;
+    cluster.wait_for_exactly("web", 3, &[]).await?;
+    cluster.wait_for_exactly("single", 1, &[]).await?;
     cluster.has_servers(4).await?;
     for load in loads {
         load.stop().await.all_answered()?;
     }
-    ensure!(!taken.exists(), "two were alive at the same time");
-    cluster.all_is_well().await?;
-    cluster.passed();
+    ensure!(!overlap_file.exists(), "two were alive at the same time");
+    cluster.wait_healthy().await?;
+    cluster.mark_passed();
     Ok(())
 }

@@ -20,7 +20,7 @@ const MACHINES: [&str; 6] = [
     "pacemaker",
     "heart",
 ];
-const CHORES: &str = "chores";
+const APP: &str = "chores";
 /// What is done before the minute takes less, also on two busy cores.
 const PREPARATION: Duration = Duration::from_secs(20);
 /// The first leader is paused so long before the minute that another leads when it begins.
@@ -29,14 +29,14 @@ const PAUSED: Duration = Duration::from_secs(4);
 /// takes a moment.
 const CUT_OFF: Duration = Duration::from_millis(400);
 /// How long those that were away are listened to after they are back.
-const TEMPTED: Duration = Duration::from_secs(2);
+const OBSERVE_FOR: Duration = Duration::from_secs(2);
 /// Crons of a kind: one alone may slip between two faults.
-const OF_A_KIND: usize = 10;
+const CRONS_PER_KIND: usize = 10;
 
-fn chores(slot: Slot) -> Result<Receiver> {
-    let mut receiver = Receiver::new(CHORES)?;
+fn cron_app(slot: Slot) -> Result<Receiver> {
+    let mut receiver = Receiver::new(APP)?;
     let at = slot.runspec();
-    for number in 0..OF_A_KIND {
+    for number in 0..CRONS_PER_KIND {
         receiver
             .cron(
                 &format!("quick-{number}"),
@@ -68,19 +68,19 @@ async fn c1_c2_whatever_happens_to_leaders_around_a_minute_each_cron_is_called_o
     for machine in 1..=cluster.network.machines() {
         cluster.set_clock(machine, slot.seconds_ahead())?;
     }
-    let receiver = chores(slot)?;
+    let receiver = cron_app(slot)?;
     cluster.deploy(receiver.application()).await?;
     receiver.hold()?;
 
     // The leader stands still while the minute begins.
-    slot.comes(PAUSED).await?;
+    slot.wait_before(PAUSED).await?;
     let paused = cluster.leader().await?;
     cluster.signal_agent(paused, Signal::SIGSTOP)?;
-    let awake = cluster.pacemakers_but(&[paused]);
+    let awake = cluster.pacemakers_except(&[paused]);
     let cut_off = cluster.leader_among(&awake).await?;
     // The next believes that it leads, and reaches nobody but what it would call.
-    slot.comes(CUT_OFF).await?;
-    let others = cluster.pacemakers_but(&[paused, cut_off]);
+    slot.wait_before(CUT_OFF).await?;
+    let others = cluster.pacemakers_except(&[paused, cut_off]);
     for other in &others {
         cluster.network.part(cut_off, *other)?;
     }
@@ -92,22 +92,22 @@ async fn c1_c2_whatever_happens_to_leaders_around_a_minute_each_cron_is_called_o
     let before = receiver.calls()?.len();
     cluster.network.heal()?;
     cluster.signal_agent(paused, Signal::SIGCONT)?;
-    super::lasts(TEMPTED).await;
+    super::lasts(OBSERVE_FOR).await;
     ensure!(receiver.calls()?.len() == before, "{:?}", receiver.calls());
 
     // Then the one dies that waits for the answers; its supervisor starts it again.
-    let held = runs.iter().filter(|run| run.state == CronRunState::Running);
-    let held: Vec<CronRunView> = held.cloned().collect();
-    let (node, _) = by_node(&held)
+    let running = runs.iter().filter(|run| run.state == CronRunState::Running);
+    let running: Vec<CronRunView> = running.cloned().collect();
+    let (node, _) = by_node(&running)
         .into_iter()
         .max_by_key(|(_, count)| *count)
         .context("one waits")?;
     let killed = cluster.machine_of(NodeId(node))?;
     cluster.kill_agent(killed)?;
-    let survivors = cluster.pacemakers_but(&[killed]);
+    let survivors = cluster.pacemakers_except(&[killed]);
     cluster.leader_among(&survivors).await?;
     cluster.start_agent(killed)?;
-    for run in held
+    for run in running
         .iter()
         .filter(|run| run.node == Some(NodeId(node)) && is(run, "again"))
     {
@@ -131,16 +131,16 @@ async fn c1_c2_whatever_happens_to_leaders_around_a_minute_each_cron_is_called_o
     {
         ensure!(run.state == CronRunState::Lost, "{run:?}");
     }
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
-async fn runs_of(cluster: &NamespaceCluster, asked: &[u8]) -> Result<Vec<CronRunView>> {
-    let leader = cluster.leader_among(asked).await?;
+async fn runs_of(cluster: &NamespaceCluster, machines: &[u8]) -> Result<Vec<CronRunView>> {
+    let leader = cluster.leader_among(machines).await?;
     let client = cluster.client_of(leader)?;
-    let applications = client.applications(None, Some(CHORES)).await?;
+    let applications = client.applications(None, Some(APP)).await?;
     let application = applications.first().context("it is deployed")?.id;
     Ok(client.cron_runs(application, None, None, 100).await?)
 }
@@ -148,23 +148,26 @@ async fn runs_of(cluster: &NamespaceCluster, asked: &[u8]) -> Result<Vec<CronRun
 /// Waits until each cron has a run that was sent, or that has ended though it could not be.
 async fn every_cron_has_its_run(
     cluster: &NamespaceCluster,
-    asked: &[u8],
+    machines: &[u8],
     receiver: &Receiver,
 ) -> Result<Vec<CronRunView>> {
     eventually("every cron has its run", || async {
-        let runs = runs_of(cluster, asked).await.ok()?;
+        let runs = runs_of(cluster, machines).await.ok()?;
         let calls = receiver.calls().ok()?;
         let is_sent = |run: &CronRunView| calls.iter().any(|call| call.run == run.id.0);
         let is_done = |run: &CronRunView| run.state.is_final() || !is(run, "quick") && is_sent(run);
-        (runs.len() == 3 * OF_A_KIND && runs.iter().all(is_done)).then_some(runs)
+        (runs.len() == 3 * CRONS_PER_KIND && runs.iter().all(is_done)).then_some(runs)
     })
     .await
     .with_context(|| format!("{:?}", receiver.calls()))
 }
 
-async fn every_run_has_ended(cluster: &NamespaceCluster, asked: &[u8]) -> Result<Vec<CronRunView>> {
+async fn every_run_has_ended(
+    cluster: &NamespaceCluster,
+    machines: &[u8],
+) -> Result<Vec<CronRunView>> {
     eventually("every run has ended", || async {
-        let runs = runs_of(cluster, asked).await.ok()?;
+        let runs = runs_of(cluster, machines).await.ok()?;
         runs.iter().all(|run| run.state.is_final()).then_some(runs)
     })
     .await
@@ -186,14 +189,14 @@ fn is(run: &CronRunView, kind: &str) -> bool {
 /// What the cluster recorded is what arrived: nothing twice, nothing under another number, and
 /// nothing forgotten. What is lost may have arrived or not: that is what the word says.
 fn records_agree(runs: &[CronRunView], calls: &[Call], slot: Slot) -> Result<()> {
-    ensure!(runs.len() == 3 * OF_A_KIND, "{runs:?}");
+    ensure!(runs.len() == 3 * CRONS_PER_KIND, "{runs:?}");
     for run in runs {
         ensure!(run.scheduled == slot.time(), "{run:?}");
         let arrived: Vec<&Call> = calls.iter().filter(|call| call.run == run.id.0).collect();
         let attempts: BTreeSet<u32> = arrived.iter().map(|call| call.attempt).collect();
         ensure!(attempts.len() == arrived.len(), "{run:?}, {arrived:?}");
-        let is_begun = |attempt: &u32| (1..=run.attempts).contains(attempt);
-        ensure!(attempts.iter().all(is_begun), "{run:?}, {arrived:?}");
+        let is_started = |attempt: &u32| (1..=run.attempts).contains(attempt);
+        ensure!(attempts.iter().all(is_started), "{run:?}, {arrived:?}");
         ensure!(arrived.iter().all(|call| call.is_signed), "{arrived:?}");
         ensure!(is(run, "again") || run.attempts == 1, "{run:?}");
         match run.state {
@@ -213,14 +216,14 @@ fn records_agree(runs: &[CronRunView], calls: &[Call], slot: Slot) -> Result<()>
         calls.iter().all(|call| known.contains(&call.run)),
         "{calls:?}"
     );
-    let late = calls
+    let delays = calls
         .iter()
-        .map(|call| call.began.saturating_sub(slot.real_ms()));
+        .map(|call| call.started.saturating_sub(slot.real_ms()));
     println!(
         "{} runs, {} calls, the first {:?} ms after the minute",
         runs.len(),
         calls.len(),
-        late.min()
+        delays.min()
     );
     Ok(())
 }

@@ -3,14 +3,14 @@
 use anyhow::{Result, ensure};
 use integration::{NamespaceCluster, eventually};
 
-use super::{PARTED, places, servers};
+use super::{SPLIT_ROLES, placements, servers};
 
 #[tokio::test]
 async fn d1_without_pacemakers_no_request_fails_while_hearts_and_routers_restart() -> Result<()> {
-    let mut cluster = NamespaceCluster::start(&PARTED).await?;
+    let mut cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
     cluster.deploy(&servers(4)?).await?;
     cluster.answers_through(&[4, 5], "web").await?;
-    let before = places(&cluster).await?;
+    let before = placements(&cluster).await?;
     let through_four = cluster.load(4, "web", 4);
     through_four.wait_for(100).await?;
 
@@ -36,9 +36,9 @@ async fn d1_without_pacemakers_no_request_fails_while_hearts_and_routers_restart
     for machine in [3, 2, 1] {
         cluster.start_agent(machine)?;
     }
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
     let after = eventually("all instances are known to run", || async {
-        let after = places(&cluster).await.ok()?;
+        let after = placements(&cluster).await.ok()?;
         (after.len() == 4).then_some(after)
     })
     .await?;
@@ -46,6 +46,6 @@ async fn d1_without_pacemakers_no_request_fails_while_hearts_and_routers_restart
     through_five.wait_for(200).await?;
     through_five.stop().await.all_answered()?;
     cluster.has_servers(4).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::databases::{COUNT_IN_POSTGRES, POSTGRES, application};
 const MEBIBYTES: u64 = 640;
 
 /// Where the server runs, and how it is reached.
-async fn place(cluster: &NamespaceCluster) -> Result<(u8, String)> {
+async fn server_location(cluster: &NamespaceCluster) -> Result<(u8, String)> {
     let instances = cluster.instances("db.shop").await?;
     let node = instances.first().context("the server runs")?.node;
     let instances = cluster.instances("shop").await?;
@@ -25,14 +25,14 @@ async fn place(cluster: &NamespaceCluster) -> Result<(u8, String)> {
 }
 
 /// Brings the server to another machine, with all that it has.
-async fn moves(cluster: &NamespaceCluster, machine: u8, url: &str) -> Result<(u8, String)> {
+async fn move_server(cluster: &NamespaceCluster, machine: u8, url: &str) -> Result<(u8, String)> {
     let count = "SELECT count(*) FROM writes";
     let written = query(url, count).await;
     let other = cluster.node(machine % 3 + 1)?.to_string();
     let to = ["service", "move", "shop", "db", "--to", &other, "--yes"];
     cluster.pm(&to).await?.success()?;
     let found = eventually("the application is told where it is", || async {
-        let found = place(cluster).await.ok()?;
+        let found = server_location(cluster).await.ok()?;
         (found.1 != url).then_some(found)
     })
     .await?;
@@ -55,25 +55,25 @@ async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
 async fn database_keeps_what_it_acknowledged_when_power_is_cut_and_a_backup_what_a_lost_machine_had()
 -> Result<()> {
     require(&[need::POSTGRES]);
-    let mut cluster = NamespaceCluster::start_lifelike(&THREE, 3, MEBIBYTES).await?;
+    let mut cluster = NamespaceCluster::start_realistic(&THREE, 3, MEBIBYTES).await?;
     cluster
         .deploy(&application("shop", POSTGRES, COUNT_IN_POSTGRES)?)
         .await?;
-    let (machine, url) = place(&cluster).await?;
+    let (machine, url) = server_location(&cluster).await?;
     let writer = Writer::start(&url).await?;
-    writer.goes_on(5).await?;
+    writer.wait_for_writes(5).await?;
 
     // All machines, and only the one with the database comes back: no pacemaker leads.
     cluster.lose_power(&[1, 2, 3]).await?;
     cluster.restore_power(machine)?;
-    writer.goes_on(5).await?;
+    writer.wait_for_writes(5).await?;
     for other in (1..=3).filter(|other| *other != machine) {
         cluster.restore_power(other)?;
     }
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
     writer.finish().await?;
 
-    let (machine, url) = moves(&cluster, machine, &url).await?;
+    let (machine, url) = move_server(&cluster, machine, &url).await?;
 
     cluster
         .pm(&["service", "backup", "shop"])
@@ -88,14 +88,18 @@ async fn database_keeps_what_it_acknowledged_when_power_is_cut_and_a_backup_what
     let names_it = refused.contains("shop") && refused.contains("--lose-data");
     assert!(names_it, "{refused}");
     give_up(&cluster, &node).await?;
-    let said = cluster.pm(&["cluster", "status"]).await?.answered()?.stdout;
-    assert!(said.contains("`db` of `shop`"), "{said}");
+    let output = cluster
+        .pm(&["cluster", "status"])
+        .await?
+        .completed()?
+        .stdout;
+    assert!(output.contains("`db` of `shop`"), "{output}");
 
     // The machine comes back after all.
     cluster.pm(&["node", "readmit", &node]).await?.success()?;
     cluster.restore_power(machine)?;
     let (_, url) = eventually("the database has what it had", || async {
-        let found = place(&cluster).await.ok()?;
+        let found = server_location(&cluster).await.ok()?;
         (query(&found.1, count).await.as_ref() == Some(&written)).then_some(found)
     })
     .await?;
@@ -107,31 +111,31 @@ async fn database_keeps_what_it_acknowledged_when_power_is_cut_and_a_backup_what
         .await?
         .success()?;
     let (other, url) = eventually("the application is told of another server", || async {
-        let found = place(&cluster).await.ok()?;
+        let found = server_location(&cluster).await.ok()?;
         (found.1 != url).then_some(found)
     })
     .await?;
     assert_ne!(other, machine);
     assert_eq!(query(&url, count).await, Some(written));
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn soak_database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
     require(&[need::POSTGRES]);
-    let mut cluster = NamespaceCluster::start_lifelike(&THREE, 3, MEBIBYTES).await?;
+    let mut cluster = NamespaceCluster::start_realistic(&THREE, 3, MEBIBYTES).await?;
     cluster
         .deploy(&application("shop", POSTGRES, "true")?)
         .await?;
-    let (machine, url) = place(&cluster).await?;
+    let (machine, url) = server_location(&cluster).await?;
     cluster.pm(&SCHEDULE).await?.success()?;
     let archived = || async {
-        let shown = cluster
+        let output = cluster
             .pm(&["service", "show", "shop", "--format", "json"])
             .await;
-        let shown: serde_json::Value = shown.ok()?.json().ok()?;
-        shown["archive"]["windows"][0]["until"].as_u64()
+        let output: serde_json::Value = output.ok()?.json().ok()?;
+        output["archive"]["windows"][0]["until"].as_u64()
     };
     eventually("the archive has begun", archived).await?;
     let snapshot = Snapshot::between_writes(&url).await?;
@@ -149,11 +153,14 @@ async fn soak_database_of_a_lost_machine_is_recovered_to_an_archived_time() -> R
     cluster.pm(&restore).await?.success()?;
 
     let (other, url) = eventually("the application has another server", || async {
-        place(&cluster).await.ok().filter(|found| found.1 != url)
+        server_location(&cluster)
+            .await
+            .ok()
+            .filter(|found| found.1 != url)
     })
     .await?;
     assert_ne!(other, machine);
     assert!(snapshot.is_live(&url).await);
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

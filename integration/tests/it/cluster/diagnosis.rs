@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use integration::{NamespaceCluster, TestApp, eventually};
 
-use super::{THREE, places, servers};
+use super::{THREE, placements, servers};
 
 /// Longer than routers take to call a silent instance unreachable, and the leader to replace it.
 const OVERLOAD_SECONDS: u32 = 12;
@@ -22,9 +22,9 @@ async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()>
     // The pacemaker is configured with another port than the routers.
     let url = format!("http://{}:4253", cluster.host("web"));
     ensure!(deployed.stdout.contains(&url), "{}", deployed.stdout);
-    let told = cluster.get(2, "web", "/").await?.text();
-    ensure!(told.starts_with(&url), "{told}");
-    let before = places(&cluster).await?;
+    let body = cluster.get(2, "web", "/").await?.text();
+    ensure!(body.starts_with(&url), "{body}");
+    let before = placements(&cluster).await?;
     let home = cluster.machine_of(cluster.instances("web").await?[0].node)?;
 
     let explained = async {
@@ -35,8 +35,11 @@ async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()>
             )
             .await?;
         for verb in ["status", "why"] {
-            let said = cluster.pm(&[verb, "web"]).await?.success()?.stdout;
-            ensure!(said.contains("too slow for its load: scale it"), "{said}");
+            let output = cluster.pm(&[verb, "web"]).await?.success()?.stdout;
+            ensure!(
+                output.contains("too slow for its load: scale it"),
+                "{output}"
+            );
         }
         anyhow::Ok(())
     };
@@ -61,8 +64,8 @@ async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()>
             "{response:?}"
         );
     }
-    ensure!(before == places(&cluster).await?, "it was moved");
-    cluster.passed();
+    ensure!(before == placements(&cluster).await?, "it was moved");
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -72,15 +75,15 @@ async fn a_bad_cable_a_wrong_clock_and_slow_disks_are_named_with_their_remedies(
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let leader = cluster.leader().await?;
-    let faulty = cluster.pacemakers_but(&[leader])[0];
+    let faulty = cluster.pacemakers_except(&[leader])[0];
     let name = format!("node {} (machine-{faulty})", cluster.node(faulty)?);
     let load = cluster.load(leader, "web", 1);
 
     cluster.network.lose_packets(faulty, 20)?;
     for observer in [leader, faulty] {
-        let between = format!("loses packets between {name} and");
+        let expected = format!("loses packets between {name} and");
         cluster
-            .reports(observer, &[&between, "check the cable"])
+            .reports(observer, &[&expected, "check the cable"])
             .await?;
     }
     cluster.network.heal()?;
@@ -102,13 +105,13 @@ async fn a_bad_cable_a_wrong_clock_and_slow_disks_are_named_with_their_remedies(
     .await?;
     cluster.set_clock(faulty, 0)?;
     cluster
-        .all_is_well()
+        .wait_healthy()
         .await
         .context("after the clock was set")?;
     load.stop().await.all_answered()?;
 
     let leader = cluster.leader().await?;
-    let others = cluster.pacemakers_but(&[leader]);
+    let others = cluster.pacemakers_except(&[leader]);
     for machine in &others {
         cluster.slow_down_flushes(*machine, 2)?;
     }
@@ -127,6 +130,6 @@ async fn a_bad_cable_a_wrong_clock_and_slow_disks_are_named_with_their_remedies(
         cluster.slow_down_flushes(*machine, 0)?;
     }
     cluster.leader_among(&others).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

@@ -20,9 +20,9 @@ const MACHINE_MEBIBYTES: u64 = 256;
 /// Written by the test and never flushed: it is gone after a power cut, or the disk is no such disk.
 const UNFLUSHED: &str = "never-flushed";
 /// What a cluster keeps, shared by the rounds.
-const WRITES_OF_A_ROUND: usize = 200;
+const WRITES_PER_ROUND: usize = 200;
 /// What a slow disk of another may cost a write, on a machine that runs other tests too.
-const UNDISTURBED: Duration = Duration::from_millis(500);
+const MAX_LATENCY: Duration = Duration::from_millis(500);
 /// Many times an election's timeout.
 const STALLED: Duration = Duration::from_secs(4);
 /// What a write may take while the disk of the leader is slow: a few flushes, or one election.
@@ -37,10 +37,10 @@ async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -
         let leader = cluster.leader().await?;
         let term = cluster.term(leader).await?;
         let mut victims = vec![leader];
-        victims.extend(cluster.pacemakers_but(&[leader]));
+        victims.extend(cluster.pacemakers_except(&[leader]));
         victims.truncate(count);
-        let writing = HistoryOptions::burst(&format!("round-{count}"), WRITES_OF_A_ROUND);
-        let history = History::start(&clients, &writing);
+        let options = HistoryOptions::burst(&format!("round-{count}"), WRITES_PER_ROUND);
+        let history = History::start(&clients, &options);
         history.wait_for(40).await?;
         // A new name each time: what takes the place of a file that is there is written out when it is
         // closed (ext4's `auto_da_alloc`).
@@ -54,19 +54,19 @@ async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -
             // Nobody could acknowledge anything any more.
             records.push(history.stop().await);
         } else {
-            history.done().await?;
+            history.wait_done().await?;
             records.push(history.stop().await);
         }
         for victim in victims.iter().rev() {
             cluster.restore_power(*victim)?;
         }
-        cluster.all_take_part().await?;
+        cluster.wait_all_joined().await?;
 
         for victim in &victims {
             // Its name may have gone to the disk with what the pacemaker flushed; its content has not.
-            let kept = std::fs::read(cluster.on_disk(*victim, &unflushed)?);
-            let is_kept = kept.is_ok_and(|kept| !kept.is_empty());
-            ensure!(!is_kept, "the disk kept what was never flushed");
+            let contents = std::fs::read(cluster.on_disk(*victim, &unflushed)?);
+            let survived = contents.is_ok_and(|contents| !contents.is_empty());
+            ensure!(!survived, "the disk kept what was never flushed");
         }
         let leader = cluster.leader().await?;
         ensure!(cluster.term(leader).await? >= term, "a term was forgotten");
@@ -76,7 +76,7 @@ async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -
     }
     let acknowledged: usize = records.iter().map(integration::Record::count).sum();
     println!("{acknowledged} writes were acknowledged, and all of them are there");
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -88,7 +88,7 @@ async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost()
     history.wait_for(10).await?;
     for is_leader in [false, true] {
         let leader = cluster.leader().await?;
-        let others = cluster.pacemakers_but(&[leader]);
+        let others = cluster.pacemakers_except(&[leader]);
         let victim = if is_leader { leader } else { others[0] };
 
         let failed = Instant::now();
@@ -100,16 +100,16 @@ async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost()
             failed.elapsed()
         );
         cluster
-            .leader_among(&cluster.pacemakers_but(&[victim]))
+            .leader_among(&cluster.pacemakers_except(&[victim]))
             .await?;
         history.wait_for(10).await?;
-        cluster.disk_is_free(victim).await?;
+        cluster.wait_disk_released(victim).await?;
         cluster.start_agent(victim)?;
-        cluster.all_take_part().await?;
-        cluster.has_caught_up(victim).await?;
+        cluster.wait_all_joined().await?;
+        cluster.wait_caught_up(victim).await?;
     }
     history.stop().await.check(&clients).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -117,8 +117,8 @@ async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost()
 async fn e2_a_pacemaker_whose_log_is_damaged_stays_out_and_the_others_go_on() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let leader = cluster.leader().await?;
-    let damaged = cluster.pacemakers_but(&[leader])[0];
-    let others = cluster.pacemakers_but(&[damaged]);
+    let damaged = cluster.pacemakers_except(&[leader])[0];
+    let others = cluster.pacemakers_except(&[damaged]);
     let rest: Vec<_> = others
         .iter()
         .map(|machine| cluster.client_of(*machine))
@@ -129,27 +129,27 @@ async fn e2_a_pacemaker_whose_log_is_damaged_stays_out_and_the_others_go_on() ->
     // Every page has a bit that turned: whatever it reads first is damaged.
     cluster.kill_agent(damaged)?;
     let log = cluster.data(damaged).join("pacemaker/raft/0000000001.log");
-    let whole = std::fs::read(&log).context("reading the log")?;
+    let original = std::fs::read(&log).context("reading the log")?;
     let file = std::fs::File::options().write(true).open(&log)?;
-    for (page, at) in (512..whole.len()).step_by(4096).enumerate() {
+    for (page, at) in (512..original.len()).step_by(4096).enumerate() {
         let bit = 1 << (page % 8);
-        file.write_all_at(&[whole[at] ^ bit], u64::try_from(at)?)?;
+        file.write_all_at(&[original[at] ^ bit], u64::try_from(at)?)?;
     }
     cluster.start_agent(damaged)?;
 
     cluster.agent_ends(damaged).await?;
-    let said = cluster.data(damaged).with_file_name("agent.log");
-    let said = std::fs::read_to_string(said)?;
-    ensure!(said.contains("damaged"), "it does not say why it ended");
+    let output = cluster.data(damaged).with_file_name("agent.log");
+    let output = std::fs::read_to_string(output)?;
+    ensure!(output.contains("damaged"), "it does not say why it ended");
     history.wait_for(20).await?;
     cluster.leader_among(&others).await?;
 
     // With its own disk as it was, it goes on where it was.
-    std::fs::write(&log, whole)?;
+    std::fs::write(&log, original)?;
     cluster.start_agent(damaged)?;
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
     history.stop().await.check(&clients(&cluster)?).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -159,10 +159,10 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let term = cluster.term(leader).await?;
-    let slow = cluster.pacemakers_but(&[leader])[0];
-    let leading = [cluster.client_of(leader)?];
-    let history = History::start(&leading, &HistoryOptions::steady("kept"));
-    let begun = Instant::now();
+    let slow = cluster.pacemakers_except(&[leader])[0];
+    let leader_client = [cluster.client_of(leader)?];
+    let history = History::start(&leader_client, &HistoryOptions::steady("kept"));
+    let started = Instant::now();
     history.wait_for(60).await?;
 
     let stalled = Instant::now();
@@ -170,7 +170,7 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
     lasts(STALLED).await;
     history.wait_for(60).await?;
     drop(stall);
-    let crawls = Instant::now();
+    let slowed_at = Instant::now();
     let stall = cluster.slow_disk(slow)?;
     history.wait_for(60).await?;
     lasts(STALLED).await;
@@ -178,24 +178,28 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
     let ended = Instant::now();
 
     let record = history.stop().await;
-    let before = record.median(begun, stalled).context("writes before")?;
-    let during = record.median(stalled, crawls).context("writes during")?;
-    let slowly = record.median(crawls, ended).context("writes during")?;
+    let before = record.median(started, stalled).context("writes before")?;
+    let stall_median = record.median(stalled, slowed_at).context("writes during")?;
+    let slow_median = record.median(slowed_at, ended).context("writes during")?;
     println!(
-        "median {before:?} before, {during:?} beside a stalled disk, {slowly:?} beside a slow one"
+        "median {before:?} before, {stall_median:?} beside a stalled disk, {slow_median:?} beside a slow one"
     );
     ensure!(
-        during.max(slowly) < STALLED / 2,
+        stall_median.max(slow_median) < STALLED / 2,
         "writes waited for the disk"
     );
-    check_speed("the median write", during.max(slowly), UNDISTURBED);
-    let leads = cluster.leader().await?;
-    let changes = cluster.term(leads).await?.saturating_sub(term);
+    check_speed(
+        "the median write",
+        stall_median.max(slow_median),
+        MAX_LATENCY,
+    );
+    let current_leader = cluster.leader().await?;
+    let changes = cluster.term(current_leader).await?.saturating_sub(term);
     ensure!(changes <= CHANGES_MAX, "{changes} terms went by");
-    cluster.has_caught_up(slow).await?;
+    cluster.wait_caught_up(slow).await?;
     record.check(&all).await?;
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -212,8 +216,8 @@ async fn e3_a_leader_whose_disk_is_slow_costs_at_most_one_election() -> Result<(
     let stall = cluster.slow_disk(leader)?;
     history.wait_for(20).await?;
     lasts(STALLED).await;
-    let during = cluster.leader().await?;
-    let terms = cluster.term(during).await? - term;
+    let stall_median = cluster.leader().await?;
+    let terms = cluster.term(stall_median).await? - term;
     drop(stall);
     let ended = Instant::now();
 
@@ -221,7 +225,7 @@ async fn e3_a_leader_whose_disk_is_slow_costs_at_most_one_election() -> Result<(
     let record = history.stop().await;
     let slowest = record.slowest(slowed, ended).context("writes during")?;
     println!(
-        "machine {leader} led, and {during} does after {terms} terms; a write took {:?} in the middle and {slowest:?} at most",
+        "machine {leader} led, and {stall_median} does after {terms} terms; a write took {:?} in the middle and {slowest:?} at most",
         record.median(slowed, ended)
     );
     // Several terms can pass in one change of leader, when votes are split.
@@ -229,7 +233,7 @@ async fn e3_a_leader_whose_disk_is_slow_costs_at_most_one_election() -> Result<(
     check_speed("the slowest write", slowest, SLOW);
     record.check(&all).await?;
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -245,7 +249,7 @@ async fn knows_all_pacemakers(cluster: &NamespaceCluster) -> Result<()> {
     .await
 }
 
-async fn takes_changes(cluster: &NamespaceCluster) -> Result<()> {
+async fn wait_writable(cluster: &NamespaceCluster) -> Result<()> {
     let created = || async {
         let created = cluster
             .pm(&["workspace", "create", "one-more"])
@@ -258,7 +262,7 @@ async fn takes_changes(cluster: &NamespaceCluster) -> Result<()> {
 
 #[tokio::test]
 async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
-    let disks = NamespaceCluster::start_lifelike(&THREE, 0, MACHINE_MEBIBYTES);
+    let disks = NamespaceCluster::start_realistic(&THREE, 0, MACHINE_MEBIBYTES);
     let mut cluster = disks.await?;
     let all = clients(&cluster)?;
     let mut application = TestApp::site("web", "one")?;
@@ -272,18 +276,18 @@ async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
     // One disk is full, of a follower and then of the leader: everything goes on, with another leader.
     let mut records = Vec::new();
     for (full, body) in [
-        (cluster.pacemakers_but(&[first])[0], "two"),
+        (cluster.pacemakers_except(&[first])[0], "two"),
         (first, "three"),
     ] {
         cluster.fill_disk(full, 0)?;
         let filled = Instant::now();
-        let writing = HistoryOptions {
-            most: WRITES_OF_A_ROUND,
-            pause: Duration::from_millis(20),
+        let options = HistoryOptions {
+            max_writes: WRITES_PER_ROUND,
+            delay: Duration::from_millis(20),
             ..HistoryOptions::steady(body)
         };
-        let history = History::start(&all, &writing);
-        history.done().await?;
+        let history = History::start(&all, &options);
+        history.wait_done().await?;
         let record = history.stop().await;
         let slowest = record.slowest(filled, Instant::now());
         println!("machine {full} of leader {first} is full; a change took {slowest:?} at most");
@@ -312,42 +316,42 @@ async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
     for machine in [1, 2, 3] {
         cluster.empty_disk(machine)?;
     }
-    takes_changes(&cluster).await?;
+    wait_writable(&cluster).await?;
 
     for machine in [1, 2, 3] {
         ensure!(
             cluster.crashes(machine)? == 0,
             "the agent of {machine} has ended"
         );
-        cluster.has_caught_up(machine).await?;
+        cluster.wait_caught_up(machine).await?;
     }
     for record in &records {
         record.check(&all).await?;
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn e4_a_machine_starts_and_serves_with_a_full_disk() -> Result<()> {
-    let disks = NamespaceCluster::start_lifelike(&THREE, 0, MACHINE_MEBIBYTES);
+    let disks = NamespaceCluster::start_realistic(&THREE, 0, MACHINE_MEBIBYTES);
     let mut cluster = disks.await?;
     let mut application = TestApp::site("web", "one")?;
     application.set("/instances/0/quantity", 3.into())?;
     cluster.deploy(&application).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let leader = cluster.leader().await?;
-    let full = cluster.pacemakers_but(&[leader])[0];
+    let full = cluster.pacemakers_except(&[leader])[0];
 
     cluster.fill_disk(full, 0)?;
     cluster.crash_agent(full)?;
 
     cluster.answers_through(&[full], "web").await?;
-    cluster.has_caught_up(full).await?;
+    cluster.wait_caught_up(full).await?;
     ensure!(cluster.crashes(full)? == 1, "its agent has ended again");
     cluster.empty_disk(full)?;
-    cluster.all_take_part().await?;
-    cluster.passed();
+    cluster.wait_all_joined().await?;
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -358,10 +362,10 @@ async fn e2_machine_serves_while_its_pacemaker_cannot_run() -> Result<()> {
     application.set("/instances/0/quantity", 3.into())?;
     cluster.deploy(&application).await?;
     let leader = cluster.leader().await?;
-    let damaged = cluster.pacemakers_but(&[leader])[0];
+    let damaged = cluster.pacemakers_except(&[leader])[0];
     cluster.kill_agent(damaged)?;
     let log = cluster.data(damaged).join("pacemaker/raft/format");
-    let whole = std::fs::read(&log).context("reading the log")?;
+    let original = std::fs::read(&log).context("reading the log")?;
     std::fs::write(&log, "damaged")?;
 
     cluster.start_agent(damaged)?;
@@ -370,9 +374,9 @@ async fn e2_machine_serves_while_its_pacemaker_cannot_run() -> Result<()> {
     cluster.deploy(&application).await?;
     cluster.all_agents_run()?;
 
-    std::fs::write(&log, whole)?;
-    cluster.has_caught_up(damaged).await?;
+    std::fs::write(&log, original)?;
+    cluster.wait_caught_up(damaged).await?;
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

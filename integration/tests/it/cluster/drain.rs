@@ -14,7 +14,7 @@ async fn a_drained_machine_is_emptied_and_no_request_fails() -> Result<()> {
     let instance = instance.first().context("there are instances")?;
     let drained = cluster.machine_of(instance.node)?;
     let number = instance.node.to_string();
-    let others = cluster.pacemakers_but(&[drained]);
+    let others = cluster.pacemakers_except(&[drained]);
     let loads: Vec<_> = [drained, others[0]]
         .map(|machine| cluster.load(machine, "web", 4))
         .into();
@@ -23,7 +23,7 @@ async fn a_drained_machine_is_emptied_and_no_request_fails() -> Result<()> {
     }
 
     cluster.pm(&["node", "drain", &number]).await?.success()?;
-    cluster.runs_exactly("web", 4, &[drained]).await?;
+    cluster.wait_for_exactly("web", 4, &[drained]).await?;
     eventually("the machine is empty", || async {
         (cluster.servers_alive(&[drained]).ok()? == 0).then_some(())
     })
@@ -36,6 +36,6 @@ async fn a_drained_machine_is_emptied_and_no_request_fails() -> Result<()> {
         load.stop().await.all_answered()?;
     }
     cluster.pm(&["node", "undrain", &number]).await?.success()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::THREE;
 
 /// An application of which one process at most may be alive, and the file that says when two were.
-pub(super) fn exclusive(cluster: &NamespaceCluster) -> Result<(TestApp, PathBuf)> {
+pub(super) fn exclusive_app(cluster: &NamespaceCluster) -> Result<(TestApp, PathBuf)> {
     let lock = cluster.shared().join("exclusive.lock");
     let mut application = TestApp::server("web", "body")?;
     application.set("/instances/0/exclusive", true.into())?;
@@ -22,7 +22,7 @@ pub(super) fn exclusive(cluster: &NamespaceCluster) -> Result<(TestApp, PathBuf)
 }
 
 /// The machine that the only instance is on.
-async fn place(cluster: &NamespaceCluster) -> Result<u8> {
+async fn host_machine(cluster: &NamespaceCluster) -> Result<u8> {
     let instances = cluster.instances("web").await?;
     let instance = instances.first().context("there is an instance")?;
     cluster.machine_of(instance.node)
@@ -31,21 +31,21 @@ async fn place(cluster: &NamespaceCluster) -> Result<u8> {
 #[tokio::test]
 async fn h8_an_exclusive_instance_that_is_cut_off_ends_before_its_successor_starts() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
-    let (application, taken) = exclusive(&cluster)?;
+    let (application, overlap_file) = exclusive_app(&cluster)?;
     cluster.deploy(&application).await?;
-    let cut = place(&cluster).await?;
+    let isolated = host_machine(&cluster).await?;
 
-    let began = Instant::now();
-    cluster.network.unplug(cut)?;
-    cluster.runs_exactly("web", 1, &[cut]).await?;
-    println!("replaced after {:?}", began.elapsed());
-    ensure!(cluster.servers_alive(&[cut])? == 0);
-    cluster.network.plug(cut)?;
+    let started = Instant::now();
+    cluster.network.unplug(isolated)?;
+    cluster.wait_for_exactly("web", 1, &[isolated]).await?;
+    println!("replaced after {:?}", started.elapsed());
+    ensure!(cluster.servers_alive(&[isolated])? == 0);
+    cluster.network.plug(isolated)?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
 
     cluster.has_servers(1).await?;
-    ensure!(!taken.exists(), "two were alive at the same time");
-    cluster.passed();
+    ensure!(!overlap_file.exists(), "two were alive at the same time");
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -53,19 +53,19 @@ async fn h8_an_exclusive_instance_that_is_cut_off_ends_before_its_successor_star
 async fn h8_an_exclusive_instance_of_a_paused_heart_ends_before_its_successor_starts() -> Result<()>
 {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
-    let (application, taken) = exclusive(&cluster)?;
+    let (application, overlap_file) = exclusive_app(&cluster)?;
     cluster.deploy(&application).await?;
-    let paused = place(&cluster).await?;
+    let paused = host_machine(&cluster).await?;
 
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.signal_agent(paused, Signal::SIGSTOP)?;
-    cluster.runs_exactly("web", 1, &[paused]).await?;
-    println!("replaced after {:?}", began.elapsed());
+    cluster.wait_for_exactly("web", 1, &[paused]).await?;
+    println!("replaced after {:?}", started.elapsed());
     cluster.signal_agent(paused, Signal::SIGCONT)?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
 
     cluster.has_servers(1).await?;
-    ensure!(!taken.exists(), "two were alive at the same time");
-    cluster.passed();
+    ensure!(!overlap_file.exists(), "two were alive at the same time");
+    cluster.mark_passed();
     Ok(())
 }

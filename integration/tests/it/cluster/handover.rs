@@ -5,18 +5,18 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use integration::{NamespaceCluster, eventually};
 
-use super::{THREE, places, servers};
+use super::{THREE, placements, servers};
 
 /// Requests that are answered before and after.
 const REQUESTS: u64 = 50;
 
 /// Waits until another machine than `old` leads, and a change is accepted there.
-async fn another_leads(cluster: &NamespaceCluster, old: u8) -> Result<u8> {
-    let began = Instant::now();
+async fn wait_new_leader(cluster: &NamespaceCluster, old: u8) -> Result<u8> {
+    let started = Instant::now();
     let leader = cluster
-        .leader_among(&cluster.pacemakers_but(&[old]))
+        .leader_among(&cluster.pacemakers_except(&[old]))
         .await?;
-    println!("machine {leader} leads after {:?}", began.elapsed());
+    println!("machine {leader} leads after {:?}", started.elapsed());
     let refusing = cluster.client_of(old)?;
     eventually("the former leader refuses requests", || async {
         let refusal = refusing.cluster().await.err()?;
@@ -35,12 +35,12 @@ async fn a_leader_behind_a_firewall_hands_over_and_nothing_moves() -> Result<()>
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
-    let (old, before) = (cluster.leader().await?, places(&cluster).await?);
+    let (old, before) = (cluster.leader().await?, placements(&cluster).await?);
     let loads = [1, 2, 3].map(|machine| cluster.load(machine, "web", 1));
 
-    cluster.network.close_api(old)?;
+    cluster.network.block_api(old)?;
 
-    let leader = another_leads(&cluster, old).await?;
+    let leader = wait_new_leader(&cluster, old).await?;
     let node = cluster.node(old)?;
     let api = format!("The API of node {node} ");
     cluster
@@ -52,20 +52,20 @@ async fn a_leader_behind_a_firewall_hands_over_and_nothing_moves() -> Result<()>
         others.all(|member| member.cannot_reach == Some(vec![node])),
         "{status:?}"
     );
-    ensure!(before == places(&cluster).await?, "something was moved");
+    ensure!(before == placements(&cluster).await?, "something was moved");
     // A deployment needs the heart and the router of the former leader, which have to ask another pacemaker.
     cluster.deploy(&servers(3)?).await?;
 
     cluster.network.heal()?;
-    cluster.all_is_well().await?;
+    cluster.wait_healthy().await?;
     for load in loads {
         load.wait_for(REQUESTS).await?;
         load.stop().await.all_answered()?;
     }
 
     // The former leader is elected last, although it has the lowest number.
-    let third = cluster.pacemakers_but(&[old, leader])[0];
-    cluster.has_caught_up(third).await?;
+    let third = cluster.pacemakers_except(&[old, leader])[0];
+    cluster.wait_caught_up(third).await?;
     cluster.kill_agent(leader)?;
     ensure!(cluster.leader_among(&[old, third]).await? == third);
     // But it is still eligible: it alone has the entries of the last leader.
@@ -76,7 +76,7 @@ async fn a_leader_behind_a_firewall_hands_over_and_nothing_moves() -> Result<()>
     cluster.kill_agent(third)?;
     cluster.start_agent(leader)?;
     ensure!(cluster.leader_among(&[old, leader]).await? == old);
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -86,19 +86,19 @@ async fn a_leader_whose_advertised_address_is_gone_does_not_stay_leader() -> Res
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let old = cluster.leader().await?;
-    let load = cluster.load(cluster.pacemakers_but(&[old])[0], "web", 2);
+    let load = cluster.load(cluster.pacemakers_except(&[old])[0], "web", 2);
     load.wait_for(REQUESTS).await?;
 
     cluster.network.readdress(old, old + 100)?;
 
-    let leader = another_leads(&cluster, old).await?;
+    let leader = wait_new_leader(&cluster, old).await?;
     let api = format!("The API of node {} ", cluster.node(old)?);
     cluster
         .reports(leader, &[&api, "correct `advertise`"])
         .await?;
-    cluster.runs_exactly("web", 3, &[old]).await?;
+    cluster.wait_for_exactly("web", 3, &[old]).await?;
     load.wait_for(REQUESTS).await?;
     load.stop().await.all_answered()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

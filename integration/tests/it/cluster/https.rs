@@ -20,14 +20,15 @@ async fn body_by_https(cluster: &NamespaceCluster, machine: u8, root: &str) -> R
 }
 
 async fn answers_by_https(cluster: &NamespaceCluster, machine: u8, root: &str) -> Result<()> {
-    let asked = || async { body_by_https(cluster, machine, root).await.ok() };
-    let answered = eventually("the application answers by https", asked).await;
+    let fetch = || async { body_by_https(cluster, machine, root).await.ok() };
+    let answered = eventually("the application answers by https", fetch).await;
     // What the last try said is worth more than that there was none in time.
     match answered {
         Ok(_) => Ok(()),
         Err(late) => {
-            let said = body_by_https(cluster, machine, root).await;
-            said.map(drop)
+            let output = body_by_https(cluster, machine, root).await;
+            output
+                .map(drop)
                 .context(late)
                 .with_context(|| format!("machine {machine}"))
         }
@@ -38,7 +39,7 @@ async fn answers_by_https(cluster: &NamespaceCluster, machine: u8, root: &str) -
 async fn https_is_served_by_a_new_router_and_after_a_power_cut_without_any_pacemaker() -> Result<()>
 {
     let roles = ["pacemaker", "heart,router"];
-    let mut cluster = NamespaceCluster::start_with_room(&roles, 1).await?;
+    let mut cluster = NamespaceCluster::start_with_spares(&roles, 1).await?;
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&[2], "web").await?;
     let set = cluster.pm(&["cert", "authority", "cluster"]).await?;
@@ -57,6 +58,6 @@ async fn https_is_served_by_a_new_router_and_after_a_power_cut_without_any_pacem
     for router in [2, 3] {
         answers_by_https(&cluster, router, &root).await?;
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

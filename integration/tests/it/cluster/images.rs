@@ -35,7 +35,7 @@ fn redis(command: &str) -> String {
 }
 
 /// The output of a script in the running instance, and the instance's ID.
-async fn inside(cluster: &NamespaceCluster, script: &str) -> Result<(String, String)> {
+async fn run_inside(cluster: &NamespaceCluster, script: &str) -> Result<(String, String)> {
     let instances = cluster.instances("shop").await?;
     let running = instances.iter().rfind(|one| one.pid.is_some());
     let id = running.context("the image runs")?.id.to_string();
@@ -44,7 +44,7 @@ async fn inside(cluster: &NamespaceCluster, script: &str) -> Result<(String, Str
 }
 
 /// Moves a service to the next machine after that of `application`, and returns that machine.
-async fn move_on(cluster: &NamespaceCluster, service: &str, application: &str) -> Result<u8> {
+async fn move_to_next(cluster: &NamespaceCluster, service: &str, application: &str) -> Result<u8> {
     let instances = cluster.instances(application).await?;
     let next = cluster.machine_of(instances.first().context("it runs")?.node)? % 3 + 1;
     let node = cluster.node(next)?.to_string();
@@ -71,17 +71,17 @@ async fn deploy(cluster: &NamespaceCluster) -> Result<()> {
 #[tokio::test]
 async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_cut() -> Result<()> {
     require(&[need::BUILDAH, need::BUSYBOX, need::REDIS]);
-    let mut cluster = NamespaceCluster::start_lifelike(&THREE, 0, 640).await?;
+    let mut cluster = NamespaceCluster::start_realistic(&THREE, 0, 640).await?;
     deploy(&cluster).await?;
     let store = format!(
         "echo stored > /srv/index.html; chown 33:44 /srv/index.html; {}",
         redis("SET word kept")
     );
-    let (_, instance) = inside(&cluster, &store).await?;
+    let (_, instance) = run_inside(&cluster, &store).await?;
 
-    move_on(&cluster, "db", "db.shop").await?;
+    move_to_next(&cluster, "db", "db.shop").await?;
     assert_eq!(
-        inside(&cluster, &redis("GET word")).await?,
+        run_inside(&cluster, &redis("GET word")).await?,
         ("kept".to_owned(), instance)
     );
     eventually("an export finds the moved database", || async {
@@ -95,13 +95,13 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     .await?;
     assert_eq!(cluster.application("shop").await?.versions.len(), 1);
 
-    let machine = move_on(&cluster, "image-volumes", "shop").await?;
+    let machine = move_to_next(&cluster, "image-volumes", "shop").await?;
     let owner = eventually("the image runs next to its volume", || async {
         let instances = cluster.instances("shop").await.ok()?;
         let has_moved = instances
             .iter()
             .all(|one| cluster.machine_of(one.node).ok() == Some(machine));
-        inside(&cluster, "stat -c %g /srv/index.html")
+        run_inside(&cluster, "stat -c %g /srv/index.html")
             .await
             .ok()
             .filter(|_| has_moved)
@@ -109,14 +109,14 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     assert_eq!(owner.await?.0, "44");
 
     cluster
-        .on(machine, "nft", &["flush", "ruleset"])
+        .run_on(machine, "nft", &["flush", "ruleset"])
         .await?
         .success()?;
-    assert_eq!(inside(&cluster, &redis("GET word")).await?.0, "kept");
+    assert_eq!(run_inside(&cluster, &redis("GET word")).await?.0, "kept");
     let other = cluster.router(machine % 3 + 1);
     let outgoing = format!("nc -w 1 {} {} < /dev/null", other.ip(), other.port());
     eventually("it reaches other machines again", || async {
-        inside(&cluster, &outgoing).await.ok()
+        run_inside(&cluster, &outgoing).await.ok()
     })
     .await?;
 
@@ -126,6 +126,6 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     cluster.restore_power(machine)?;
     cluster.answers_through(&[machine], "shop").await?;
     assert_eq!(cluster.get(machine, "shop", "/").await?.text(), "stored\n");
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

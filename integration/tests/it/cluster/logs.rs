@@ -4,12 +4,12 @@ use anyhow::{Result, ensure};
 use integration::{NamespaceCluster, eventually};
 
 use super::THREE;
-use crate::logs::talker;
+use crate::logs::logging_app;
 
 #[tokio::test]
 async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
-    let mut application = talker("web")?;
+    let mut application = logging_app("web")?;
     application.set("/instances/0/quantity", 3.into())?;
     cluster.deploy(&application).await?;
     cluster.runs_on("web", 3).await?;
@@ -38,7 +38,7 @@ async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Resu
     .await?;
 
     cluster.cut_power(&[3])?;
-    cluster.runs_exactly("web", 3, &[3]).await?;
+    cluster.wait_for_exactly("web", 3, &[3]).await?;
 
     let dead = cluster.pm(&search).await?.success()?;
     ensure!(dead.stdout == before, "{before}\n{dead:?}");
@@ -55,6 +55,6 @@ async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Resu
     .await?;
     let removed = cluster.pm(&search).await?.success()?;
     ensure!(removed.stdout == before, "{before}\n{removed:?}");
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

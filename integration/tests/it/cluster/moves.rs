@@ -67,13 +67,13 @@ async fn an_aborted_move_leaves_nothing_on_its_target_and_can_be_repeated() -> R
     })
     .await?;
     std::fs::write(gate, "")?;
-    cluster.runs_exactly("shop", 1, &[target]).await?;
+    cluster.wait_for_exactly("shop", 1, &[target]).await?;
     pm(&command).await?;
     ensure!(
         pm("run shop -- cat /data/files/log")
             .await?
             .contains("stopped")
     );
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

@@ -5,7 +5,7 @@ use integration::{NamespaceCluster, TestApp, eventually};
 use testing::{need, require};
 
 use super::THREE;
-use crate::notifications::{Receivers, broken};
+use crate::notifications::{Receivers, broken_app};
 
 #[tokio::test]
 async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() -> Result<()> {
@@ -17,14 +17,14 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
         .await?
         .success()?;
     cluster
-        .pm(&["deploy", broken("blog")?.argument()?])
+        .pm(&["deploy", broken_app("blog")?.argument()?])
         .await?
         .failure()?;
     receivers.wait_for("/all", "blog: the deployment").await?;
     cluster.deploy(&TestApp::site("shop", "one")?).await?;
-    std::fs::write(receivers.closed(), "")?;
+    std::fs::write(receivers.outage_file(), "")?;
     cluster
-        .pm(&["deploy", broken("shop")?.argument()?])
+        .pm(&["deploy", broken_app("shop")?.argument()?])
         .await?
         .failure()?;
     let leader = cluster.leader().await?;
@@ -33,7 +33,7 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
         .await?;
 
     cluster.cut_power(&[leader])?;
-    std::fs::remove_file(receivers.closed())?;
+    std::fs::remove_file(receivers.outage_file())?;
 
     receivers
         .wait_for("/all", "shop: the deployment of release 2 failed")
@@ -44,9 +44,9 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
         message.contains("is down") && message.contains("Only 2 of 3"),
         "{message}"
     );
-    let all = receivers.at("/all");
+    let all = receivers.received_at("/all");
     ensure!(all.len() == 3, "{all:?}");
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -70,20 +70,20 @@ async fn the_last_pacemaker_reports_the_lost_majority_and_the_heartbeat_stops() 
     let beats = |count| {
         let receivers = &receivers;
         eventually("the monitor is called", move || async move {
-            (receivers.at("/beat").len() > count).then_some(())
+            (receivers.received_at("/beat").len() > count).then_some(())
         })
     };
     beats(1).await?;
-    let others = cluster.pacemakers_but(&[cluster.leader().await?]);
+    let others = cluster.pacemakers_except(&[cluster.leader().await?]);
 
     cluster.cut_power(&others)?;
 
-    let before = receivers.at("/beat").len();
+    let before = receivers.received_at("/beat").len();
     receivers.wait_for("/all", "finds no leader").await?;
-    ensure!(receivers.at("/beat").len() == before);
+    ensure!(receivers.received_at("/beat").len() == before);
     cluster.restore_power(others[0])?;
     receivers.wait_for("/all", "has a leader again").await?;
     beats(before).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

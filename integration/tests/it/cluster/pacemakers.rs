@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{PACEMAKERS, lasts};
 
 /// A cluster keeps 1,000 workspaces.
-const WRITES_OF_ALL_ROUNDS: usize = 900;
+const TOTAL_WRITES: usize = 900;
 /// Longer than any failure detector waits.
 const LONG: Duration = Duration::from_secs(5);
 
@@ -23,26 +23,26 @@ async fn r1_killed_leaders_lose_nothing_that_was_acknowledged() -> Result<()> {
     let mut records: Vec<Record> = Vec::new();
     for round in 1..=rounds {
         let leader = cluster.leader().await?;
-        let most = WRITES_OF_ALL_ROUNDS / rounds;
+        let max_writes = TOTAL_WRITES / rounds;
         // Of the writes of a short round, too, some begin after the kill.
-        let writing = HistoryOptions {
-            writers: (most / 4).clamp(1, 50),
-            ..HistoryOptions::burst(&format!("round-{round}"), most)
+        let options = HistoryOptions {
+            writers: (max_writes / 4).clamp(1, 50),
+            ..HistoryOptions::burst(&format!("round-{round}"), max_writes)
         };
-        let history = History::start(&clients, &writing);
+        let history = History::start(&clients, &options);
         eventually("the burst is under way", || async {
-            (history.acknowledged() * 4 >= writing.most).then_some(())
+            (history.acknowledged() * 4 >= options.max_writes).then_some(())
         })
         .await?;
 
         let killed = Instant::now();
         cluster.kill_agent(leader)?;
-        history.done().await?;
+        history.wait_done().await?;
         cluster
-            .leader_among(&cluster.pacemakers_but(&[leader]))
+            .leader_among(&cluster.pacemakers_except(&[leader]))
             .await?;
         cluster.start_agent(leader)?;
-        cluster.all_take_part().await?;
+        cluster.wait_all_joined().await?;
 
         let record = history.stop().await;
         println!(
@@ -54,7 +54,7 @@ async fn r1_killed_leaders_lose_nothing_that_was_acknowledged() -> Result<()> {
     for record in records {
         record.check(&clients).await?;
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -64,10 +64,10 @@ async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     for (round, order) in [[1, 2, 3], [3, 1, 2], [2, 3, 1]].into_iter().enumerate() {
-        let writing = HistoryOptions::burst(&format!("round-{round}"), WRITES_OF_ALL_ROUNDS / 3);
-        let history = History::start(&clients, &writing);
+        let options = HistoryOptions::burst(&format!("round-{round}"), TOTAL_WRITES / 3);
+        let history = History::start(&clients, &options);
         eventually("the burst is under way", || async {
-            (history.acknowledged() * 3 >= writing.most).then_some(())
+            (history.acknowledged() * 3 >= options.max_writes).then_some(())
         })
         .await?;
 
@@ -77,7 +77,7 @@ async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result
         for machine in order {
             cluster.start_agent(machine)?;
         }
-        cluster.all_take_part().await?;
+        cluster.wait_all_joined().await?;
 
         println!(
             "round {round}: {} writes; all took part {:?} after their start",
@@ -97,7 +97,7 @@ async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result
             "states differ"
         );
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -106,7 +106,7 @@ async fn r8_a_paused_leader_comes_back_as_a_follower_and_says_nothing_stale() ->
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
-    let others = cluster.pacemakers_but(&[leader]);
+    let others = cluster.pacemakers_except(&[leader]);
     let history = History::start(&clients, &HistoryOptions::steady("paused"));
     history.wait_for(10).await?;
     let before = cluster.term(leader).await?;
@@ -128,7 +128,7 @@ async fn r8_a_paused_leader_comes_back_as_a_follower_and_says_nothing_stale() ->
     ensure!(after != leader || cluster.term(leader).await? > before);
     cluster.all_agents_run()?;
     record.check(&clients).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 

@@ -22,10 +22,10 @@ async fn e1_a_package_that_did_not_reach_the_disk_is_sent_anew() -> Result<()> {
     std::fs::write(site.path().join("site/noise"), noise)?;
 
     disk.fail()?;
-    let said = cluster.pm(&["deploy", site.argument()?]).await?.failure()?;
-    println!("{}", said.stderr);
+    let output = cluster.pm(&["deploy", site.argument()?]).await?.failure()?;
+    println!("{}", output.stderr);
     ensure!(disk.packages()?.is_empty(), "a package is there");
-    disk.mend()?;
+    disk.repair()?;
 
     cluster.deploy(&site).await?;
     let packages = disk.packages()?;
@@ -38,6 +38,6 @@ async fn e1_a_package_that_did_not_reach_the_disk_is_sent_anew() -> Result<()> {
         );
     }
     cluster.answers_through(&[1], "web").await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

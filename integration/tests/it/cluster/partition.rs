@@ -13,30 +13,30 @@ use super::pacemakers::clients;
 use super::{PACEMAKERS, lasts};
 
 /// How long an isolated leader is asked to write.
-const TEMPTED: Duration = Duration::from_secs(4);
+const WRITE_WINDOW: Duration = Duration::from_secs(4);
 /// How long a fault lasts in which nothing may happen: several election timeouts.
 const QUIET: Duration = Duration::from_secs(4);
 /// Between two links that clog or clear: less than an election takes.
-const CLOGGED: Duration = Duration::from_millis(300);
+const BLOCKED_FOR: Duration = Duration::from_millis(300);
 /// After the last link is clear, writes are acknowledged again within this.
 const HEALS_WITHIN: Duration = Duration::from_secs(5);
 /// Rounds of links that clog and clear.
 const ROUNDS: u64 = 4;
 /// Writes of a round: a cluster keeps 1,000 workspaces.
-const WRITES_OF_A_ROUND: usize = 200;
+const WRITES_PER_ROUND: usize = 200;
 
 #[tokio::test]
 async fn r4_an_isolated_leader_acknowledges_nothing() -> Result<()> {
     let cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
-    let others = cluster.pacemakers_but(&[leader]);
+    let others = cluster.pacemakers_except(&[leader]);
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
 
-    let cut = Instant::now();
+    let cut_at = Instant::now();
     cluster.network.isolate(leader)?;
-    let tempted = tempt(&cluster, leader).await?;
+    let tempted = try_writes(&cluster, leader).await?;
     ensure!(
         tempted == 0,
         "{tempted} writes were acknowledged by one of three"
@@ -55,19 +55,19 @@ async fn r4_an_isolated_leader_acknowledges_nothing() -> Result<()> {
     let record = history.stop().await;
     println!(
         "the first write after the cut took {:?}",
-        record.first_after(cut)
+        record.first_after(cut_at)
     );
     record.check(&clients).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 /// Asks an isolated pacemaker to write again and again; gives how often it says that it has.
-async fn tempt(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
+async fn try_writes(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
     let client = cluster.client_of(machine)?;
     let mut acknowledged = 0;
     let mut number = 0;
-    let tempting = async {
+    let attempts = async {
         loop {
             number += 1;
             let name = format!("tempted-{number}");
@@ -78,7 +78,7 @@ async fn tempt(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
             };
             // Each try may wait for a majority until the end of the time.
             let answer = client.create_workspace(&body, &name);
-            let answer = tokio::time::timeout(TEMPTED / 4, answer).await;
+            let answer = tokio::time::timeout(WRITE_WINDOW / 4, answer).await;
             if matches!(answer, Ok(Ok(_))) {
                 acknowledged += 1;
             }
@@ -87,7 +87,7 @@ async fn tempt(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
         #[expect(unreachable_code, reason = "it gives the loop's errors a type")]
         anyhow::Ok(())
     };
-    tokio::time::timeout(TEMPTED, tempting)
+    tokio::time::timeout(WRITE_WINDOW, attempts)
         .await
         .unwrap_or(Ok(()))?;
     Ok(acknowledged)
@@ -101,11 +101,14 @@ async fn r5_a_leader_that_cannot_hear_or_cannot_speak_is_replaced() -> Result<()
     history.wait_for(10).await?;
     let mut times = Vec::new();
     for (name, fault) in [
-        ("deaf", Network::deafen as fn(&Network, u8) -> Result<()>),
+        (
+            "deaf",
+            Network::drop_inbound as fn(&Network, u8) -> Result<()>,
+        ),
         ("mute", Network::mute),
     ] {
         let leader = cluster.leader().await?;
-        let others = cluster.pacemakers_but(&[leader]);
+        let others = cluster.pacemakers_except(&[leader]);
 
         times.push((name, Instant::now()));
         fault(&cluster.network, leader)?;
@@ -122,7 +125,7 @@ async fn r5_a_leader_that_cannot_hear_or_cannot_speak_is_replaced() -> Result<()
         );
     }
     record.check(&clients).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -132,11 +135,11 @@ async fn r6_two_that_do_not_see_each_other_change_the_leader_at_most_once() -> R
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
-    for is_leader_parted in [true, false] {
+    for is_leader_cut_off in [true, false] {
         let leader = cluster.leader().await?;
-        let others = cluster.pacemakers_but(&[leader]);
-        let seen_by_both = if is_leader_parted { others[1] } else { leader };
-        let one = if is_leader_parted { leader } else { others[1] };
+        let others = cluster.pacemakers_except(&[leader]);
+        let seen_by_both = if is_leader_cut_off { others[1] } else { leader };
+        let one = if is_leader_cut_off { leader } else { others[1] };
         let before = cluster.term(leader).await?;
 
         cluster.network.part(one, others[0])?;
@@ -146,7 +149,7 @@ async fn r6_two_that_do_not_see_each_other_change_the_leader_at_most_once() -> R
         // Several terms can pass in one change of leader, when votes are split.
         let during = cluster.client_of(seen_by_both)?.cluster().await?;
         println!(
-            "leader parted: {is_leader_parted}; term {before} before and {} during; leader {leader} before and {:?} during",
+            "leader parted: {is_leader_cut_off}; term {before} before and {} during; leader {leader} before and {:?} during",
             during.term, during.leader
         );
         ensure!(
@@ -158,23 +161,21 @@ async fn r6_two_that_do_not_see_each_other_change_the_leader_at_most_once() -> R
         cluster.leader().await?;
     }
     history.stop().await.check(&clients).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 /// The links of three machines in an order that a number decides.
-fn shuffled(mut chance: u64) -> Vec<(u8, u8)> {
+fn shuffled(mut seed: u64) -> Vec<(u8, u8)> {
     let mut links: Vec<(u8, u8)> = (1..=3)
         .flat_map(|from| (1..=3).map(move |to| (from, to)))
         .filter(|(from, to)| from != to)
         .collect();
     let mut order = Vec::new();
     while !links.is_empty() {
-        chance = chance
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let count = u64::try_from(links.len()).unwrap_or(1);
-        let at = usize::try_from((chance >> 33) % count).unwrap_or_default();
+        let at = usize::try_from((seed >> 33) % count).unwrap_or_default();
         order.push(links.swap_remove(at));
     }
     order
@@ -187,19 +188,19 @@ async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> 
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     for round in 0..ROUNDS {
-        let writing = HistoryOptions::burst(&format!("round-{round}"), WRITES_OF_A_ROUND);
-        let history = History::start(&clients, &writing);
+        let options = HistoryOptions::burst(&format!("round-{round}"), WRITES_PER_ROUND);
+        let history = History::start(&clients, &options);
         history.wait_for(10).await?;
         let mut clogged = Vec::new();
         for link in shuffled(2 * round) {
             clogged.push(link);
-            cluster.network.clog(&clogged)?;
-            lasts(CLOGGED).await;
+            cluster.network.block_links(&clogged)?;
+            lasts(BLOCKED_FOR).await;
         }
         for link in shuffled(2 * round + 1) {
             clogged.retain(|other| *other != link);
-            cluster.network.clog(&clogged)?;
-            lasts(CLOGGED).await;
+            cluster.network.block_links(&clogged)?;
+            lasts(BLOCKED_FOR).await;
         }
 
         let cleared = Instant::now();
@@ -211,8 +212,8 @@ async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> 
             cleared.elapsed(),
             HEALS_WITHIN,
         );
-        healed.done().await?;
-        history.done().await?;
+        healed.wait_done().await?;
+        history.wait_done().await?;
         cluster.leader().await?;
         records.extend([history.stop().await, healed.stop().await]);
     }
@@ -220,6 +221,6 @@ async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> 
         record.check(&clients).await?;
     }
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

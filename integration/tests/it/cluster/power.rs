@@ -10,9 +10,9 @@ use super::pacemakers::clients;
 use super::{THREE, lasts, servers};
 
 /// How long the first machine is alone when power comes back bit by bit.
-const ALONE: Duration = Duration::from_secs(4);
+const HEAD_START: Duration = Duration::from_secs(4);
 /// What a cluster keeps, shared by the rounds.
-const WRITES_OF_ALL_ROUNDS: usize = 800;
+const TOTAL_WRITES: usize = 800;
 /// Of those of a round, how many are acknowledged when others are under way.
 const WRITES_BEFORE_THE_CUT: usize = 16;
 /// In this order power comes back, one after the other.
@@ -29,11 +29,11 @@ async fn power_that_is_cut_again_and_again_comes_back_to_a_cluster_that_serves()
     for (round, order) in ORDERS.into_iter().cycle().take(cycles).enumerate() {
         let load = cluster.load(2, "web", 2);
         load.wait_for(20).await?;
-        let writing = HistoryOptions {
-            most: WRITES_OF_ALL_ROUNDS / cycles,
+        let options = HistoryOptions {
+            max_writes: TOTAL_WRITES / cycles,
             ..HistoryOptions::steady(&format!("round-{round}"))
         };
-        let history = History::start(&clients, &writing);
+        let history = History::start(&clients, &options);
         history.wait_for(WRITES_BEFORE_THE_CUT).await?;
 
         cluster.cut_power(&[1, 2, 3])?;
@@ -44,7 +44,7 @@ async fn power_that_is_cut_again_and_again_comes_back_to_a_cluster_that_serves()
             cluster.restore_power(machine)?;
             // In the second cycle the others come when the first has long been waiting.
             if round == 1 && step == 0 {
-                lasts(ALONE).await;
+                lasts(HEAD_START).await;
                 cluster.all_agents_run_of(&[machine])?;
             }
         }
@@ -56,14 +56,14 @@ async fn power_that_is_cut_again_and_again_comes_back_to_a_cluster_that_serves()
             "round {round}: it serves {:?} after the power",
             restored.elapsed()
         );
-        cluster.all_take_part().await?;
-        cluster.runs_exactly("web", 3, &[]).await?;
+        cluster.wait_all_joined().await?;
+        cluster.wait_for_exactly("web", 3, &[]).await?;
         cluster.has_servers(3).await?;
         records.push(record);
         for record in &records {
             record.check(&clients).await?;
         }
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

@@ -13,7 +13,7 @@ async fn rebooting_machine_drains_and_returns_and_no_request_fails() -> Result<(
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let rebooted = cluster.leader().await?;
-    let others = cluster.pacemakers_but(&[rebooted]);
+    let others = cluster.pacemakers_except(&[rebooted]);
     let load = cluster.load(others[0], "web", 4);
     load.wait_for(50).await?;
 
@@ -21,7 +21,7 @@ async fn rebooting_machine_drains_and_returns_and_no_request_fails() -> Result<(
     assert_eq!(cluster.servers_alive(&[rebooted])?, 0);
     assert_eq!(cluster.servers_alive(&others)?, 3);
     cluster.restore_power(rebooted)?;
-    cluster.all_nodes_are_active().await?;
+    cluster.wait_nodes_active().await?;
 
     load.wait_for(50).await?;
     load.stop().await.all_answered()?;
@@ -31,7 +31,7 @@ async fn rebooting_machine_drains_and_returns_and_no_request_fails() -> Result<(
     assert!(cluster.servers_alive(&[others[0]])? > 0);
     cluster.shut_down(others[0]).await?;
     assert_eq!(cluster.servers_alive(&[others[0]])?, 0);
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -62,17 +62,17 @@ async fn applications_get_their_grace_period_before_their_databases_stop() -> Re
 
     cluster.shut_down(1).await?;
     cluster.restore_power(1)?;
-    cluster.all_nodes_are_active().await?;
+    cluster.wait_nodes_active().await?;
 
     let logs = cluster.pm(&["logs", "worker"]).await?.success()?.stdout;
     ensure!(logs.contains("OK\n"), "{logs}");
     ensure!(logs.contains("exited with code 0"), "{logs}");
-    cluster.runs_exactly("worker", 1, &[]).await?;
+    cluster.wait_for_exactly("worker", 1, &[]).await?;
     let instances = cluster.instances("worker").await?;
     ensure!(
         instances.iter().all(|one| one.restarts == 0),
         "{instances:?}"
     );
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

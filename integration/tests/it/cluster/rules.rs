@@ -57,9 +57,9 @@ impl Shop {
     }
 
     /// Waits until both routers respond with this status.
-    async fn until_status(&self, path: &str, wanted: u16) -> Result<()> {
+    async fn wait_for_status(&self, path: &str, wanted: u16) -> Result<()> {
         for router in ROUTERS {
-            let look = || async {
+            let poll = || async {
                 status(self.get(router, path))
                     .await
                     .ok()
@@ -67,7 +67,7 @@ impl Shop {
             };
             eventually(
                 &format!("{path} has status {wanted} at router {router}"),
-                look,
+                poll,
             )
             .await?;
         }
@@ -97,13 +97,13 @@ impl Shop {
                 .build()?;
             for host in &hosts {
                 let url = format!("https://{host}:{}/", router.port());
-                let look = || async {
+                let poll = || async {
                     status(client.get(&url))
                         .await
                         .ok()
                         .filter(|status| *status < 500)
                 };
-                eventually("the hostname has a certificate", look).await?;
+                eventually("the hostname has a certificate", poll).await?;
             }
             clients.push(client);
         }
@@ -130,7 +130,7 @@ async fn status(request: RequestBuilder) -> Result<u16> {
 }
 
 /// The request as the application saw it.
-async fn seen(request: RequestBuilder) -> Result<Value> {
+async fn echoed(request: RequestBuilder) -> Result<Value> {
     Ok(request.send().await?.error_for_status()?.json().await?)
 }
 

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::{NamespaceCluster, PmOutput, TestApp, eventually};
 
-use super::{PARTED, THREE, package_is_on_disk};
+use super::{SPLIT_ROLES, THREE, package_is_on_disk};
 use crate::settings::SERVER;
 
 const SECRET: &str = "open-sesame-4711";
@@ -31,14 +31,14 @@ async fn change_and_kill(cluster: &mut NamespaceCluster, level: usize, victim: u
 
 #[tokio::test]
 async fn settings_change_without_a_lost_request_while_machines_are_killed() -> Result<()> {
-    let mut cluster = NamespaceCluster::start(&PARTED).await?;
+    let mut cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
     deploy(&cluster).await?;
     cluster.answers_through(&[4, 5], "web").await?;
 
     let both = [cluster.load(4, "web", 2), cluster.load(5, "web", 2)];
     for (level, victim) in [1, 2, 3, 1, 2, 3].into_iter().enumerate() {
         change_and_kill(&mut cluster, level, victim).await?;
-        cluster.all_take_part().await?;
+        cluster.wait_all_joined().await?;
     }
     for load in both {
         load.stop().await.all_answered()?;
@@ -49,16 +49,16 @@ async fn settings_change_without_a_lost_request_while_machines_are_killed() -> R
         let load = cluster.load(other, "web", 2);
         load.wait_for(50).await?;
         change_and_kill(&mut cluster, level + 10, victim).await?;
-        cluster.all_take_part().await?;
+        cluster.wait_all_joined().await?;
         load.stop().await.all_answered()?;
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn many_changes_of_settings_lose_no_request() -> Result<()> {
-    let cluster = NamespaceCluster::start(&PARTED).await?;
+    let cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
     deploy(&cluster).await?;
     cluster.answers_through(&[4, 5], "web").await?;
     let both = [cluster.load(4, "web", 2), cluster.load(5, "web", 2)];
@@ -75,7 +75,7 @@ async fn many_changes_of_settings_lose_no_request() -> Result<()> {
         load.wait_for(50).await?;
         load.stop().await.all_answered()?;
     }
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -99,6 +99,6 @@ async fn application_has_its_secrets_before_any_pacemaker_is_back() -> Result<()
     .await?;
 
     ensure!(answer.text().starts_with(SECRET), "{}", answer.text());
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

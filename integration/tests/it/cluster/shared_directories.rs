@@ -32,7 +32,7 @@ fn application(name: &str, quantity: u32) -> Result<TestApp> {
 }
 
 /// Runs a script in each running instance of an application, and returns what each printed.
-async fn in_each(cluster: &NamespaceCluster, name: &str, script: &str) -> Result<Vec<String>> {
+async fn run_in_each(cluster: &NamespaceCluster, name: &str, script: &str) -> Result<Vec<String>> {
     let mut printed = Vec::new();
     for instance in cluster.instances(name).await? {
         if instance.pid.is_some() {
@@ -69,7 +69,7 @@ async fn lose_second_machine(cluster: &mut NamespaceCluster) -> Result<()> {
     })
     .await?;
     eventually("both instances have the files", || async {
-        (in_each(cluster, "shop", READ).await.ok()? == ["kept\nkept\n"; 2]).then_some(())
+        (run_in_each(cluster, "shop", READ).await.ok()? == ["kept\nkept\n"; 2]).then_some(())
     })
     .await?;
     Ok(())
@@ -111,11 +111,14 @@ async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Resul
     cluster.deploy(&shop).await?;
     let instances = cluster.instances("shop").await?;
     assert_ne!(instances[0].node, instances[1].node);
-    in_each(&cluster, "shop", "echo kept >> /data/uploads/note").await?;
-    assert_eq!(in_each(&cluster, "shop", READ).await?, ["kept\nkept\n"; 2]);
+    run_in_each(&cluster, "shop", "echo kept >> /data/uploads/note").await?;
+    assert_eq!(
+        run_in_each(&cluster, "shop", READ).await?,
+        ["kept\nkept\n"; 2]
+    );
     cluster.deploy(&application("blog", 1)?).await?;
     assert_eq!(
-        in_each(&cluster, "blog", "ls -A /data/uploads").await?,
+        run_in_each(&cluster, "blog", "ls -A /data/uploads").await?,
         [""]
     );
 
@@ -124,22 +127,25 @@ async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Resul
         .pm(&["service", "backup", "shop", "uploads"])
         .await?
         .success()?;
-    in_each(&cluster, "shop", "rm -f /data/uploads/note").await?;
+    run_in_each(&cluster, "shop", "rm -f /data/uploads/note").await?;
     cluster
         .pm(&["service", "restore", "shop", "uploads", "--yes"])
         .await?
         .success()?;
-    assert_eq!(in_each(&cluster, "shop", READ).await?, ["kept\nkept\n"; 2]);
+    assert_eq!(
+        run_in_each(&cluster, "shop", READ).await?,
+        ["kept\nkept\n"; 2]
+    );
 
     lose_second_machine(&mut cluster).await?;
 
     // Deleting an application deletes only its own folder.
     cluster.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    let left = entries(&entries(&storage)?[0])?;
+    let remaining = entries(&entries(&storage)?[0])?;
     assert!(
-        matches!(&left[..], [one] if one.to_string_lossy().ends_with("-blog")),
-        "{left:?}"
+        matches!(&remaining[..], [one] if one.to_string_lossy().ends_with("-blog")),
+        "{remaining:?}"
     );
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

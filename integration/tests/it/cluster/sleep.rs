@@ -28,6 +28,6 @@ async fn a_request_wakes_an_instance_without_pacemakers_even_while_its_agent_res
     cluster.start_agent(2)?;
     load.wait_for(100).await?;
     load.stop().await.all_answered()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

@@ -38,6 +38,6 @@ async fn three_machines_become_a_cluster_that_serves_and_changes_under_load() ->
     ensure!(status.problems.is_empty(), "{:?}", status.problems);
     cluster.pm(&["cluster", "status"]).await?.success()?;
     cluster.pm(&["node", "list"]).await?.success()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

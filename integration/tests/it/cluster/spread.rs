@@ -4,20 +4,20 @@ use anyhow::{Result, ensure};
 use common::api::moves::{InstanceMove, NodeLoss};
 use integration::{NamespaceCluster, TestApp};
 
-use super::{places, servers};
+use super::{placements, servers};
 
-const SERVING: &str = "heart,router";
+const WORKER_ROLES: &str = "heart,router";
 
 /// Checks `pm cluster what-if` while machine 2 has all instances, and machine 1 is the only pacemaker.
 async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
-    let said = cluster
+    let output = cluster
         .pm(&["what-if", "lose", "machine-2"])
         .await?
         .success()?
         .stdout;
     ensure!(
-        said.contains("Type `web` of `web` would be down until"),
-        "{said}"
+        output.contains("Type `web` of `web` would be down until"),
+        "{output}"
     );
     let loss = cluster
         .pm(&["what-if", "lose", "1", "--format", "json"])
@@ -33,8 +33,8 @@ async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
 #[tokio::test]
 async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_lost_request()
 -> Result<()> {
-    let roles = ["pacemaker,router", SERVING, SERVING];
-    let mut cluster = NamespaceCluster::start_with_room(&roles, 1).await?;
+    let roles = ["pacemaker,router", WORKER_ROLES, WORKER_ROLES];
+    let mut cluster = NamespaceCluster::start_with_spares(&roles, 1).await?;
     cluster.deploy(&servers(3)?).await?;
     let mut single = TestApp::server("single", "body")?;
     single.set("/instances/0/exclusive", true.into())?;
@@ -56,13 +56,13 @@ async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_l
         .await?;
     explains_the_losses(&cluster).await?;
     cluster.runs_on("web", 2).await?;
-    cluster.all_is_well().await?;
+    cluster.wait_healthy().await?;
 
-    let token = cluster.make_token(SERVING).await?;
-    cluster.join(4, SERVING, &token)?;
-    cluster.all_take_part().await?;
-    cluster.is_heard(4).await?;
-    let before = places(&cluster).await?;
+    let token = cluster.make_token(WORKER_ROLES).await?;
+    cluster.join(4, WORKER_ROLES, &token)?;
+    cluster.wait_all_joined().await?;
+    cluster.wait_for_contact(4).await?;
+    let before = placements(&cluster).await?;
     let planned = cluster
         .pm(&["cluster", "rebalance", "--dry-run", "--format", "json"])
         .await?;
@@ -72,25 +72,25 @@ async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_l
         "{planned:?}"
     );
     ensure!(
-        before == places(&cluster).await?,
+        before == placements(&cluster).await?,
         "a dry run has moved something"
     );
     cluster.pm(&["cluster", "rebalance"]).await?.success()?;
 
     cluster.runs_on("web", 3).await?;
-    let said = cluster
+    let output = cluster
         .pm(&["cluster", "rebalance"])
         .await?
         .success()?
         .stdout;
-    ensure!(said == "Nothing to move.\n", "{said}");
+    ensure!(output == "Nothing to move.\n", "{output}");
     ensure!(cluster.instances("single").await?[0].node == cluster.node(2)?);
     let audit = cluster.pm(&["audit"]).await?.success()?.stdout;
     ensure!(audit.matches("moved instance").count() == 2, "{audit}");
     // The machine that had everything can be lost now.
     cluster.cut_power(&[2])?;
-    cluster.runs_exactly("web", 3, &[2]).await?;
+    cluster.wait_for_exactly("web", 3, &[2]).await?;
     load.stop().await.all_answered()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

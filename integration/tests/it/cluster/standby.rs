@@ -72,10 +72,10 @@ async fn add_standby(shop: &Shop) -> Result<String> {
 }
 
 /// Cuts the primary off, and commits three times there without waiting for the standby.
-async fn split(shop: &mut Shop, url: &str) -> Result<()> {
-    let (primary, standby) = shop.pair().await?;
+async fn split_brain(shop: &mut Shop, url: &str) -> Result<()> {
+    let (primary, standby) = shop.synced_pair().await?;
 
-    shop.suffer(primary, Fault::CutOff).await?;
+    shop.inject(primary, Fault::CutOff).await?;
     let mut psql = vec![url, "-c", "SET synchronous_commit = local"];
     psql.extend([
         "-c",
@@ -85,11 +85,14 @@ async fn split(shop: &mut Shop, url: &str) -> Result<()> {
         "-c",
         "CREATE TABLE c ()",
     ]);
-    shop.cluster.on(primary, "psql", &psql).await?.success()?;
+    shop.cluster
+        .run_on(primary, "psql", &psql)
+        .await?
+        .success()?;
     shop.counts().await?;
     shop.repair()?;
 
-    assert_eq!(shop.pair().await?, (standby, primary));
+    assert_eq!(shop.synced_pair().await?, (standby, primary));
     let dropped = logged(shop, "unacknowledged commits").await?;
     // The application and autovacuum may have added a few of their own.
     assert!(
@@ -101,14 +104,14 @@ async fn split(shop: &mut Shop, url: &str) -> Result<()> {
 
 /// Moves the primary to its standby, and drains that machine.
 async fn move_and_drain(shop: &Shop) -> Result<()> {
-    let (primary, standby) = shop.pair().await?;
+    let (primary, standby) = shop.synced_pair().await?;
     let node = shop.cluster.node(standby)?.to_string();
 
-    let began = now();
+    let started = now();
     shop.pm(&["service", "move", "shop", "--to", &node]).await?;
-    assert_eq!(shop.pair().await?, (standby, primary));
-    println!("move: {} ms", shop.history()?.longest_outage(began));
-    let began = now();
+    assert_eq!(shop.synced_pair().await?, (standby, primary));
+    println!("move: {} ms", shop.history()?.longest_outage(started));
+    let started = now();
     shop.pm(&["node", "drain", &node]).await?;
 
     assert_eq!(
@@ -117,38 +120,46 @@ async fn move_and_drain(shop: &Shop) -> Result<()> {
             .0,
         primary
     );
-    println!("drain: {} ms", shop.history()?.longest_outage(began));
-    shop.cluster.runs_exactly("db.shop", 2, &[standby]).await?;
+    println!("drain: {} ms", shop.history()?.longest_outage(started));
+    shop.cluster
+        .wait_for_exactly("db.shop", 2, &[standby])
+        .await?;
     shop.pm(&["node", "undrain", &node]).await.map(drop)
 }
 
 /// Stops all agents, and then freezes the standby's machine.
 async fn lose_pacemakers_and_standby(shop: &mut Shop) -> Result<()> {
-    let (primary, standby) = shop.pair().await?;
+    let (primary, standby) = shop.synced_pair().await?;
     for machine in 1..=3 {
         shop.cluster.end_agent(machine).await?;
     }
     lasts(LEASES_END).await;
     shop.counts().await?;
 
-    shop.suffer(standby, Fault::Frozen).await?;
+    shop.inject(standby, Fault::Frozen).await?;
     lasts(LEASES_END).await;
     let stopped = now();
-    let why = shop.cluster.pm(&["why", "shop"]).await?.failure()?.stderr;
-    assert!(why.contains("pm service force-primary"), "{why}");
+    let reason = shop.cluster.pm(&["why", "shop"]).await?.failure()?.stderr;
+    assert!(reason.contains("pm service force-primary"), "{reason}");
     assert_eq!(shop.history()?.writes_since(stopped), 0);
     let force = ["service", "force-primary", "db.shop", "--yes"];
-    shop.cluster.on(standby, "pm", &force).await?.failure()?;
-    shop.cluster.on(primary, "pm", &force).await?.success()?;
+    shop.cluster
+        .run_on(standby, "pm", &force)
+        .await?
+        .failure()?;
+    shop.cluster
+        .run_on(primary, "pm", &force)
+        .await?
+        .success()?;
     shop.counts().await?;
 
     shop.repair()?;
     for machine in 1..=3 {
         shop.cluster.start_agent(machine)?;
     }
-    shop.cluster.all_take_part().await?;
+    shop.cluster.wait_all_joined().await?;
     logged(shop, "stopped serving").await?;
-    assert_eq!(shop.pair().await?, (primary, standby));
+    assert_eq!(shop.synced_pair().await?, (primary, standby));
     Ok(())
 }
 
@@ -157,12 +168,12 @@ async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> 
     let mut shop = Shop::start(false).await?;
 
     let url = add_standby(&shop).await?;
-    split(&mut shop, &url).await?;
+    split_brain(&mut shop, &url).await?;
     move_and_drain(&shop).await?;
     lose_pacemakers_and_standby(&mut shop).await?;
     let started = shop.sql("SELECT pg_postmaster_start_time()").await?;
     shop.pm(&["service", "standby", "shop", "--off"]).await?;
-    shop.cluster.runs_exactly("db.shop", 1, &[]).await?;
+    shop.cluster.wait_for_exactly("db.shop", 1, &[]).await?;
 
     assert_eq!(
         shop.sql("SELECT pg_postmaster_start_time()").await?,
@@ -194,8 +205,8 @@ async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
     let count: u64 = rounds(2, 5, 200);
 
     for seed in first..first + count {
-        let (primary, standby) = shop.pair().await?;
-        let (mut random, began) = (fastrand::Rng::with_seed(seed), now());
+        let (primary, standby) = shop.synced_pair().await?;
+        let (mut random, started) = (fastrand::Rng::with_seed(seed), now());
         print!("seed {seed}, primary {primary}, standby {standby}:");
         for _ in 0..random.u8(2..=3) {
             let machine =
@@ -206,7 +217,7 @@ async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
                 .context("there are faults")?;
             let time = [100, 500, 1_000, longest][random.usize(..4)];
             print!(" {fault:?} on {machine} for {time} ms;");
-            shop.suffer(machine, fault).await?;
+            shop.inject(machine, fault).await?;
             lasts(Duration::from_millis(time)).await;
         }
         shop.repair()?;
@@ -215,10 +226,10 @@ async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
             .with_context(|| format!("seed {seed}"))?;
 
         let history = shop.history()?;
-        println!(" outage {} ms", history.longest_outage(began));
+        println!(" outage {} ms", history.longest_outage(started));
         history.check().with_context(|| format!("seed {seed}"))?;
     }
-    shop.pair().await?;
+    shop.synced_pair().await?;
     shop.finish().await
 }
 
@@ -229,9 +240,9 @@ async fn measure(
     faults: &[(u8, Fault)],
     limit: Option<Duration>,
 ) -> Result<()> {
-    let began = now();
+    let started = now();
     for (machine, fault) in faults {
-        shop.suffer(*machine, *fault).await?;
+        shop.inject(*machine, *fault).await?;
     }
     lasts(limit.unwrap_or(LEASES_END)).await;
     if limit.is_none() {
@@ -239,9 +250,9 @@ async fn measure(
     }
     shop.repair()?;
     shop.counts().await?;
-    shop.cluster.all_take_part().await?;
-    shop.pair().await?;
-    println!("{name}: {} ms", shop.history()?.longest_outage(began));
+    shop.cluster.wait_all_joined().await?;
+    shop.synced_pair().await?;
+    println!("{name}: {} ms", shop.history()?.longest_outage(started));
     shop.history()?.check().context(name.to_owned()).map(drop)
 }
 
@@ -253,7 +264,7 @@ async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
     for fault in FAULTS {
         // After a failover in the first round, the last one hits the other machine.
         for role in ["primary", "standby", "primary"] {
-            let (primary, standby) = shop.pair().await?;
+            let (primary, standby) = shop.synced_pair().await?;
             let machine = if role == "primary" { primary } else { standby };
             measure(
                 &mut shop,
@@ -264,7 +275,7 @@ async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
             .await?;
         }
     }
-    let (primary, standby) = shop.pair().await?;
+    let (primary, standby) = shop.synced_pair().await?;
     measure(
         &mut shop,
         "parted",
@@ -274,7 +285,7 @@ async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
     .await?;
     measure(&mut shop, "no leader", &[(primary, Fault::NoLeader)], None).await?;
     for role in ["primary", "standby"] {
-        let (primary, standby) = shop.pair().await?;
+        let (primary, standby) = shop.synced_pair().await?;
         let dead = if role == "primary" { primary } else { standby };
         let faults = [(dead, Fault::NoLeader), (dead, Fault::PowerCut)];
         measure(
@@ -286,13 +297,15 @@ async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
         .await?;
     }
     // The machine stays off until the third one has a standby.
-    let (primary, standby) = shop.pair().await?;
-    shop.suffer(primary, Fault::PowerCut).await?;
+    let (primary, standby) = shop.synced_pair().await?;
+    shop.inject(primary, Fault::PowerCut).await?;
     let pair = shop.pair_where(|pair| pair.0 == standby).await?;
     shop.repair()?;
 
     assert_eq!(pair, (standby, 6 - primary - standby));
-    shop.cluster.all_take_part().await?;
-    shop.cluster.runs_exactly("db.shop", 2, &[primary]).await?;
+    shop.cluster.wait_all_joined().await?;
+    shop.cluster
+        .wait_for_exactly("db.shop", 2, &[primary])
+        .await?;
     shop.finish().await
 }

@@ -6,15 +6,15 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{NamespaceCluster, eventually};
 
-use super::{CHANGES_MAX, THREE, lasts, places, servers};
+use super::{CHANGES_MAX, THREE, lasts, placements, servers};
 
 /// How long the machine is starved.
 const STARVED: Duration = Duration::from_secs(12);
 
 /// Busy loops, two for each core; they end when this is dropped.
-struct Loops(Vec<Child>);
+struct BusyLoops(Vec<Child>);
 
-impl Loops {
+impl BusyLoops {
     fn start() -> Result<Self> {
         let cores = std::thread::available_parallelism()?.get();
         let mut loops = Self(Vec::new());
@@ -29,7 +29,7 @@ impl Loops {
     }
 }
 
-impl Drop for Loops {
+impl Drop for BusyLoops {
     fn drop(&mut self) {
         for child in &mut self.0 {
             child.kill().ok();
@@ -44,22 +44,22 @@ async fn e6_a_starved_machine_changes_no_leader_and_loses_no_node() -> Result<()
     cluster.deploy(&servers(3)?).await?;
     let leader = cluster.leader().await?;
     let term = cluster.term(leader).await?;
-    let before = places(&cluster).await?;
+    let before = placements(&cluster).await?;
 
-    let loops = Loops::start()?;
+    let loops = BusyLoops::start()?;
     lasts(STARVED).await;
     drop(loops);
 
-    let leads = cluster.leader().await?;
-    let changes = cluster.term(leads).await?.saturating_sub(term);
-    println!("machine {leader} led, and {leads} does after {changes} further terms");
+    let current_leader = cluster.leader().await?;
+    let changes = cluster.term(current_leader).await?.saturating_sub(term);
+    println!("machine {leader} led, and {current_leader} does after {changes} further terms");
     ensure!(changes <= CHANGES_MAX, "{changes} terms went by");
     let after = eventually("the instances are read", || async {
-        places(&cluster).await.ok()
+        placements(&cluster).await.ok()
     })
     .await?;
     ensure!(before == after, "{before:?} became {after:?}");
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

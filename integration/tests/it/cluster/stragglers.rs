@@ -12,38 +12,38 @@ use super::pacemakers::clients;
 use super::{CHANGES_MAX, PACEMAKERS};
 
 /// Below this, twice as long is chance: one turn of another test on the same cores.
-const CHANCE: Duration = Duration::from_millis(25);
+const NOISE_FLOOR: Duration = Duration::from_millis(25);
 /// Less than a call to the follower that hangs would wait, and far more than a write on a busy machine.
-const UNDISTURBED: Duration = Duration::from_millis(500);
+const MAX_LATENCY: Duration = Duration::from_millis(500);
 /// Writes before the fault, and as many beside it.
-const COMPARED: usize = 200;
+const SAMPLE_SIZE: usize = 200;
 
 #[tokio::test]
 async fn r9_a_follower_behind_a_narrow_cable_catches_up_and_disturbs_nobody() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
-    let slow = cluster.pacemakers_but(&[leader])[0];
+    let slow = cluster.pacemakers_except(&[leader])[0];
     let term = cluster.term(leader).await?;
 
-    cluster.network.narrow(slow, "100kbit")?;
+    cluster.network.throttle(slow, "100kbit")?;
     let others: Vec<_> = cluster
-        .pacemakers_but(&[slow])
+        .pacemakers_except(&[slow])
         .into_iter()
         .map(|machine| cluster.client_of(machine))
         .collect::<Result<_>>()?;
     let history = History::start(&others, &HistoryOptions::burst("behind", 800));
-    history.done().await?;
+    history.wait_done().await?;
     let record = history.stop().await;
-    let leads = cluster.leader().await?;
-    let changes = cluster.term(leads).await?.saturating_sub(term);
+    let current_leader = cluster.leader().await?;
+    let changes = cluster.term(current_leader).await?.saturating_sub(term);
     ensure!(changes <= CHANGES_MAX, "{changes} terms went by");
-    cluster.network.widen(slow)?;
+    cluster.network.unthrottle(slow)?;
 
-    cluster.has_caught_up(slow).await?;
+    cluster.wait_caught_up(slow).await?;
     record.check(&clients).await?;
     cluster.all_agents_run()?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
@@ -52,33 +52,33 @@ async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Res
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
-    let hung = cluster.pacemakers_but(&[leader])[0];
-    let leading = [cluster.client_of(leader)?];
-    let history = History::start(&leading, &HistoryOptions::steady("slowed"));
-    let begun = Instant::now();
-    history.wait_for(COMPARED).await?;
+    let hung = cluster.pacemakers_except(&[leader])[0];
+    let leader_client = [cluster.client_of(leader)?];
+    let history = History::start(&leader_client, &HistoryOptions::steady("slowed"));
+    let started = Instant::now();
+    history.wait_for(SAMPLE_SIZE).await?;
 
     let stopped = Instant::now();
     cluster.signal_agent(hung, Signal::SIGSTOP)?;
-    history.wait_for(COMPARED).await?;
+    history.wait_for(SAMPLE_SIZE).await?;
     let resumed = Instant::now();
     cluster.signal_agent(hung, Signal::SIGCONT)?;
-    cluster.has_caught_up(hung).await?;
+    cluster.wait_caught_up(hung).await?;
     // Again without the fault: what else the machine does must not count as its cost.
     let again = Instant::now();
-    history.wait_for(COMPARED).await?;
+    history.wait_for(SAMPLE_SIZE).await?;
     let ended = Instant::now();
 
     let record = history.stop().await;
-    for (of_hundred, at_least) in [(50, CHANCE), (99, UNDISTURBED)] {
-        let taken = |from, to| {
-            let taken = record.quantile(from, to, of_hundred);
-            taken.context("writes of each part")
+    for (percentile, at_least) in [(50, NOISE_FLOOR), (99, MAX_LATENCY)] {
+        let latency = |from, to| {
+            let latency = record.quantile(from, to, percentile);
+            latency.context("writes of each part")
         };
-        let (before, after) = (taken(begun, stopped)?, taken(again, ended)?);
-        let during = taken(stopped, resumed)?;
+        let (before, after) = (latency(started, stopped)?, latency(again, ended)?);
+        let during = latency(stopped, resumed)?;
         println!(
-            "p{of_hundred}: {before:?} before, {during:?} beside the one that hangs, {after:?} after"
+            "p{percentile}: {before:?} before, {during:?} beside the one that hangs, {after:?} after"
         );
         let bound = at_least.max(2 * before.max(after));
         check_speed("a write while a follower hangs", during, bound);
@@ -87,22 +87,22 @@ async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Res
         .median(stopped, resumed)
         .context("writes during the fault")?;
     ensure!(
-        median < UNDISTURBED,
+        median < MAX_LATENCY,
         "writes waited for the follower: {median:?}"
     );
     ensure!(cluster.leader().await? == leader);
     record.check(&all).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }
 
 #[tokio::test]
 async fn r12_a_pacemaker_without_its_disk_counts_for_nothing_until_it_joins_anew() -> Result<()> {
-    let mut cluster = NamespaceCluster::start_with_room(&PACEMAKERS, 1).await?;
+    let mut cluster = NamespaceCluster::start_with_spares(&PACEMAKERS, 1).await?;
     let leader = cluster.leader().await?;
-    let emptied = cluster.pacemakers_but(&[leader])[0];
+    let emptied = cluster.pacemakers_except(&[leader])[0];
     let rest: Vec<_> = cluster
-        .pacemakers_but(&[emptied])
+        .pacemakers_except(&[emptied])
         .into_iter()
         .map(|machine| cluster.client_of(machine))
         .collect::<Result<_>>()?;
@@ -129,9 +129,9 @@ async fn r12_a_pacemaker_without_its_disk_counts_for_nothing_until_it_joins_anew
     cluster.forget(emptied);
     let token = cluster.make_token("pacemaker").await?;
     cluster.join(4, "pacemaker", &token)?;
-    cluster.all_take_part().await?;
+    cluster.wait_all_joined().await?;
     history.wait_for(10).await?;
     history.stop().await.check(&clients(&cluster)?).await?;
-    cluster.passed();
+    cluster.mark_passed();
     Ok(())
 }

@@ -46,20 +46,20 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
     servers::offer(&admin.config(), POSTGRES, ("admin", port)).await?;
     let shop = application("shop", POSTGRES, "true")?;
     let step = STEP.div_ceil(rounds(1, 1, 50));
-    let mut deaths = 0;
+    let mut kills = 0;
     for messages in (1..).step_by(step) {
         gate.close_after(messages);
         let deploy = ["deploy", "--detach", shop.argument()?];
         admin.pm(&deploy).await?.success()?;
-        let is_over = eventually("the database is made, or its maker stopped", || async {
+        let is_done = eventually("the database is made, or its maker stopped", || async {
             let status = admin.json(&["status", "shop"]).await.ok()?;
-            let is_made = !status["current"].is_null();
-            (is_made || gate.is_closed()).then_some(is_made)
+            let is_created = !status["current"].is_null();
+            (is_created || gate.is_closed()).then_some(is_created)
         })
         .await?;
-        if !is_over {
+        if !is_done {
             replace_leader(&mut admin).await?;
-            deaths += 1;
+            kills += 1;
         }
         gate.open();
         eventually("the application runs", || async {
@@ -81,13 +81,13 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
             .await?
             .success()?;
         let was_removed = eventually("it is gone, or who removes it stopped", || async {
-            let is_over = is_gone(&admin).await?;
-            (is_over || gate.is_closed()).then_some(is_over)
+            let is_done = is_gone(&admin).await?;
+            (is_done || gate.is_closed()).then_some(is_done)
         })
         .await?;
         if !was_removed {
             replace_leader(&mut admin).await?;
-            deaths += 1;
+            kills += 1;
         }
         gate.open();
         eventually("it is gone", || async {
@@ -99,11 +99,11 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
             "0|0",
             "after {messages} messages"
         );
-        if is_over && was_removed {
+        if is_done && was_removed {
             break;
         }
     }
-    println!("{deaths} leaders died");
-    ensure!(deaths > 1, "no leader had to die");
+    println!("{kills} leaders died");
+    ensure!(kills > 1, "no leader had to die");
     Ok(())
 }

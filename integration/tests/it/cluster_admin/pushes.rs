@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use integration::{Connection, eventually, patience};
+use integration::{Connection, default_timeout, eventually};
 use tokio::process::{Child, Command};
 
 use super::{Admin, text};
@@ -26,19 +26,19 @@ instances:
 "#;
 
 /// What somebody pushes.
-struct Work {
+struct WorkTree {
     directory: PathBuf,
     token: String,
 }
 
-impl Work {
+impl WorkTree {
     async fn new(admin: &Admin) -> Result<Self> {
         let directory = admin.directory.path().join("shop");
         fs::create_dir_all(directory.join("site"))?;
         fs::write(directory.join("manifest.yml"), MANIFEST)?;
         git(&directory, &["init", "--quiet", "--initial-branch", "main"]).await?;
-        let made = admin.json(&["token", "create", "ci"]).await?;
-        let token = text(&made["token"])?.to_owned();
+        let created = admin.json(&["token", "create", "ci"]).await?;
+        let token = text(&created["token"])?.to_owned();
         Ok(Self { directory, token })
     }
 
@@ -63,16 +63,16 @@ impl Work {
 
 /// Whether a push was taken, and what it said.
 async fn end_of(push: Child) -> Result<(bool, String)> {
-    let ended = tokio::time::timeout(patience(), push.wait_with_output()).await;
+    let ended = tokio::time::timeout(default_timeout(), push.wait_with_output()).await;
     let ended = ended.context("the push does not end")??;
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    Ok((ended.status.success(), said))
+    let output = String::from_utf8_lossy(&ended.stderr).into_owned();
+    Ok((ended.status.success(), output))
 }
 
 #[tokio::test]
 async fn push_has_a_stated_result_though_its_pacemaker_dies() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
-    let work = Work::new(&admin).await?;
+    let work = WorkTree::new(&admin).await?;
     work.write("first").await?;
 
     let push = work.push(&admin, 2)?;
@@ -81,20 +81,20 @@ async fn push_has_a_stated_result_though_its_pacemaker_dies() -> Result<()> {
         (!jobs.as_array()?.is_empty()).then_some(())
     });
     if building.await.is_err() {
-        let (_, said) = end_of(push).await?;
-        bail!("it is not built: {said}\n{}", admin.logs());
+        let (_, output) = end_of(push).await?;
+        bail!("it is not built: {output}\n{}", admin.logs());
     }
     admin.kill_one(2).await?;
-    let (is_taken, said) = end_of(push).await?;
+    let (accepted, output) = end_of(push).await?;
     assert!(
-        is_taken || said.contains("fatal") || said.contains("rejected"),
-        "{said}"
+        accepted || output.contains("fatal") || output.contains("rejected"),
+        "{output}"
     );
 
     // Other routers lead to whoever lives.
     work.write("second").await?;
-    let (is_taken, said) = end_of(work.push(&admin, 3)?).await?;
-    ensure!(is_taken, "{said}\n{}", admin.logs());
+    let (accepted, output) = end_of(work.push(&admin, 3)?).await?;
+    ensure!(accepted, "{output}\n{}", admin.logs());
     for machine in [1, 3] {
         let mut connection = Connection::open(admin.router(machine).parse()?).await?;
         let answer = connection.get("web.shop.default.localhost", "/").await?;

@@ -12,13 +12,13 @@ pub(super) const HOST: &str = "web.hello.default.localhost";
 
 impl Admin {
     /// `pm cluster recover` on a machine.
-    async fn recover(&self, machine: u16, more: &[&str]) -> Result<PmOutput> {
+    async fn recover(&self, machine: u16, extra: &[&str]) -> Result<PmOutput> {
         let data = format!("--data-dir={}", self.data(machine).display());
-        let arguments = [&["cluster", "recover", &data], more].concat();
+        let arguments = [&["cluster", "recover", &data], extra].concat();
         self.pm(&arguments).await
     }
 
-    pub(super) async fn answer(&self, machine: u16) -> Result<String> {
+    pub(super) async fn get_body(&self, machine: u16) -> Result<String> {
         let mut connection = Connection::open(self.router(machine).parse()?).await?;
         let answer = connection.get(HOST, "/").await?;
         Ok(format!("{} {}", answer.status, answer.text()))
@@ -50,25 +50,25 @@ async fn cluster_comes_back_from_the_backup_that_the_manual_describes() -> Resul
     admin.start(1)?;
 
     eventually("the application is served again", || async {
-        let answer = admin.answer(1).await.ok()?;
+        let answer = admin.get_body(1).await.ok()?;
         (answer == "200 one").then_some(())
     })
     .await
     .with_context(|| admin.logs())?;
     site.file("site/index.html", "two")?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
-    assert_eq!(admin.answer(1).await?, "200 two");
+    assert_eq!(admin.get_body(1).await?, "200 two");
     Ok(())
 }
 
 fn tar(directory: &Path, arguments: &[&str]) -> Result<()> {
-    let done = std::process::Command::new("tar")
+    let output = std::process::Command::new("tar")
         .arg("-C")
         .arg(directory)
         .args(arguments)
         .status()
         .context("running tar")?;
-    ensure!(done.success(), "tar ended with {done}");
+    ensure!(output.success(), "tar ended with {output}");
     Ok(())
 }
 
@@ -78,20 +78,20 @@ async fn last_pacemaker_goes_on_alone_when_it_is_told_to() -> Result<()> {
     let site = TestApp::site("hello", "one")?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
 
-    let said = admin.recover(1, &["--yes"]).await?.failure()?.stderr;
-    assert!(said.contains("runs a cluster"), "{said}");
+    let output = admin.recover(1, &["--yes"]).await?.failure()?.stderr;
+    assert!(output.contains("runs a cluster"), "{output}");
     admin.kill_one(2).await?;
     admin.kill_one(1).await?;
-    let said = admin.recover(1, &["--yes"]).await?.failure()?.stderr;
-    assert!(said.contains("pacemaker 3 answers"), "{said}");
+    let output = admin.recover(1, &["--yes"]).await?.failure()?.stderr;
+    assert!(output.contains("pacemaker 3 answers"), "{output}");
     admin.kill_one(3).await?;
-    let said = admin.recover(1, &[]).await?.failure()?.stderr;
-    let sure = format!("--yes --data-dir {}", admin.data(1).display());
-    assert!(said.contains(&sure), "{said}");
-    let done = admin.recover(1, &["--yes", "--format", "json"]).await?;
-    let done: Value = done.success()?.json()?;
-    assert_eq!(done["lost"][0]["node"], 2, "{done}");
-    assert_eq!(done["lost"][1]["node"], 3, "{done}");
+    let output = admin.recover(1, &[]).await?.failure()?.stderr;
+    let confirm_flags = format!("--yes --data-dir {}", admin.data(1).display());
+    assert!(output.contains(&confirm_flags), "{output}");
+    let printed = admin.recover(1, &["--yes", "--format", "json"]).await?;
+    let printed: Value = printed.success()?.json()?;
+    assert_eq!(printed["lost"][0]["node"], 2, "{printed}");
+    assert_eq!(printed["lost"][1]["node"], 3, "{printed}");
     admin.start(1)?;
 
     eventually("one pacemaker leads alone", || async {
@@ -103,20 +103,20 @@ async fn last_pacemaker_goes_on_alone_when_it_is_told_to() -> Result<()> {
     .with_context(|| admin.logs())?;
     site.file("site/index.html", "two")?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
-    assert_eq!(admin.answer(1).await?, "200 two");
+    assert_eq!(admin.get_body(1).await?, "200 two");
 
     // Those that were given up come back after all, a majority of the group that is on their disks.
     admin.start(2)?;
     admin.start(3)?;
     eventually("they hear that they are out, and serve", || async {
         let status = admin.json(&["cluster", "status"]).await.ok()?;
-        let mut are_out = status["members"].as_array()?.len() == 1;
+        let mut are_removed = status["members"].as_array()?.len() == 1;
         for machine in [2, 3] {
             let log = std::fs::read_to_string(admin.data(machine).join("pm.log")).ok()?;
-            are_out &= log.contains("removed from the cluster");
-            are_out &= admin.answer(machine).await.ok()? == "200 two";
+            are_removed &= log.contains("removed from the cluster");
+            are_removed &= admin.get_body(machine).await.ok()? == "200 two";
         }
-        are_out.then_some(())
+        are_removed.then_some(())
     })
     .await
     .with_context(|| admin.logs())?;

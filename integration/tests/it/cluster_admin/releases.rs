@@ -28,9 +28,9 @@ const HAND_OVERS: u32 = 10;
 type Clients = BTreeMap<u16, Client>;
 
 impl Admin {
-    fn clients(&self, made: &Value) -> Result<Clients> {
+    fn clients(&self, created: &Value) -> Result<Clients> {
         let authority = fs::read_to_string(self.data(1).join("tls/ca.pem"))?;
-        let token = text(&made["administrator_token"])?;
+        let token = text(&created["administrator_token"])?;
         let clients = (1..=3).map(|machine| {
             let url = format!("https://{}", self.api(machine));
             Ok((machine, Client::with_authority(&[url], token, &authority)?))
@@ -40,7 +40,7 @@ impl Admin {
 
     /// Ends a machine's agent and starts it again, with the program that the machine has by then, while
     /// clients send requests through the routers of the others.
-    async fn start_again(&mut self, machine: u16) -> Result<()> {
+    async fn restart(&mut self, machine: u16) -> Result<()> {
         let others = (1..=3).filter(|other| *other != machine);
         let loads: Vec<Load> = others
             .map(|other| Ok(Load::start(self.router(other).parse()?, HOST, CONNECTIONS)))
@@ -61,30 +61,30 @@ impl Admin {
     /// Installs the program that was built, and starts it.
     async fn upgrade(&mut self, machine: u16) -> Result<()> {
         self.programs.remove(&machine);
-        self.start_again(machine).await
+        self.restart(machine).await
     }
 
     /// Starts leaders again until one of these leads.
-    async fn led_by(&mut self, machines: &[u64]) -> Result<()> {
+    async fn ensure_leader_in(&mut self, machines: &[u64]) -> Result<()> {
         for _ in 0..HAND_OVERS {
             let status = self.has_voters(3).await?;
             let leader = status["leader"].as_u64().context("somebody leads")?;
             if machines.contains(&leader) {
                 return Ok(());
             }
-            self.start_again(u16::try_from(leader)?).await?;
+            self.restart(u16::try_from(leader)?).await?;
         }
         bail!("none of {machines:?} leads")
     }
 
     /// Each pacemaker changes something, and another is asked to do it once more.
-    async fn work(&self, clients: &Clients, site: &TestApp, round: &str) -> Result<()> {
+    async fn exercise(&self, clients: &Clients, site: &TestApp, round: &str) -> Result<()> {
         for (machine, client) in clients {
             let stub = format!("{round}-{machine}");
             let other = &clients[&(machine % 3 + 1)];
-            let made = client.create_workspace(&workspace(&stub)?, &stub).await?;
+            let created = client.create_workspace(&workspace(&stub)?, &stub).await?;
             let again = other.create_workspace(&workspace(&stub)?, &stub).await?;
-            assert_eq!(made.id, again.id);
+            assert_eq!(created.id, again.id);
             let different = workspace(&format!("{stub}-other"))?;
             let refused = other.create_workspace(&different, &stub).await;
             assert!(refused.is_err(), "a key has been used for two requests");
@@ -103,7 +103,7 @@ impl Admin {
         })
         .await?;
         for machine in 1..=3 {
-            assert_eq!(self.answer(machine).await?, format!("200 {round}"));
+            assert_eq!(self.get_body(machine).await?, format!("200 {round}"));
         }
         eventually("all have the same", || async {
             let mut seen = Vec::new();
@@ -133,42 +133,42 @@ fn workspace(stub: &str) -> Result<CreateWorkspace> {
 #[tokio::test]
 async fn first_release_and_this_one_work_together_until_the_last_pacemaker_is_upgraded()
 -> Result<()> {
-    work_together(Released::FIRST).await
+    check_interop(Released::FIRST).await
 }
 
 #[tokio::test]
 async fn second_release_and_this_one_work_together_until_the_last_pacemaker_is_upgraded()
 -> Result<()> {
-    work_together(Released::SECOND).await
+    check_interop(Released::SECOND).await
 }
 
 #[tokio::test]
 async fn third_release_and_this_one_work_together_until_the_last_pacemaker_is_upgraded()
 -> Result<()> {
-    work_together(Released::THIRD).await
+    check_interop(Released::THIRD).await
 }
 
-async fn work_together(released: Released) -> Result<()> {
+async fn check_interop(released: Released) -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
     let old = released.program(admin.directory.path())?;
     admin.programs = (1..=3).map(|machine| (machine, old.clone())).collect();
-    let made = admin.make_three().await?;
-    let clients = admin.clients(&made)?;
+    let created = admin.make_three().await?;
+    let clients = admin.clients(&created)?;
     let mut site = TestApp::site("hello", "before")?;
     site.set("/instances/0/quantity", 2.into())?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
 
     // An old one leads, then the new one.
     admin.upgrade(3).await?;
-    admin.led_by(&[1, 2]).await?;
-    admin.work(&clients, &site, "old-leads").await?;
-    admin.led_by(&[3]).await?;
-    admin.work(&clients, &site, "new-leads").await?;
+    admin.ensure_leader_in(&[1, 2]).await?;
+    admin.exercise(&clients, &site, "old-leads").await?;
+    admin.ensure_leader_in(&[3]).await?;
+    admin.exercise(&clients, &site, "new-leads").await?;
     let status = clients[&3].cluster_status().await?;
     assert_eq!(status.protocol.0, released.protocol);
-    let said = admin.pm(&["cluster", "status"]).await?.success()?.stdout;
-    assert!(said.contains("All is well."), "{said}");
+    let output = admin.pm(&["cluster", "status"]).await?.success()?.stdout;
+    assert!(output.contains("All is well."), "{output}");
 
     admin.upgrade(2).await?;
     admin.upgrade(1).await?;
@@ -176,12 +176,12 @@ async fn work_together(released: Released) -> Result<()> {
     for client in clients.values() {
         eventually("the new release is in force", || async {
             let status = client.cluster_status().await.ok()?;
-            (status.protocol == ProtocolVersion::THIS).then_some(())
+            (status.protocol == ProtocolVersion::CURRENT).then_some(())
         })
         .await
         .with_context(|| admin.logs())?;
     }
-    admin.work(&clients, &site, "all-new").await?;
+    admin.exercise(&clients, &site, "all-new").await?;
     // A request from before the upgrade is still the same request.
     let stubs = async || -> Result<usize> { Ok(clients[&1].workspaces().await?.len()) };
     let count = stubs().await?;
@@ -207,8 +207,8 @@ async fn released_machines_join_new_pacemakers_as_heart_and_router_only() -> Res
     admin.programs = [(2, second), (3, first)].into();
 
     let token = admin.json(&["cluster", "token", "--roles", ALL]).await?;
-    let said = admin.refused(2, text(&token["join_command"])?).await?;
-    assert!(said.contains("install the new pm there"), "{said}");
+    let output = admin.refused(2, text(&token["join_command"])?).await?;
+    assert!(output.contains("install the new pm there"), "{output}");
 
     for (machine, count) in [(2, 2), (3, 3)] {
         let token = admin
@@ -221,10 +221,10 @@ async fn released_machines_join_new_pacemakers_as_heart_and_router_only() -> Res
     site.set("/instances/0/quantity", 3.into())?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
     for machine in [2, 3] {
-        assert_eq!(admin.answer(machine).await?, "200 one");
+        assert_eq!(admin.get_body(machine).await?, "200 one");
     }
     let expected = [
-        ProtocolVersion::THIS,
+        ProtocolVersion::CURRENT,
         ProtocolVersion::SECOND,
         ProtocolVersion::FIRST,
     ]
@@ -275,14 +275,14 @@ async fn old_routers_keep_a_private_application_closed(admin: &mut Admin) -> Res
 #[tokio::test]
 async fn data_of_released_agents_opens_whole() -> Result<()> {
     for released in Released::ALL {
-        opens_whole(released)
+        check_data_loads(released)
             .await
             .with_context(|| format!("{released:?}"))?;
     }
     Ok(())
 }
 
-async fn opens_whole(released: Released) -> Result<()> {
+async fn check_data_loads(released: Released) -> Result<()> {
     let mut admin = Admin::new()?;
     released.data("agent", admin.directory.path())?;
     fs::rename(admin.directory.path().join("data"), admin.data(1))?;
@@ -304,7 +304,7 @@ async fn opens_whole(released: Released) -> Result<()> {
 
     admin.lists(1).await?;
     let status = admin.has_voters(1).await?;
-    assert_eq!(status["release"], ProtocolVersion::THIS.0, "{status}");
+    assert_eq!(status["release"], ProtocolVersion::CURRENT.0, "{status}");
     for application in ["hello", "guestbook"] {
         let host = format!("web.{application}.default.{hostname}");
         eventually(&format!("{application} answers"), || async {

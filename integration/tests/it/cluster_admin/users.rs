@@ -38,14 +38,14 @@ impl Admin {
     }
 
     async fn token(&self, arguments: &[&str]) -> Result<String> {
-        let made = self
+        let created = self
             .json(&[&["token", "create"], arguments].concat())
             .await?;
-        Ok(text(&made["token"])?.to_owned())
+        Ok(text(&created["token"])?.to_owned())
     }
 
     /// Invites somebody, who chooses a password; gives the token of that login.
-    async fn person(&self, name: &str, arguments: &[&str]) -> Result<String> {
+    async fn user(&self, name: &str, arguments: &[&str]) -> Result<String> {
         let invite = [&["user", "invite", name], arguments].concat();
         let invited = self.json(&invite).await?;
         let home = self.directory.path().join(name);
@@ -61,15 +61,15 @@ impl Admin {
         stdin.write_all(typed.as_bytes()).await?;
         drop(stdin);
         ensure!(login.wait().await?.success(), "{name} is let in");
-        let kept = std::fs::read(home.join("paasmaker/login.json"))?;
-        let kept: Value = serde_json::from_slice(&kept)?;
-        let clusters = kept["clusters"].as_object().context("there are logins")?;
+        let saved = std::fs::read(home.join("paasmaker/login.json"))?;
+        let saved: Value = serde_json::from_slice(&saved)?;
+        let clusters = saved["clusters"].as_object().context("there are logins")?;
         let login = clusters.values().next().context("there is one")?;
         Ok(text(&login["token"])?.to_owned())
     }
 
     /// Asks one machine's API, and gives status and text.
-    async fn ask(
+    async fn request(
         &self,
         machine: u16,
         token: &str,
@@ -110,17 +110,17 @@ async fn colleagues_see_their_own_applications() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     deploy_both(&admin).await?;
     let laura = admin
-        .person("laura", &["--app", "tea", "--role", "operator"])
+        .user("laura", &["--app", "tea", "--role", "operator"])
         .await?;
     // What she gives a program ends with her.
-    let made = admin.pm_by(
+    let created = admin.pm_by(
         &laura,
         &[
             "token", "create", "build", "--app", "tea", "--format", "json",
         ],
     );
-    let made: Value = made.await?.success()?.json()?;
-    let build = text(&made["token"])?.to_owned();
+    let created: Value = created.await?.success()?.json()?;
+    let build = text(&created["token"])?.to_owned();
     admin.pm_by(&build, &["restart", "tea"]).await?.success()?;
     let omar = admin.token(&["omar", "--app", OTHERS]).await?;
 
@@ -134,14 +134,18 @@ async fn colleagues_see_their_own_applications() -> Result<()> {
         &["runtime", "list"],
         &["token", "list"],
     ] {
-        let said = admin.pm_by(&laura, verb).await?.success()?;
-        ensure!(!said.stdout.contains(OTHERS), "{verb:?}: {}", said.stdout);
+        let output = admin.pm_by(&laura, verb).await?.success()?;
+        ensure!(
+            !output.stdout.contains(OTHERS),
+            "{verb:?}: {}",
+            output.stdout
+        );
     }
     let refused = admin.pm_by(&laura, &["user", "list"]).await?;
     let refused = refused.failure()?.stderr;
     assert!(refused.contains("the role `admin`"), "{refused}");
-    for more in [&["--role", "operator"][..], &["--in", "default"]] {
-        let create = [&["token", "create", "more"], more].concat();
+    for extra in [&["--role", "operator"][..], &["--in", "default"]] {
+        let create = [&["token", "create", "more"], extra].concat();
         admin.pm_by(&laura, &create).await?.failure()?;
     }
 
@@ -149,8 +153,8 @@ async fn colleagues_see_their_own_applications() -> Result<()> {
 
     // She leaves, while she watches.
     let mut watching = admin.command_by(&laura, &["logs", "tea", "-f"])?.spawn()?;
-    let shown = || async { admin.pm_by(&laura, &["status"]).await.ok()?.success().ok() };
-    eventually("she is let in", shown).await?;
+    let get_status = || async { admin.pm_by(&laura, &["status"]).await.ok()?.success().ok() };
+    eventually("she is let in", get_status).await?;
     admin
         .pm(&["user", "remove", "laura", "--yes"])
         .await?
@@ -159,9 +163,9 @@ async fn colleagues_see_their_own_applications() -> Result<()> {
     ensure!(!ended.context("she watches on")??.success());
     for machine in [1, 2, 3] {
         for token in [&laura, &build] {
-            let asked = admin.ask(machine, token, "GET", "/v1/applications");
-            let (status, said) = asked.await?;
-            ensure!(status == 401, "machine {machine}: {status} {said}");
+            let response = admin.request(machine, token, "GET", "/v1/applications");
+            let (status, output) = response.await?;
+            ensure!(status == 401, "machine {machine}: {status} {output}");
         }
     }
 
@@ -169,14 +173,14 @@ async fn colleagues_see_their_own_applications() -> Result<()> {
     let status = admin.has_voters(3).await?;
     let leader = status["leader"].as_u64().context("one leads")?;
     admin.kill_one(u16::try_from(leader)?).await?;
-    let told = eventually("the others tell", || async {
-        let told = admin.pm(&["audit", "tea"]).await.ok()?.success().ok()?;
-        Some(told.stdout)
+    let audit = eventually("the others tell", || async {
+        let audit = admin.pm(&["audit", "tea"]).await.ok()?.success().ok()?;
+        Some(audit.stdout)
     })
     .await?;
     assert!(
-        told.contains("laura") && told.contains("restarted"),
-        "{told}"
+        audit.contains("laura") && audit.contains("restarted"),
+        "{audit}"
     );
     Ok(())
 }
@@ -188,7 +192,7 @@ async fn every_path_to_the_other_is_closed(admin: &Admin, token: &str) -> Result
     let version = application["versions"][0].clone();
     let instance = &version["instance_types"][0]["instances"][0]["id"];
     let run = admin.json(&["cron", "run", OTHERS, "sweep"]).await?;
-    let (_, document) = admin.ask(1, token, "GET", "/v1/openapi.json").await?;
+    let (_, document) = admin.request(1, token, "GET", "/v1/openapi.json").await?;
     let document: Value = serde_json::from_str(&document)?;
     let paths = document["paths"].as_object().context("there are paths")?;
     let mut tried = 0;
@@ -212,10 +216,10 @@ async fn every_path_to_the_other_is_closed(admin: &Admin, token: &str) -> Result
             }
             for machine in [1, 2, 3] {
                 let method = method.to_uppercase();
-                let (status, said) = admin.ask(machine, token, &method, &filled).await?;
+                let (status, output) = admin.request(machine, token, &method, &filled).await?;
                 ensure!(
-                    [403, 404].contains(&status) && !said.contains(OTHERS),
-                    "{method} {filled} on machine {machine}: {status} {said}"
+                    [403, 404].contains(&status) && !output.contains(OTHERS),
+                    "{method} {filled} on machine {machine}: {status} {output}"
                 );
                 tried += 1;
             }

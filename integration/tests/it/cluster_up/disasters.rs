@@ -14,7 +14,7 @@ use integration::eventually;
 use pacemaker_client::tls::wall_clock;
 use testing::{need, require, rounds};
 
-use self::rows::{Counter, Row, obey};
+use self::rows::{Counter, Row, run_suggested};
 use super::ensure_contains;
 use super::servers::{Servers, System};
 use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
@@ -51,7 +51,7 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
         .map(|row| Counter::deploy(servers, row, ""));
     let all: &[Counter<'_>] = &deployments.buffered(2).try_collect::<Vec<_>>().await?;
     // A schedule starts the archive at once.
-    each(all, async |one| {
+    for_all(all, async |one| {
         one.service("backup --every 24")
             .await
             .and(one.write().await)
@@ -59,7 +59,7 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
     .await?;
 
     for event in events.into_iter().skip(rounds(1, 1, 0)) {
-        let began = Instant::now();
+        let started = Instant::now();
         let outcome = match event {
             Clone => {
                 stream::iter(all)
@@ -67,10 +67,10 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
                     .try_for_each_concurrent(2, clone)
                     .await
             }
-            Restore => each(all, restore).await,
+            Restore => for_all(all, restore).await,
             Move => {
-                each(all, async |one| {
-                    one.writing(move_through(one, &[1, 2])).await
+                for_all(all, async |one| {
+                    one.while_writing(move_through(one, &[1, 2])).await
                 })
                 .await
             }
@@ -80,12 +80,12 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
         };
         outcome.with_context(|| format!("{event:?}"))?;
 
-        each(all, async |one| {
+        for_all(all, async |one| {
             let found = one.has_all_up_to(u32::MAX).await?.len();
             println!(
                 "{event:?}, {:?}: all {found} numbers after {:.0?}",
                 one.row,
-                began.elapsed()
+                started.elapsed()
             );
             Ok(())
         })
@@ -96,7 +96,7 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
 }
 
 /// Does something with all applications at once. An error has the cluster's explanation.
-async fn each<'a, T>(
+async fn for_all<'a, T>(
     all: &[Counter<'a>],
     action: impl AsyncFn(&Counter<'a>) -> Result<T>,
 ) -> Result<()> {
@@ -112,10 +112,10 @@ Err(error.context(one.servers.try_run(&line).await?.stdout))
 /// Restores a backup that was made under writes, and undoes that.
 async fn restore(one: &Counter<'_>) -> Result<()> {
     let before = one.write().await?;
-    let made = one.writing(one.service("backup")).await?;
+    let backup = one.while_writing(one.service("backup")).await?;
     ensure!(
-        one.target.ends_with(" db") || made.contains("are of one moment"),
-        "{made}"
+        one.target.ends_with(" db") || backup.contains("are of one moment"),
+        "{backup}"
     );
     let after = one.write().await?;
     let live = one.acknowledged.borrow().clone();
@@ -128,7 +128,7 @@ async fn restore(one: &Counter<'_>) -> Result<()> {
         "nothing was restored"
     );
     one.acknowledged.replace(live);
-    obey(one.servers, &restored, "pm service restore")
+    run_suggested(one.servers, &restored, "pm service restore")
         .await
         .map(drop)
 }
@@ -192,7 +192,7 @@ async fn settle(one: &Counter<'_>) -> Result<()> {
 /// All data is on node 2.
 async fn drain(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
     servers.run("pm node drain 2 --yes --detach").await?;
-    each(all, async |one| {
+    for_all(all, async |one| {
         // A standby takes over by itself.
         if one.row != Row::Standby {
             one.service("backup").await?;
@@ -203,10 +203,11 @@ async fn drain(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
                 ""
             };
             let advice = servers.run(&format!("pm why {owner}{}", one.name)).await?;
-            one.writing(obey(one.servers, &advice, "pm service move"))
+            one.while_writing(run_suggested(one.servers, &advice, "pm service move"))
                 .await?;
         }
-        one.writing(servers.run("pm node drain 2 --yes")).await
+        one.while_writing(servers.run("pm node drain 2 --yes"))
+            .await
     })
     .await?;
     servers.run("pm node undrain 2").await.map(drop)
@@ -218,8 +219,8 @@ async fn write_to_archive(one: &Counter<'_>) -> Result<()> {
         return Ok(());
     }
     one.write().await?;
-    let shown = one.service("show").await?;
-    ensure!(!shown.contains("a hole"), "{shown}");
+    let output = one.service("show").await?;
+    ensure!(!output.contains("a hole"), "{output}");
     let written = Some(wall_clock());
     one.write()
         .await
@@ -237,7 +238,7 @@ async fn write_to_archive(one: &Counter<'_>) -> Result<()> {
 }
 
 async fn lose_machine(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
-    each(all, async |one| {
+    for_all(all, async |one| {
         move_through(one, &[3]).await?;
         one.service("backup").await?;
         if one.row == Row::Standby {
@@ -261,12 +262,12 @@ async fn lose_machine(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
     .await?;
     ensure!(!advice.contains("gets requests"), "{advice}");
     let removed = eventually("the node is removed", async || {
-        obey(servers, &advice, "pm node remove").await.ok()
+        run_suggested(servers, &advice, "pm node remove").await.ok()
     })
     .await?;
-    each(all, async |one| {
+    for_all(all, async |one| {
 if one.row != Row::Standby {
-return obey(one.servers, &removed, &format!("pm service restore {}", one.target)).await.map(drop);
+return run_suggested(one.servers, &removed, &format!("pm service restore {}", one.target)).await.map(drop);
 }
 // The old primary died before this time was archived.
 let expected = one.acknowledged.borrow().last().copied().unwrap_or_default();
@@ -282,10 +283,10 @@ async fn lose_all(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
     servers.run(&format!("echo \"{SECRET}\" | pm cluster bucket s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}")).await?;
-    let made = servers.run("pm cluster backup cluster.tar").await?;
-    ensure!(!made.contains("lacks"), "{made}");
-    each(all, write_to_archive).await?;
-    each(all, settle).await?;
+    let backup = servers.run("pm cluster backup cluster.tar").await?;
+    ensure!(!backup.contains("lacks"), "{backup}");
+    for_all(all, write_to_archive).await?;
+    for_all(all, settle).await?;
 
     servers.network.cut_power(&[1, 2])?;
     let restored = servers

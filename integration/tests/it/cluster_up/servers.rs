@@ -41,7 +41,7 @@ impl Servers {
         require(&[need::ROOT, need::NSPAWN, need::SSH]);
         let (debian, network) = (need::DEBIAN_SERVER.path(), Network::build(count)?);
         let directory = tempfile::tempdir()?;
-        let place = directory.path();
+        let dir = directory.path();
         let (mut config, mut hosts) = (String::new(), String::new());
         for (machine, name) in (1..=count).zip(["one", "two", "three", "four"]) {
             let address = network.address(machine);
@@ -49,32 +49,30 @@ impl Servers {
             hosts += &format!("{address} paasmaker.{}\n", hostname(&network, machine));
         }
         config += "Host *\nUser root\nBatchMode yes\nLogLevel error\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n";
-        config += &format!("IdentitiesOnly yes\nIdentityFile {}/key\n", place.display());
-        fs::write(place.join("ssh_config"), config)?;
-        fs::write(place.join("hosts"), hosts)?;
+        config += &format!("IdentitiesOnly yes\nIdentityFile {}/key\n", dir.display());
+        fs::write(dir.join("ssh_config"), config)?;
+        fs::write(dir.join("hosts"), hosts)?;
         // Without its debugging information, there is less to upload.
         let program = pm_program()?;
         let line = format!(
             "ssh-keygen -qt ed25519 -N '' -f key; mkdir bin; strip -o bin/pm '{}'",
             program.display()
         );
-        typed(Command::new("bash"), place, &line).await?.success()?;
+        typed(Command::new("bash"), dir, &line).await?.success()?;
 
         let mut machines = Vec::new();
         for machine in 1..=count {
             let (namespace, gateway) = (network.namespace(machine), network.observer());
             let route = format!("ip -n {namespace} route add default via {gateway}");
-            typed(Command::new("bash"), place, &route)
-                .await?
-                .success()?;
+            typed(Command::new("bash"), dir, &route).await?.success()?;
             let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cluster_up/boot.sh");
             let mut boot = Command::new("unshare");
             boot.args(["--mount", "bash"])
-                .args([&script, &debian, &place.join(&namespace)]);
+                .args([&script, &debian, &dir.join(&namespace)]);
             boot.arg(&namespace)
-                .arg(place.join("key.pub"))
+                .arg(dir.join("key.pub"))
                 .arg(format!("{system:?}"));
-            let log = File::create(place.join(format!("{namespace}.log")))?;
+            let log = File::create(dir.join(format!("{namespace}.log")))?;
             machines.push(
                 boot.stdin(Stdio::null())
                     .stdout(log)
@@ -103,22 +101,22 @@ impl Servers {
 
     /// Runs a command line on the administrator's computer.
     pub(super) async fn try_run(&self, line: &str) -> Result<PmOutput> {
-        let place = self.directory();
+        let dir = self.directory();
         let mut command = Command::new("unshare");
         command
             .args(["--mount", "bash"])
             .env_clear()
-            .env("HOME", place);
+            .env("HOME", dir);
         command.env(
             "PATH",
-            format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", place.display()),
+            format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", dir.display()),
         );
         command
-            .env("PM_SSH_CONFIG", place.join("ssh_config"))
+            .env("PM_SSH_CONFIG", dir.join("ssh_config"))
             .env("PM_WILDCARD_DNS", WILDCARD_DNS);
         let prelude =
             r#"mount --bind hosts /etc/hosts; ssh() { command ssh -F "$PM_SSH_CONFIG" "$@"; }"#;
-        typed(command, place, &format!("{prelude}\n{line}")).await
+        typed(command, dir, &format!("{prelude}\n{line}")).await
     }
 
     /// The same for one that must succeed. Returns all of its output.
@@ -147,12 +145,12 @@ impl Servers {
         (host, path): (&str, &str),
         text: &str,
     ) -> Result<()> {
-        let look = || async {
+        let poll = || async {
             let mut connection = Connection::open(self.port(machine, 80)).await.ok()?;
             let response = connection.get(host, path).await.ok()?;
             (response.status == 200 && response.text().contains(text)).then_some(())
         };
-        eventually(&format!("{host}{path} has `{text}`"), look).await
+        eventually(&format!("{host}{path} has `{text}`"), poll).await
     }
 }
 

@@ -13,7 +13,7 @@ use pacemaker_client::Client;
 use testing::{need, require};
 use tokio::process::Command;
 
-use super::{invite, tell};
+use super::{invite, run_script};
 
 const PASSWORD: &str = "correct horse battery staple";
 const KEY: &str = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
@@ -84,7 +84,7 @@ async fn pm_login_needs_an_unused_code_until_an_invitation_resets_it() -> Result
 
     join(&dev, "ada").await?;
     log_in(&dev, "").await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -94,8 +94,8 @@ async fn second_factor_and_sessions_are_managed_in_the_browser() -> Result<()> {
     let dev = DevProcess::start().await?;
     let invitation = invite(&dev, "ada").await?;
 
-    tell("account", &dev, &[dev.api()?, &invitation]).await?;
+    run_script("account", &dev, &[dev.api()?, &invitation]).await?;
 
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

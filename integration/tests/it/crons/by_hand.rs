@@ -5,24 +5,24 @@ use common::api::{CronRunState, CronRunView, CronTrigger};
 use integration::{DevProcess, Receiver};
 use serde_json::json;
 
-use super::{BY_HAND, CHORES, agrees, cron_run, history, list};
+use super::{APP, MANUAL, check_matches, cron_run, history, list};
 use crate::support::deploy;
 
 #[tokio::test]
 async fn a_run_is_asked_for_and_says_what_became_of_it() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut receiver = Receiver::new(CHORES)?;
+    let mut receiver = Receiver::new(APP)?;
     receiver
-        .cron("clean", BY_HAND, "/ok?clean", &json!({ "method": "POST" }))?
-        .cron("flaky", BY_HAND, "/flaky", &json!({ "retries": 1 }))?
-        .cron("late", BY_HAND, "/slow?s=3", &json!({ "timeout": "1s" }))?
-        .cron("broken", BY_HAND, "/fail", &json!({}))?;
+        .cron("clean", MANUAL, "/ok?clean", &json!({ "method": "POST" }))?
+        .cron("flaky", MANUAL, "/flaky", &json!({ "retries": 1 }))?
+        .cron("late", MANUAL, "/slow?s=3", &json!({ "timeout": "1s" }))?
+        .cron("broken", MANUAL, "/fail", &json!({}))?;
     deploy(&dev, receiver.application()).await?;
 
-    let said = cron_run(&dev, "clean").await?.success()?.stdout;
-    ensure!(said.contains("`web/clean` succeeded"), "{said}");
-    ensure!(said.contains("    | done: /ok?clean\n"), "{said}");
-    let run: CronRunView = super::json(&dev, &["cron", "run", CHORES, "web/clean"]).await?;
+    let output = cron_run(&dev, "clean").await?.success()?.stdout;
+    ensure!(output.contains("`web/clean` succeeded"), "{output}");
+    ensure!(output.contains("    | done: /ok?clean\n"), "{output}");
+    let run: CronRunView = super::json(&dev, &["cron", "run", APP, "web/clean"]).await?;
     ensure!(run.trigger == CronTrigger::Manual, "{run:?}");
     let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?;
     let log = log.success()?.stdout;
@@ -30,8 +30,8 @@ async fn a_run_is_asked_for_and_says_what_became_of_it() -> Result<()> {
     ensure!(log.contains("\ndone: /ok?clean\n"), "{log}");
 
     cron_run(&dev, "flaky").await?.success()?;
-    let said = cron_run(&dev, "late").await?.failure()?.stderr;
-    ensure!(said.contains("took too long"), "{said}");
+    let output = cron_run(&dev, "late").await?.failure()?.stderr;
+    ensure!(output.contains("took too long"), "{output}");
     let fails = receiver.calls_of("/fail")?.len();
     ensure!(fails == 0, "{fails}");
 
@@ -45,35 +45,35 @@ async fn a_run_is_asked_for_and_says_what_became_of_it() -> Result<()> {
         ensure!(runs[0].state == state, "{runs:?}");
         ensure!(runs[0].attempts == attempts, "{runs:?}");
         for run in &runs {
-            agrees(run, &calls)?;
+            check_matches(run, &calls)?;
         }
     }
-    what_fails_again_and_again_is_shown(&dev).await?;
-    what_is_not_there_is_refused(&dev).await?;
+    repeated_failures_are_shown(&dev).await?;
+    unknown_names_are_refused(&dev).await?;
 
-    dev.pm(&["scale", CHORES, "web=0"]).await?.success()?;
-    let said = cron_run(&dev, "clean").await?.failure()?.stderr;
-    ensure!(said.contains("no instance"), "{said}");
-    dev.passed();
+    dev.pm(&["scale", APP, "web=0"]).await?.success()?;
+    let output = cron_run(&dev, "clean").await?.failure()?.stderr;
+    ensure!(output.contains("no instance"), "{output}");
+    dev.mark_passed();
     Ok(())
 }
 
-async fn what_fails_again_and_again_is_shown(dev: &DevProcess) -> Result<()> {
+async fn repeated_failures_are_shown(dev: &DevProcess) -> Result<()> {
     for _ in 0..2 {
-        let said = cron_run(dev, "broken").await?.failure()?.stderr;
-        ensure!(said.contains("500"), "{said}");
-        ensure!(said.contains("    | something broke\n"), "{said}");
-        ensure!(said.contains("pm cron log"), "{said}");
+        let output = cron_run(dev, "broken").await?.failure()?.stderr;
+        ensure!(output.contains("500"), "{output}");
+        ensure!(output.contains("    | something broke\n"), "{output}");
+        ensure!(output.contains("pm cron log"), "{output}");
     }
-    let said = dev.pm(&["status"]).await?.success()?.stdout;
-    ensure!(!said.contains("in a row"), "{said}");
+    let output = dev.pm(&["status"]).await?.success()?.stdout;
+    ensure!(!output.contains("in a row"), "{output}");
 
     cron_run(dev, "broken").await?.failure()?;
 
-    for arguments in [&["status"] as &[_], &["status", CHORES], &["why", CHORES]] {
-        let said = dev.pm(arguments).await?.success()?.stdout;
-        ensure!(said.contains("web/broken"), "{said}");
-        ensure!(said.contains("3 times in a row"), "{said}");
+    for arguments in [&["status"] as &[_], &["status", APP], &["why", APP]] {
+        let output = dev.pm(arguments).await?.success()?.stdout;
+        ensure!(output.contains("web/broken"), "{output}");
+        ensure!(output.contains("3 times in a row"), "{output}");
     }
     let metrics = dev.metrics().await?;
     ensure!(metrics.contains("crons_failing 1\n"), "{metrics}");
@@ -84,30 +84,30 @@ async fn what_fails_again_and_again_is_shown(dev: &DevProcess) -> Result<()> {
         "{:?}",
         list(dev).await
     );
-    let table = dev.pm(&["cron", "list", CHORES]).await?.success()?.stdout;
+    let table = dev.pm(&["cron", "list", APP]).await?.success()?.stdout;
     ensure!(table.contains("3 failures in a row"), "{table}");
     Ok(())
 }
 
-async fn what_is_not_there_is_refused(dev: &DevProcess) -> Result<()> {
-    let unknown = ["cron", "run", CHORES, "no such"];
-    let said = dev.pm(&unknown).await?.failure()?.stderr;
-    ensure!(said.contains("pm cron list chores"), "{said}");
-    let said = dev.pm(&["cron", "log", "4711"]).await?.failure()?.stderr;
-    ensure!(said.contains("pm cron history"), "{said}");
-    let said = dev.pm(&["cron", "list", "nobody"]).await?.failure()?.stderr;
-    ensure!(said.contains("applications there: chores"), "{said}");
+async fn unknown_names_are_refused(dev: &DevProcess) -> Result<()> {
+    let unknown = ["cron", "run", APP, "no such"];
+    let output = dev.pm(&unknown).await?.failure()?.stderr;
+    ensure!(output.contains("pm cron list chores"), "{output}");
+    let output = dev.pm(&["cron", "log", "4711"]).await?.failure()?.stderr;
+    ensure!(output.contains("pm cron history"), "{output}");
+    let output = dev.pm(&["cron", "list", "nobody"]).await?.failure()?.stderr;
+    ensure!(output.contains("applications there: chores"), "{output}");
 
     let mut idle = Receiver::new("idle")?;
-    idle.cron("clean", BY_HAND, "/ok", &json!({}))?;
+    idle.cron("clean", MANUAL, "/ok", &json!({}))?;
     let directory = idle.application().argument()?;
     dev.pm(&["deploy", directory, "--no-promote"])
         .await?
         .success()?;
-    let said = dev.pm(&["cron", "run", "idle", "clean"]).await?.failure()?;
-    ensure!(said.stderr.contains("next:"), "{}", said.stderr);
-    let said = dev.pm(&["cron", "list", "idle"]).await?.success()?.stdout;
-    ensure!(said.contains("pm release promote idle"), "{said}");
+    let output = dev.pm(&["cron", "run", "idle", "clean"]).await?.failure()?;
+    ensure!(output.stderr.contains("next:"), "{}", output.stderr);
+    let output = dev.pm(&["cron", "list", "idle"]).await?.success()?.stdout;
+    ensure!(output.contains("pm release promote idle"), "{output}");
     ensure!(idle.calls()?.is_empty(), "{:?}", idle.calls());
     Ok(())
 }

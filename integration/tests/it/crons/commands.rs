@@ -7,49 +7,48 @@ use common::api::CronRunState;
 use integration::{DevProcess, TestApp, eventually};
 use serde_json::json;
 
-use super::{BY_HAND, CHORES, cron_run, history, list};
+use super::{APP, MANUAL, cron_run, history, list};
 use crate::support::deploy;
 
 #[tokio::test]
 async fn a_command_runs_in_an_instance_of_its_own_and_says_what_became_of_it() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut chores = TestApp::command(CHORES, "sleep infinity")?;
+    let mut app = TestApp::command(APP, "sleep infinity")?;
     let record = dev.shared().join("record");
     let waits = format!(
         "sh -c 'trap \"echo ended >> {0}; exit\" TERM; echo begun >> {0}; sleep 600 & wait'",
         record.display()
     );
-    let says = "sh -c 'echo run $PM_CRON_RUN, attempt $PM_CRON_ATTEMPT, level $LEVEL'";
-    chores
-        .set("/instances/0/standalone", json!(true))?
+    let echo = "sh -c 'echo run $PM_CRON_RUN, attempt $PM_CRON_ATTEMPT, level $LEVEL'";
+    app.set("/instances/0/standalone", json!(true))?
         .set("/instances/0/env", json!({ "LEVEL": "high" }))?
         .set(
             "/instances/0/crons",
             json!([
-                { "name": "says", "runspec": BY_HAND, "command": says },
-                { "runspec": BY_HAND, "command": "sh -c 'echo half; exit 3'", "retries": 1 },
-                { "name": "waits", "runspec": BY_HAND, "command": waits, "timeout": "1s" },
-                { "name": "missing", "runspec": BY_HAND, "command": "no-such-program" },
+                { "name": "says", "runspec": MANUAL, "command": echo },
+                { "runspec": MANUAL, "command": "sh -c 'echo half; exit 3'", "retries": 1 },
+                { "name": "waits", "runspec": MANUAL, "command": waits, "timeout": "1s" },
+                { "name": "missing", "runspec": MANUAL, "command": "no-such-program" },
             ]),
         )?;
-    deploy(&dev, &chores).await?;
+    deploy(&dev, &app).await?;
 
-    let said = cron_run(&dev, "says").await?.success()?.stdout;
+    let output = cron_run(&dev, "says").await?.success()?.stdout;
     let run = history(&dev, "says").await?.remove(0);
     let expected = format!("    | run {}, attempt 1, level high\n", run.id);
-    ensure!(said.contains(&expected), "{said}");
+    ensure!(output.contains(&expected), "{output}");
     ensure!(run.outcome == "exit code 0", "{run:?}");
 
     let failing = "sh -c 'echo half; exit 3'";
-    let said = cron_run(&dev, failing).await?.failure()?.stderr;
+    let output = cron_run(&dev, failing).await?.failure()?.stderr;
     for part in ["after 2 attempts: exit code 3", "    | half\n"] {
-        ensure!(said.contains(part), "{said}");
+        ensure!(output.contains(part), "{output}");
     }
-    let said = cron_run(&dev, "missing").await?.failure()?.stderr;
-    ensure!(said.contains("no-such-program"), "{said}");
+    let output = cron_run(&dev, "missing").await?.failure()?.stderr;
+    ensure!(output.contains("no-such-program"), "{output}");
 
-    let said = cron_run(&dev, "waits").await?.failure()?.stderr;
-    ensure!(said.contains("took too long"), "{said}");
+    let output = cron_run(&dev, "waits").await?.failure()?.stderr;
+    ensure!(output.contains("took too long"), "{output}");
     ensure!(history(&dev, "waits").await?[0].state == CronRunState::TimedOut);
     eventually("the command is stopped", || async {
         let text = fs::read_to_string(&record).ok()?;
@@ -61,10 +60,10 @@ async fn a_command_runs_in_an_instance_of_its_own_and_says_what_became_of_it() -
     ensure!(
         crons
             .iter()
-            .any(|cron| cron.command.as_deref() == Some(says))
+            .any(|cron| cron.command.as_deref() == Some(echo))
     );
-    let table = dev.pm(&["cron", "list", CHORES]).await?.success()?.stdout;
+    let table = dev.pm(&["cron", "list", APP]).await?.success()?.stdout;
     ensure!(table.contains("no-such-program"), "{table}");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -8,7 +8,7 @@ use common::api::{CronRunState, CronRunView, CronView};
 use integration::{DevProcess, Receiver, eventually};
 use serde_json::{Value, json};
 
-use super::{BY_HAND, CHORES, agrees};
+use super::{APP, MANUAL, check_matches};
 use crate::support::deploy;
 
 /// Texts that something on the way could take for more than a text.
@@ -79,28 +79,28 @@ fn crons() -> Vec<(&'static str, Value)> {
 }
 
 /// What a path of a fault such as `instances[0].crons[7].name` is about.
-fn place(path: &str) -> Option<(usize, &str)> {
+fn parse_path(path: &str) -> Option<(usize, &str)> {
     let (index, field) = path.strip_prefix("instances[0].crons[")?.split_once("].")?;
     Some((index.parse().ok()?, field))
 }
 
 /// What `pm app validate` takes exception to, by the number of the cron; each at the field that is hostile.
 async fn refused(dev: &DevProcess, crons: &[(&'static str, Value)]) -> Result<BTreeSet<usize>> {
-    let mut receiver = Receiver::new(CHORES)?;
+    let mut receiver = Receiver::new(APP)?;
     for (_, cron) in crons {
         add(&mut receiver, cron)?;
     }
     let directory = receiver.application().argument()?;
-    let said = dev
+    let output = dev
         .pm(&["validate", directory, "--format", "json"])
         .await?
         .failure()?;
-    let said: Value = serde_json::from_str(&said.stderr).context("reading the faults")?;
-    let faults = said["error"]["faults"].as_array().context("faults")?;
+    let output: Value = serde_json::from_str(&output.stderr).context("reading the faults")?;
+    let faults = output["error"]["faults"].as_array().context("faults")?;
     let mut refused = BTreeSet::new();
     for fault in faults {
         let path = fault["path"].as_str().context("a fault has a path")?;
-        let (index, field) = place(path).with_context(|| format!("{fault}"))?;
+        let (index, field) = parse_path(path).with_context(|| format!("{fault}"))?;
         ensure!(
             field == crons[index].0,
             "{fault} is about {}",
@@ -117,7 +117,7 @@ fn add(receiver: &mut Receiver, cron: &Value) -> Result<()> {
     receiver
         .cron(
             text("name").context("a name")?,
-            text("runspec").unwrap_or(BY_HAND),
+            text("runspec").unwrap_or(MANUAL),
             text("uri").context("a uri")?,
             cron,
         )
@@ -127,50 +127,51 @@ fn add(receiver: &mut Receiver, cron: &Value) -> Result<()> {
 #[tokio::test]
 async fn a1_hostile_texts_arrive_as_written_or_are_refused_at_their_place() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut taken = Vec::new();
+    let mut accepted = Vec::new();
     // A type has at most a hundred crons, a deployment of each field shows them all.
     for field in ["name", "uri", "username", "password", "timezone", "runspec"] {
         let all: Vec<_> = crons().into_iter().filter(|(of, _)| *of == field).collect();
         let refused = refused(&dev, &all).await?;
         ensure!(refused.len() < all.len() || ["timezone", "runspec"].contains(&field));
-        let kept = all.into_iter().enumerate();
-        taken.extend(
-            kept.filter(|(index, _)| !refused.contains(index))
+        let remaining = all.into_iter().enumerate();
+        accepted.extend(
+            remaining
+                .filter(|(index, _)| !refused.contains(index))
                 .map(|(_, cron)| cron),
         );
     }
-    println!("{} of {} texts were taken", taken.len(), crons().len());
-    ensure!(taken.iter().all(|(field, _)| *field != "timezone"));
-    let mut receiver = Receiver::new(CHORES)?;
-    for (_, cron) in &taken {
+    println!("{} of {} texts were taken", accepted.len(), crons().len());
+    ensure!(accepted.iter().all(|(field, _)| *field != "timezone"));
+    let mut receiver = Receiver::new(APP)?;
+    for (_, cron) in &accepted {
         add(&mut receiver, cron)?;
     }
     deploy(&dev, receiver.application()).await?;
-    let listed: Vec<CronView> = super::json(&dev, &["cron", "list", CHORES]).await?;
-    ensure!(listed.len() == taken.len());
+    let listed: Vec<CronView> = super::json(&dev, &["cron", "list", APP]).await?;
+    ensure!(listed.len() == accepted.len());
 
-    for (field, cron) in &taken {
+    for (field, cron) in &accepted {
         let run = match *field {
             "name" => typed(&dev, cron).await,
-            _ => asked(&dev, cron).await,
+            _ => trigger(&dev, cron).await,
         };
         let run = run.with_context(|| format!("the {field} of {cron}"))?;
-        arrives(&receiver, cron, &run).with_context(|| format!("the {field} of {cron}"))?;
+        check_received(&receiver, cron, &run).with_context(|| format!("the {field} of {cron}"))?;
     }
-    let table = dev.pm(&["cron", "list", CHORES]).await?.success()?.stdout;
+    let table = dev.pm(&["cron", "list", APP]).await?.success()?.stdout;
     let is_control = |character: char| character.is_control() && character != '\n';
     ensure!(!table.contains(is_control), "{table:?}");
     ensure!(!std::path::Path::new("/tmp/pm-test-owned").exists());
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 /// Runs a cron as a person does, and reads all that is kept of it.
 async fn typed(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
     let name = cron["name"].as_str().context("a name")?;
-    let arguments = ["cron", "run", "--format", "json", "--", CHORES, name];
+    let arguments = ["cron", "run", "--format", "json", "--", APP, name];
     let run: CronRunView = dev.pm(&arguments).await?.success()?.json()?;
-    let arguments = ["cron", "history", "--format", "json", "--", CHORES, name];
+    let arguments = ["cron", "history", "--format", "json", "--", APP, name];
     let runs: Vec<CronRunView> = dev.pm(&arguments).await?.success()?.json()?;
     ensure!(runs.len() == 1 && runs[0] == run, "{runs:?}");
     let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?;
@@ -180,9 +181,9 @@ async fn typed(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
 }
 
 /// Runs a cron as a program does: a process for each would take long.
-async fn asked(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
+async fn trigger(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
     let client = dev.client()?;
-    let application = dev.application(CHORES).await?.id;
+    let application = dev.application(APP).await?.id;
     let name = cron["name"].as_str().context("a name")?;
     // A key is a header: the name itself cannot be one.
     let key = format!(
@@ -197,12 +198,12 @@ async fn asked(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
     .await
 }
 
-fn arrives(receiver: &Receiver, cron: &Value, run: &CronRunView) -> Result<()> {
+fn check_received(receiver: &Receiver, cron: &Value, run: &CronRunView) -> Result<()> {
     ensure!(run.state == CronRunState::Succeeded, "{run:?}");
     let name = cron["name"].as_str().context("a name")?;
     ensure!(run.cron == format!("web/{name}"), "{run:?}");
     let calls = receiver.calls()?;
-    agrees(run, &calls)?;
+    check_matches(run, &calls)?;
     let call = calls.last().context("a call")?;
     ensure!(call.run == run.id.0, "{call:?}");
     ensure!(Some(call.uri.as_str()) == cron["uri"].as_str(), "{call:?}");

@@ -7,17 +7,19 @@ use common::api::{CronRunState, CronTrigger};
 use integration::{CREDENTIALS, DevProcess, Receiver, Slot};
 use serde_json::json;
 
-use super::{CHORES, PREPARATION, agrees, called, history, list, settled, start_before};
+use super::{
+    APP, PREPARATION, check_matches, finished_run, history, list, start_before, wait_for_calls,
+};
 use crate::support::deploy;
 
 /// How long after the minute nothing more is expected: longer than a pass of the leader's loop.
 const QUIET: Duration = Duration::from_secs(2);
 
 /// The application whose crons are all due at the slot.
-fn chores(slot: Slot) -> Result<Receiver> {
+fn cron_app(slot: Slot) -> Result<Receiver> {
     let (username, password) = CREDENTIALS;
     let at = slot.runspec();
-    let mut receiver = Receiver::new(CHORES)?;
+    let mut receiver = Receiver::new(APP)?;
     receiver
         .cron("tick", &at, "/ok?tick", &json!({ "timezone": "UTC" }))?
         .cron(
@@ -47,7 +49,7 @@ fn chores(slot: Slot) -> Result<Receiver> {
 async fn everything_that_is_due_at_a_minute_happens_as_the_manifest_says() -> Result<()> {
     let slot = Slot::after(PREPARATION)?;
     let dev = start_before(slot).await?;
-    let receiver = chores(slot)?;
+    let receiver = cron_app(slot)?;
     deploy(&dev, receiver.application()).await?;
     ensure!(
         list(&dev)
@@ -61,29 +63,32 @@ async fn everything_that_is_due_at_a_minute_happens_as_the_manifest_says() -> Re
     // Three requests are under way when a new version takes over.
     receiver.hold()?;
     for cron in ["forbids", "replaces", "allows"] {
-        let run = ["cron", "run", CHORES, cron, "--detach"];
+        let run = ["cron", "run", APP, cron, "--detach"];
         dev.pm(&run).await?.success()?;
-        called(&receiver, &format!("/hold?{cron}"), 1).await?;
+        wait_for_calls(&receiver, &format!("/hold?{cron}"), 1).await?;
     }
-    let refused = ["cron", "run", CHORES, "forbids", "--detach"];
-    let said = dev.pm(&refused).await?.failure()?.stderr;
-    ensure!(said.contains("pm cron history chores forbids"), "{said}");
-    dev.pm(&["cron", "suspend", CHORES, "asleep"])
+    let refused = ["cron", "run", APP, "forbids", "--detach"];
+    let output = dev.pm(&refused).await?.failure()?.stderr;
+    ensure!(
+        output.contains("pm cron history chores forbids"),
+        "{output}"
+    );
+    dev.pm(&["cron", "suspend", APP, "asleep"])
         .await?
         .success()?;
     deploy(&dev, receiver.application()).await?;
 
-    slot.comes(Duration::ZERO).await?;
-    called(&receiver, "/ok?tick", 1).await?;
-    called(&receiver, "/auth?a=1&b=%20z", 1).await?;
-    called(&receiver, "/hold?replaces", 2).await?;
-    called(&receiver, "/hold?allows", 2).await?;
-    slot.has_passed(QUIET).await?;
+    slot.wait_before(Duration::ZERO).await?;
+    wait_for_calls(&receiver, "/ok?tick", 1).await?;
+    wait_for_calls(&receiver, "/auth?a=1&b=%20z", 1).await?;
+    wait_for_calls(&receiver, "/hold?replaces", 2).await?;
+    wait_for_calls(&receiver, "/hold?allows", 2).await?;
+    slot.wait_past(QUIET).await?;
     receiver.release()?;
 
-    what_was_due_was_called_once(&dev, &receiver, slot).await?;
-    what_overlapped_was_treated_as_it_says(&dev, &receiver, slot).await?;
-    dev.pm(&["cron", "resume", CHORES, "asleep"])
+    due_crons_are_called_once(&dev, &receiver, slot).await?;
+    overlap_policies_are_applied(&dev, &receiver, slot).await?;
+    dev.pm(&["cron", "resume", APP, "asleep"])
         .await?
         .success()?;
     let asleep = list(&dev).await?;
@@ -93,29 +98,29 @@ async fn everything_that_is_due_at_a_minute_happens_as_the_manifest_says() -> Re
         .context("it is due again")?;
     ensure!(next > slot.time(), "{asleep:?}");
     ensure!(receiver.calls_of("/ok?asleep")?.is_empty());
-    secrets_are_shown_to_nobody(&dev).await?;
-    dev.passed();
+    secrets_are_never_shown(&dev).await?;
+    dev.mark_passed();
     Ok(())
 }
 
 /// The password is in no log and in no answer of the API.
-async fn secrets_are_shown_to_nobody(dev: &DevProcess) -> Result<()> {
+async fn secrets_are_never_shown(dev: &DevProcess) -> Result<()> {
     let canary = CREDENTIALS.1.rsplit('"').next().unwrap_or_default();
-    let mut shown = std::fs::read_to_string(dev.data().join("pm.log"))?;
+    let mut output = std::fs::read_to_string(dev.data().join("pm.log"))?;
     for arguments in [
-        &["cron", "list", CHORES, "--format", "json"] as &[_],
-        &["cron", "history", CHORES, "--format", "json"],
-        &["status", CHORES, "--format", "json"],
-        &["why", CHORES],
+        &["cron", "list", APP, "--format", "json"] as &[_],
+        &["cron", "history", APP, "--format", "json"],
+        &["status", APP, "--format", "json"],
+        &["why", APP],
     ] {
-        shown.push_str(&dev.pm(arguments).await?.success()?.stdout);
+        output.push_str(&dev.pm(arguments).await?.success()?.stdout);
     }
-    let line = shown.lines().find(|line| line.contains(canary));
+    let line = output.lines().find(|line| line.contains(canary));
     ensure!(line.is_none(), "{line:?}");
     Ok(())
 }
 
-async fn what_was_due_was_called_once(
+async fn due_crons_are_called_once(
     dev: &DevProcess,
     receiver: &Receiver,
     slot: Slot,
@@ -130,7 +135,7 @@ async fn what_was_due_was_called_once(
             Some(format!("{username}:{password}")),
         ),
     ] {
-        let run = settled(dev, cron).await?;
+        let run = finished_run(dev, cron).await?;
         ensure!(run.state == CronRunState::Succeeded, "{run:?}");
         ensure!(run.trigger == CronTrigger::Schedule, "{run:?}");
         ensure!(run.scheduled == slot.time(), "{run:?}");
@@ -139,9 +144,12 @@ async fn what_was_due_was_called_once(
             calls.len() == 1 && history(dev, cron).await?.len() == 1,
             "{calls:?}"
         );
-        agrees(&run, &calls)?;
+        check_matches(&run, &calls)?;
         let call = &calls[0];
-        ensure!(call.began >= slot.real_ms(), "it came too early: {call:?}");
+        ensure!(
+            call.started >= slot.real_ms(),
+            "it came too early: {call:?}"
+        );
         ensure!(call.version == 2, "the version before was called: {call:?}");
         ensure!(
             call.method == method && call.credentials == credentials,
@@ -151,13 +159,13 @@ async fn what_was_due_was_called_once(
         ensure!(call.host.starts_with("web.chores.default."), "{call:?}");
         println!(
             "{cron} began {} ms after its slot",
-            call.began - slot.real_ms()
+            call.started - slot.real_ms()
         );
     }
     Ok(())
 }
 
-async fn what_overlapped_was_treated_as_it_says(
+async fn overlap_policies_are_applied(
     dev: &DevProcess,
     receiver: &Receiver,
     slot: Slot,
@@ -178,8 +186,8 @@ async fn what_overlapped_was_treated_as_it_says(
             2,
         ),
     ] {
-        settled(dev, cron).await?;
-        let by_hand = integration::eventually("the run before has ended", || async {
+        finished_run(dev, cron).await?;
+        let manual_run = integration::eventually("the run before has ended", || async {
             let runs = history(dev, cron).await.ok()?;
             let run = runs
                 .into_iter()
@@ -189,9 +197,9 @@ async fn what_overlapped_was_treated_as_it_says(
         .await?;
         let runs = history(dev, cron).await?;
         ensure!(runs.len() == 2, "{runs:?}");
-        ensure!(by_hand.state == before, "{by_hand:?}");
-        let version = by_hand.version.map(|version| version.0);
-        ensure!(version == Some(1), "{by_hand:?}");
+        ensure!(manual_run.state == before, "{manual_run:?}");
+        let version = manual_run.version.map(|version| version.0);
+        ensure!(version == Some(1), "{manual_run:?}");
         let run = runs.iter().find(|run| run.trigger == CronTrigger::Schedule);
         let run = run.with_context(|| format!("{runs:?}"))?;
         ensure!(run.state == due && run.scheduled == slot.time(), "{run:?}");

@@ -13,7 +13,7 @@ use super::{COUNT_IN_POSTGRES, POSTGRES, application};
 use crate::support::deploy;
 
 /// Makes the server believe that another version of ICU built its indexes, and stops it.
-async fn pretend_other_icu(dev: &DevProcess, url: &str) -> Result<()> {
+async fn fake_icu_version(dev: &DevProcess, url: &str) -> Result<()> {
     let server = dev.instances("db.shop").await?[0]
         .pid
         .context("the server runs")?;
@@ -26,8 +26,8 @@ async fn pretend_other_icu(dev: &DevProcess, url: &str) -> Result<()> {
         .and_then(|()| url.set_password(password))
         .ok()
         .context("the URL has a host")?;
-    let pretend = "UPDATE pg_database SET datcollversion = '1' WHERE datname = current_database()";
-    query(url.as_str(), pretend)
+    let fake_sql = "UPDATE pg_database SET datcollversion = '1' WHERE datname = current_database()";
+    query(url.as_str(), fake_sql)
         .await
         .context("the administrator logs in")?;
     Ok(kill(Pid::from_raw(server.try_into()?), Signal::SIGINT)?)
@@ -46,12 +46,13 @@ async fn locks_are_shown_and_text_indexes_follow_icu() -> Result<()> {
     let before = query(&url, file).await;
 
     let lock = || query(&url, "LOCK starts; SELECT pg_sleep(60)");
-    let shown = eventually("both sessions are shown", || async {
-        let shown = dev.pm(&["service", "show", "shop"]).await.ok()?.stdout;
-        (shown.contains("waited for a lock") && shown.contains("running a query")).then_some(shown)
+    let output = eventually("both sessions are shown", || async {
+        let output = dev.pm(&["service", "show", "shop"]).await.ok()?.stdout;
+        (output.contains("waited for a lock") && output.contains("running a query"))
+            .then_some(output)
     });
-    let shown = tokio::select! {
-        shown = shown => shown?,
+    let output = tokio::select! {
+        output = output => output?,
         ended = futures_util::future::join(lock(), lock()) => anyhow::bail!("the sessions ended: {ended:?}"),
     };
     let refusal = dev
@@ -59,7 +60,7 @@ async fn locks_are_shown_and_text_indexes_follow_icu() -> Result<()> {
         .await?
         .failure()?
         .stderr;
-    pretend_other_icu(&dev, &url).await?;
+    fake_icu_version(&dev, &url).await?;
     let has_restarted =
         "SELECT datcollversion <> '1' FROM pg_database WHERE datname = current_database()";
     eventually("the server has restarted", || async {
@@ -68,14 +69,14 @@ async fn locks_are_shown_and_text_indexes_follow_icu() -> Result<()> {
     .await?;
 
     assert!(
-        shown.contains("2 of 200 connections") && shown.contains("LOCK starts"),
-        "{shown}"
+        output.contains("2 of 200 connections") && output.contains("LOCK starts"),
+        "{output}"
     );
     assert!(
         refusal.contains("no other machine has PostgreSQL"),
         "{refusal}"
     );
     assert_ne!(query(&url, file).await, before);
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

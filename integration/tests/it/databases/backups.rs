@@ -63,28 +63,28 @@ async fn shell(dev: &DevProcess, target: &str, input: &str) -> Result<String> {
 }
 
 impl ServiceKind {
-    async fn word(&self, dev: &DevProcess, target: &str) -> Result<String> {
+    async fn read_value(&self, dev: &DevProcess, target: &str) -> Result<String> {
         let answer = shell(dev, target, self.read).await?;
-        let word = answer.split(['<', '>']).nth(1);
-        Ok(word
+        let value = answer.split(['<', '>']).nth(1);
+        Ok(value
             .with_context(|| format!("no word in: {answer}"))?
             .to_owned())
     }
 
-    async fn set(&self, dev: &DevProcess, target: &str, word: &str) -> Result<()> {
-        shell(dev, target, &self.write.replace("WORD", word))
+    async fn set(&self, dev: &DevProcess, target: &str, value: &str) -> Result<()> {
+        shell(dev, target, &self.write.replace("WORD", value))
             .await
             .map(|_| ())
     }
 }
 
 /// Waits until a backup of an application has been tested, and returns the result.
-pub(crate) async fn tested(dev: &DevProcess, application: &str, backup: u64) -> Result<Value> {
+pub(crate) async fn wait_tested(dev: &DevProcess, application: &str, backup: u64) -> Result<Value> {
     eventually("the backup is tested", || async {
-        let shown = pm(dev, &format!("service show {application} db --format json"))
+        let output = pm(dev, &format!("service show {application} db --format json"))
             .await
             .ok()?;
-        let test = serde_json::from_str::<Value>(&shown).ok()?["tests"][0].clone();
+        let test = serde_json::from_str::<Value>(&output).ok()?["tests"][0].clone();
         (test["backup"] == backup).then_some(test)
     })
     .await
@@ -95,19 +95,25 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     deploy(dev, &shop).await?;
     shell(dev, "shop db", kind.create).await?;
     pm(dev, "service backup shop").await?;
-    assert_eq!(tested(dev, "shop", 1).await?["contents"], kind.contents);
-    let shown = pm(dev, "service show shop").await?;
-    assert!(shown.contains("every 24 h, the last 7 are kept"), "{shown}");
-    assert!(shown.contains("test restore succeeded"), "{shown}");
+    assert_eq!(
+        wait_tested(dev, "shop", 1).await?["contents"],
+        kind.contents
+    );
+    let output = pm(dev, "service show shop").await?;
+    assert!(
+        output.contains("every 24 h, the last 7 are kept"),
+        "{output}"
+    );
+    assert!(output.contains("test restore succeeded"), "{output}");
 
     // A copy can be inspected and repaired before it becomes live.
     kind.set(dev, "shop db", "live").await?;
     pm(dev, "service restore shop --into check").await?;
-    assert_eq!(kind.word(dev, "shop check").await?, "first");
+    assert_eq!(kind.read_value(dev, "shop check").await?, "first");
     kind.set(dev, "shop check", "repaired").await?;
-    assert_eq!(kind.word(dev, "shop db").await?, "live");
+    assert_eq!(kind.read_value(dev, "shop db").await?, "live");
     pm(dev, "service restore shop --swap --yes").await?;
-    assert_eq!(kind.word(dev, "shop db").await?, "repaired");
+    assert_eq!(kind.read_value(dev, "shop db").await?, "repaired");
 
     // A clone goes to another workspace, and a downloaded backup comes back from its file.
     pm(dev, "workspace create test").await?;
@@ -118,7 +124,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     .await?;
     pm(dev, "service clone shop test/shop --yes").await?;
     assert_eq!(
-        kind.word(dev, "shop db --workspace test").await?,
+        kind.read_value(dev, "shop db --workspace test").await?,
         "repaired"
     );
     piped(
@@ -134,7 +140,10 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
         file.display()
     );
     pm(dev, &restore).await?;
-    assert_eq!(kind.word(dev, "shop db --workspace test").await?, "first");
+    assert_eq!(
+        kind.read_value(dev, "shop db --workspace test").await?,
+        "first"
+    );
 
     // A deletion is undone by deploying and restoring.
     let deleted = pm(dev, "delete shop --yes").await?;
@@ -144,7 +153,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     );
     deploy(dev, &shop).await?;
     pm(dev, "service restore shop db --yes").await?;
-    assert_eq!(kind.word(dev, "shop db").await?, "repaired");
+    assert_eq!(kind.read_value(dev, "shop db").await?, "repaired");
     Ok(())
 }
 
@@ -152,7 +161,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
 async fn directory_survives_mistakes() -> Result<()> {
     let dev = DevProcess::start().await?;
     data_survives_mistakes(&dev, &DIRECTORY).await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -162,7 +171,7 @@ async fn mariadb_survives_mistakes() -> Result<()> {
     let dev = DevProcess::start().await?;
     server.offer(&dev, MYSQL, "admin").await?;
     data_survives_mistakes(&dev, &MARIADB).await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -184,18 +193,18 @@ async fn postgres_survives_mistakes() -> Result<()> {
         "said",
     )
     .await?;
-    let shown: Value = serde_json::from_str(&pm(&dev, "service show shop --format json").await?)?;
-    assert_eq!(shown["backups"][0]["occasion"], "import");
+    let output: Value = serde_json::from_str(&pm(&dev, "service show shop --format json").await?)?;
+    assert_eq!(output["backups"][0]["occasion"], "import");
     pm(
         &dev,
         &format!(
             "service restore shop --yes --backup {}",
-            shown["backups"][0]["number"]
+            output["backups"][0]["number"]
         ),
     )
     .await?;
-    assert_eq!(POSTGRESQL.word(&dev, "shop db").await?, "repaired");
-    dev.passed();
+    assert_eq!(POSTGRESQL.read_value(&dev, "shop db").await?, "repaired");
+    dev.mark_passed();
     Ok(())
 }
 
@@ -212,13 +221,13 @@ async fn backup_that_cannot_be_restored_is_reported() -> Result<()> {
 
     pm(&dev, "service backup shop").await?;
 
-    let failure = tested(&dev, "shop", 1).await?["failure"].to_string();
+    let failure = wait_tested(&dev, "shop", 1).await?["failure"].to_string();
     assert!(failure.contains("notes_a_check"), "{failure}");
     let status = pm(&dev, "status shop").await?;
     assert!(
         status.contains("could not be restored in a test"),
         "{status}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

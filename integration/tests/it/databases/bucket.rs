@@ -69,7 +69,7 @@ pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAdd
 }
 
 /// An application whose directory has one file with the number of its starts.
-fn counting() -> Result<TestApp> {
+fn counter_app() -> Result<TestApp> {
     let site = TestApp::site("shop", "ready")?;
     let manifest = r#"
 manifest: {format: 1}
@@ -143,20 +143,20 @@ async fn backups_in_a_bucket_are_deleted_only_if_the_cluster_gave_them_up() -> R
             "{output}"
         );
     }
-    let shop = counting()?;
+    let shop = counter_app()?;
     deploy(&dev, &shop).await?;
     let backup = ["service", "backup", "shop", "--format", "json"];
-    let made: Value = dev.pm(&backup).await?.success()?.json()?;
-    assert_eq!(made["number"], 1);
+    let created: Value = dev.pm(&backup).await?.success()?.json()?;
+    assert_eq!(created["number"], 1);
 
     // One that was made after the copy of the state that goes on.
-    let place = root.join("backups/cluster");
-    let [first] = &files(&place)?[..] else {
+    let backup_dir = root.join("backups/cluster");
+    let [first] = &files(&backup_dir)?[..] else {
         anyhow::bail!("there is one object");
     };
     let lost = first.with_file_name("lost.gz");
     fs::copy(first, &lost)?;
-    let object = lost.strip_prefix(&place)?.display().to_string();
+    let object = lost.strip_prefix(&backup_dir)?.display().to_string();
     let other_address = ["s3://backups/cluster/", &format!("http://localhost:{port}")];
     let listed = store(&dev, other_address, SECRET).await?.success()?.stdout;
     assert!(listed.contains(&object), "{listed}");
@@ -167,7 +167,11 @@ async fn backups_in_a_bucket_are_deleted_only_if_the_cluster_gave_them_up() -> R
         (!first.exists()).then_some(())
     })
     .await?;
-    assert_eq!(files(&place)?.len(), 2, "the second one and the lost one");
+    assert_eq!(
+        files(&backup_dir)?.len(),
+        2,
+        "the second one and the lost one"
+    );
 
     let adopt = [&backup[..], &["--adopt", &object]].concat();
     let adopted: Value = dev.pm(&adopt).await?.success()?.json()?;
@@ -178,6 +182,6 @@ async fn backups_in_a_bucket_are_deleted_only_if_the_cluster_gave_them_up() -> R
     dev.pm(&restore).await?.success()?;
     // What the backup has, and the start after the restore.
     assert_eq!(read(&dev, "shop", "/starts").await?, "start\nstart");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

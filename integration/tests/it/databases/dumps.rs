@@ -82,14 +82,14 @@ impl Databases {
         let dump = self.client(&[&["export"], words].concat(), b"").await?;
         let mut lines = dump.split_inclusive(|byte| *byte == b'\n');
         let is_same = |line: &&[u8]| {
-            let begins = [&b"\\restrict"[..], b"\\unrestrict", b"-- Host", b"-- Dump"];
-            !begins.iter().any(|begin| line.starts_with(begin))
+            let prefixes = [&b"\\restrict"[..], b"\\unrestrict", b"-- Host", b"-- Dump"];
+            !prefixes.iter().any(|begin| line.starts_with(begin))
         };
         Ok(lines.by_ref().filter(is_same).collect::<Vec<_>>().concat())
     }
 
     /// Imports an export over the same data, and into the empty database.
-    async fn go_round(&self) -> Result<()> {
+    async fn round_trip(&self) -> Result<()> {
         let dump = self.export(&[]).await?;
 
         let exported = self.client(&["export"], b"").await?;
@@ -99,8 +99,11 @@ impl Databases {
         let next = ["--database", "next"];
         let half = &exported[..exported.len() / 2];
         let refused = self.client(&["import", next[0], next[1]], half).await;
-        let why = refused.err().context("half of a dump is imported")?;
-        ensure!(why.to_string().contains("the dump is incomplete"), "{why}");
+        let reason = refused.err().context("half of a dump is imported")?;
+        ensure!(
+            reason.to_string().contains("the dump is incomplete"),
+            "{reason}"
+        );
 
         self.client(&["restore", next[0], next[1]], &exported)
             .await?;
@@ -120,8 +123,8 @@ async fn output(mut command: Command, input: &[u8]) -> Result<Vec<u8>> {
     };
     let (ended, ()) = tokio::join!(child.wait_with_output(), write);
     let ended = ended?;
-    let said = String::from_utf8_lossy(&ended.stderr);
-    ensure!(ended.status.success(), "{said}");
+    let output = String::from_utf8_lossy(&ended.stderr);
+    ensure!(ended.status.success(), "{output}");
     Ok(ended.stdout)
 }
 
@@ -160,7 +163,7 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
     psql("app", "shop", POSTGRES).await?;
     let databases = Databases::new("pgsql", &server);
 
-    databases.go_round().await?;
+    databases.round_trip().await?;
 
     // As others make dumps: without `DROP`, and with what is about the other server.
     let url = format!("postgres://admin@127.0.0.1:{}/shop", server.port);
@@ -181,13 +184,13 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
     let refused = databases
         .client(&["import"], b"CREATE TYPE app.mood AS ENUM ();\n")
         .await;
-    let why = refused
+    let reason = refused
         .err()
         .context("a type that is used is replaced")?
         .to_string();
     assert!(
-        why.contains("column mood of table later uses type mood"),
-        "{why}"
+        reason.contains("column mood of table later uses type mood"),
+        "{reason}"
     );
     Ok(())
 }
@@ -221,5 +224,5 @@ async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
     mysql("admin", &account).await?;
     mysql("app", &format!("USE shop;\n{MYSQL}")).await?;
 
-    Databases::new("mysql", &server).go_round().await
+    Databases::new("mysql", &server).round_trip().await
 }

@@ -43,8 +43,8 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
         .await?
         .success()?;
 
-    let look = "SELECT round(latitude(place)), similarity('a', 'a') FROM shops";
-    let found = query(&url(&dev, "DATABASE_URL").await?, look).await;
+    let select = "SELECT round(latitude(place)), similarity('a', 'a') FROM shops";
+    let found = query(&url(&dev, "DATABASE_URL").await?, select).await;
     assert_eq!(found.as_deref(), Some("48|1"));
     let dangerous = shop("file_fdw")?;
     let validated = dev.pm(&["validate", dangerous.argument()?]).await?;
@@ -52,6 +52,6 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
     if !programs.join("../lib/vector.so").exists() {
         deploy_until_it_waits(&dev, &shop("vector")?, "-pgvector` there").await?;
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

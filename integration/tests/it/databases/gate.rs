@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 #[derive(Clone)]
 pub(crate) struct Gate {
     pub(crate) port: u16,
-    left: Arc<AtomicUsize>,
+    remaining: Arc<AtomicUsize>,
 }
 
 impl Gate {
@@ -19,13 +19,13 @@ impl Gate {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let gate = Self {
             port: listener.local_addr()?.port(),
-            left: Arc::new(AtomicUsize::new(usize::MAX)),
+            remaining: Arc::new(AtomicUsize::new(usize::MAX)),
         };
-        let left = Arc::clone(&gate.left);
+        let remaining = Arc::clone(&gate.remaining);
         tokio::spawn(async move {
-            while let Ok((visitor, _)) = listener.accept().await {
-                let left = Arc::clone(&left);
-                tokio::spawn(async move { lead(visitor, server, &left).await.ok() });
+            while let Ok((client, _)) = listener.accept().await {
+                let remaining = Arc::clone(&remaining);
+                tokio::spawn(async move { proxy(client, server, &remaining).await.ok() });
             }
         });
         Ok(gate)
@@ -33,37 +33,38 @@ impl Gate {
 
     /// Lets so many messages through, and then nothing.
     pub(crate) fn close_after(&self, messages: usize) {
-        self.left.store(messages, Ordering::SeqCst);
+        self.remaining.store(messages, Ordering::SeqCst);
     }
 
     pub(crate) fn open(&self) {
-        self.left.store(usize::MAX, Ordering::SeqCst);
+        self.remaining.store(usize::MAX, Ordering::SeqCst);
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.left.load(Ordering::SeqCst) == 0
+        self.remaining.load(Ordering::SeqCst) == 0
     }
 }
 
-async fn lead(visitor: TcpStream, server: u16, left: &AtomicUsize) -> Result<()> {
+async fn proxy(client: TcpStream, server: u16, remaining: &AtomicUsize) -> Result<()> {
     let server = TcpStream::connect(("127.0.0.1", server)).await?;
-    let ((mut asked, mut answered), (mut answers, mut asks)) =
-        (visitor.into_split(), server.into_split());
-    let back = tokio::spawn(async move { tokio::io::copy(&mut answers, &mut answered).await });
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
+        (client.into_split(), server.into_split());
+    let downstream =
+        tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
     let mut buffer = vec![0; 16 * 1024];
     loop {
-        let count = asked.read(&mut buffer).await?;
-        let fewer = |left: usize| match left {
-            usize::MAX => Some(left),
-            left => left.checked_sub(1),
+        let count = from_client.read(&mut buffer).await?;
+        let decrement = |remaining: usize| match remaining {
+            usize::MAX => Some(remaining),
+            remaining => remaining.checked_sub(1),
         };
-        let is_let_through = left
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, fewer)
+        let is_allowed = remaining
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement)
             .is_ok();
-        if count == 0 || !is_let_through {
-            back.abort();
+        if count == 0 || !is_allowed {
+            downstream.abort();
             return Ok(());
         }
-        asks.write_all(&buffer[..count]).await?;
+        to_server.write_all(&buffer[..count]).await?;
     }
 }

@@ -65,7 +65,7 @@ async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
     let delete = ["delete", "shop", "--workspace", "live", "--yes"];
     dev.pm(&delete).await?.success()?;
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -76,24 +76,24 @@ async fn import_variables(dev: &DevProcess) -> Result<()> {
         let config = dev.directory().join("config");
         PmOutput::with_input(&config, &arguments, VARIABLES).await
     };
-    let said = import(&[]).await?.success()?.stderr;
+    let output = import(&[]).await?.success()?.stderr;
     assert!(
-        said.contains("`DATABASE_URL` overrides the service `db`"),
-        "{said}"
+        output.contains("`DATABASE_URL` overrides the service `db`"),
+        "{output}"
     );
     dev.pm(&["env", "unset", "shop", "DATABASE_URL"])
         .await?
         .success()?;
-    let said = import(&["--except", "DATABASE_URI"])
+    let output = import(&["--except", "DATABASE_URI"])
         .await?
         .failure()?
         .stderr;
-    assert!(said.contains("did you mean `DATABASE_URL`?"), "{said}");
-    let said = import(&["--except", "DATABASE_URL, "])
+    assert!(output.contains("did you mean `DATABASE_URL`?"), "{output}");
+    let output = import(&["--except", "DATABASE_URL, "])
         .await?
         .success()?
         .stderr;
-    assert!(!said.contains("overrides"), "{said}");
+    assert!(!output.contains("overrides"), "{output}");
     let list = dev.pm(&["env", "list", "shop"]).await?.success()?.stdout;
     assert!(
         list.contains("LEVEL") && !list.contains("DATABASE_URL"),

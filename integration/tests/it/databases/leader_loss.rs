@@ -10,15 +10,15 @@ const ACCOUNTS: &str = "select count(*) from pg_roles where rolname like 'shop%'
 const DATABASES: &str = "select count(*) from pg_database where datname like 'shop%'";
 
 /// Waits until the server says this to its administrator.
-async fn until(url: &str, question: &str, answer: &str) -> Result<()> {
-    let level = format!("`{question}` gives {answer}");
+async fn until(url: &str, sql: &str, answer: &str) -> Result<()> {
+    let level = format!("`{sql}` gives {answer}");
     eventually(&level, || async {
-        (query(url, question).await? == answer).then_some(())
+        (query(url, sql).await? == answer).then_some(())
     })
     .await
 }
 
-async fn die(dev: &mut DevProcess) -> Result<()> {
+async fn crash(dev: &mut DevProcess) -> Result<()> {
     dev.kill().await?;
     dev.spawn()?;
     dev.ready().await
@@ -33,7 +33,7 @@ async fn one_account_is_made_and_none_is_left_whenever_the_leader_dies() -> Resu
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
 
     // At once, with an account, and with a database.
-    for (made, gone) in [
+    for (made, dropped) in [
         ("select 1", "select 1"),
         (ACCOUNTS, DATABASES),
         (DATABASES, ACCOUNTS),
@@ -41,19 +41,16 @@ async fn one_account_is_made_and_none_is_left_whenever_the_leader_dies() -> Resu
         let deploy = ["deploy", "--detach", shop.argument()?];
         dev.pm(&deploy).await?.success()?;
         until(&url, made, "1").await?;
-        die(&mut dev).await?;
+        crash(&mut dev).await?;
         eventually("the application has its database", || async {
             // It may have started before the end, and again.
             let starts = read(&dev, "shop", "/count").await.ok()?;
             starts.parse::<u32>().ok()
         })
         .await?;
-        for question in [ACCOUNTS, DATABASES] {
-            let found = query(&url, question).await;
-            ensure!(
-                found.as_deref() == Some("1"),
-                "`{question}` gives {found:?}"
-            );
+        for sql in [ACCOUNTS, DATABASES] {
+            let found = query(&url, sql).await;
+            ensure!(found.as_deref() == Some("1"), "`{sql}` gives {found:?}");
         }
 
         // The deployment has some more to do when the application answers.
@@ -62,9 +59,9 @@ async fn one_account_is_made_and_none_is_left_whenever_the_leader_dies() -> Resu
             dev.pm(&delete).await.ok()?.success().ok()
         })
         .await?;
-        let answer = if gone == "select 1" { "1" } else { "0" };
-        until(&url, gone, answer).await?;
-        die(&mut dev).await?;
+        let answer = if dropped == "select 1" { "1" } else { "0" };
+        until(&url, dropped, answer).await?;
+        crash(&mut dev).await?;
         until(&url, DATABASES, "0").await?;
         until(&url, ACCOUNTS, "0").await?;
         eventually("the application is gone", || async {
@@ -72,6 +69,6 @@ async fn one_account_is_made_and_none_is_left_whenever_the_leader_dies() -> Resu
         })
         .await?;
     }
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

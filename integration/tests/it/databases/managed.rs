@@ -48,10 +48,10 @@ async fn server_of_its_own_keeps_what_it_has_acknowledged() -> Result<()> {
     assert_eq!(read(&dev, "shop", "/count").await?, "1");
     let url = url(&dev, "DATABASE_URL").await?;
     let writer = Writer::start(&url).await?;
-    writer.goes_on(5).await?;
+    writer.wait_for_writes(5).await?;
 
     kill_server(&dev, "db.shop").await?;
-    writer.goes_on(5).await?;
+    writer.wait_for_writes(5).await?;
     let refused = dev
         .pm(&["delete", "db.shop", "--yes"])
         .await?
@@ -62,12 +62,12 @@ async fn server_of_its_own_keeps_what_it_has_acknowledged() -> Result<()> {
     // The agent is gone, and the next one finds a server that has died meanwhile.
     let instances = dev.instances("db.shop").await?;
     dev.kill().await?;
-    writer.goes_on(5).await?;
+    writer.wait_for_writes(5).await?;
     let pid = instances[0].pid.context("the server runs")?;
     kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGKILL)?;
     dev.spawn()?;
     dev.ready().await?;
-    writer.goes_on(5).await?;
+    writer.wait_for_writes(5).await?;
     writer.finish().await?;
 
     deploy(&dev, &shop).await?;
@@ -75,7 +75,7 @@ async fn server_of_its_own_keeps_what_it_has_acknowledged() -> Result<()> {
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let status = dev.pm(&["status", "--format", "json"]).await?.success()?;
     assert_eq!(status.json::<Value>()?, serde_json::json!([]));
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -104,9 +104,12 @@ async fn sample_has_a_database_after_the_first_command() -> Result<()> {
     assert!(answer.contains(note), "{answer}");
     let id = dev.application("notes").await?.id;
     let absent = format!("/apps/{id}/services/absent/export");
-    let (status, why) = console::send(&dev, &absent).await?;
+    let (status, reason) = console::send(&dev, &absent).await?;
     assert!(status.is_server_error());
-    assert!(why.contains("there is no service with that name"), "{why}");
+    assert!(
+        reason.contains("there is no service with that name"),
+        "{reason}"
+    );
     let path = format!("/apps/{id}/services/db/export");
     let (status, dump) = console::send(&dev, &path).await?;
     assert!(
@@ -114,7 +117,7 @@ async fn sample_has_a_database_after_the_first_command() -> Result<()> {
         "{dump}"
     );
     dev.pm(&["delete", "notes", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -125,12 +128,12 @@ async fn backups_are_made_and_restored() -> Result<()> {
     let dev = DevProcess::start().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
     deploy(&dev, &shop).await?;
-    let said = dev
+    let output = dev
         .pm(&["service", "backup", "shop"])
         .await?
         .success()?
         .stdout;
-    assert!(said.contains("Made backup 1 of `db`"), "{said}");
+    assert!(output.contains("Made backup 1 of `db`"), "{output}");
     let url = url(&dev, "DATABASE_URL").await?;
     let changed = query(
         &url,
@@ -149,20 +152,25 @@ async fn backups_are_made_and_restored() -> Result<()> {
     let plan = ["service", "backup", "shop", "--every", "24", "--keep", "3"];
     dev.pm(&plan).await?.success()?;
     let show = ["service", "show", "shop", "--format", "json"];
-    let shown: Value = dev.pm(&show).await?.success()?.json()?;
-    assert_eq!(shown["plan"], serde_json::json!({ "hours": 24, "keep": 3 }));
-    assert_eq!(shown["server"], "db.shop");
-    assert!(shown["bytes"].as_u64() > Some(0), "{shown}");
+    let details: Value = dev.pm(&show).await?.success()?.json()?;
+    assert_eq!(
+        details["plan"],
+        serde_json::json!({ "hours": 24, "keep": 3 })
+    );
+    assert_eq!(details["server"], "db.shop");
+    assert!(details["bytes"].as_u64() > Some(0), "{details}");
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 /// Emptying a database is often done by making its schema anew, which is the application's own then. A dump from elsewhere
 /// names accounts that are not here.
 async fn has_its_schema_again(dev: &DevProcess, url: &str) -> Result<()> {
-    let anew = "DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE anew (a int)";
-    query(url, anew).await.context("the schema is made anew")?;
+    let reset_sql = "DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE anew (a int)";
+    query(url, reset_sql)
+        .await
+        .context("the schema is made anew")?;
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
     // Only an administrator adds such an extension; all dumps from Heroku have it.
     let dump = "CREATE SCHEMA heroku_ext;\n\
@@ -206,9 +214,9 @@ async fn passwords_are_changed_by_a_release() -> Result<()> {
         "whoever shares the database has the new password",
         || async {
             let read = ["run", "blog", "--", "printenv", "DATABASE_URL"];
-            let told = dev.pm(&read).await.ok()?.stdout;
-            query(told.trim(), "SELECT 1").await?;
-            (told.trim() != old).then_some(())
+            let output = dev.pm(&read).await.ok()?.stdout;
+            query(output.trim(), "SELECT 1").await?;
+            (output.trim() != old).then_some(())
         },
     )
     .await?;
@@ -229,7 +237,7 @@ async fn passwords_are_changed_by_a_release() -> Result<()> {
     assert!(query(&new, "SELECT count(*) FROM starts").await.is_some());
     dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -264,8 +272,8 @@ async fn redis_changes_its_password(dev: &DevProcess) -> Result<()> {
     let old = url(dev, "REDIS_URL").await?;
     let get = async |url: &str| {
         let get = ["run", "shop", "--", "redis-cli", "-u", url, "get", "key"];
-        let said = dev.pm(&get).await.ok()?.stdout;
-        (said.trim() == "value").then_some(())
+        let output = dev.pm(&get).await.ok()?.stdout;
+        (output.trim() == "value").then_some(())
     };
     dev.pm(&["service", "rotate", "shop", "cache"])
         .await?
@@ -313,8 +321,8 @@ async fn mariadb_and_redis_run_in_the_cluster_too() -> Result<()> {
         r#"redis-cli -u "$REDIS_URL" get key"#,
     ];
     eventually("the key is there again", || async {
-        let said = dev.pm(&read_key).await.ok()?;
-        (said.stdout.trim() == "value").then_some(())
+        let output = dev.pm(&read_key).await.ok()?;
+        (output.stdout.trim() == "value").then_some(())
     })
     .await?;
 
@@ -336,8 +344,8 @@ async fn mariadb_and_redis_run_in_the_cluster_too() -> Result<()> {
         .stdout;
     assert!(list.contains("kept until"), "{list}");
     keeps_triggers(&dev).await?;
-    mysql::code_comes_back(&dev).await?;
+    mysql::code_is_restored(&dev).await?;
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -85,7 +85,7 @@ async fn mapped_files_of_an_instance_and_of_a_command_are_of_one_moment() -> Res
         advice.contains("pm cluster bucket") && advice.contains("All is well"),
         "{advice}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -128,7 +128,7 @@ async fn a_freeze_ends_although_the_agent_is_killed_or_hangs() -> Result<()> {
         .await?;
     }
     dev.ended().await?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -150,13 +150,13 @@ async fn one_command_restores_a_database_and_files_together() -> Result<()> {
         ),
     )
     .await?;
-    let made = shell(&dev, "pm service backup shop --all").await?;
+    let backup = shell(&dev, "pm service backup shop --all").await?;
     shell(&dev, &write("later")).await?;
 
-    let command = made
+    let command = backup
         .split('`')
         .find(|part| part.starts_with("pm service restore"))
-        .context(made.clone())?;
+        .context(backup.clone())?;
     shell(&dev, &format!("{command} --yes")).await?;
 
     let found = shell(&dev, "echo 'get word' | pm service shell shop db; pm run shop -- cat /data/files/word; pm job list").await?;
@@ -164,6 +164,6 @@ async fn one_command_restores_a_database_and_files_together() -> Result<()> {
         found.matches("kept").count() == 2 && found.matches("restore").count() == 2,
         "{found}"
     );
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -24,7 +24,7 @@ CREATE EVENT someday ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO CALL note(2)
 CREATE VIEW doubled AS SELECT twice(a) AS a FROM notes;
 ";
 /// Uses all of it, and says whose it is.
-const USE: &str = r"
+const EXERCISE_SQL: &str = r"
 DELETE FROM notes;
 INSERT INTO starts VALUES ();
 SELECT CONCAT('sum ', SUM(a)) FROM doubled;
@@ -36,11 +36,11 @@ SELECT CONCAT('others ', COUNT(*)) FROM information_schema.triggers
 ";
 
 /// Has a database of `shop` do all this, and looks whether it still does after an import elsewhere and a restoration.
-pub(super) async fn code_comes_back(dev: &DevProcess) -> Result<()> {
+pub(super) async fn code_is_restored(dev: &DevProcess) -> Result<()> {
     let import = ["service", "import", "shop", "db"];
     let file = |name: &str| dev.directory().join(name);
     fs::write(file("code.sql"), CODE)?;
-    fs::write(file("use.sql"), USE)?;
+    fs::write(file("use.sql"), EXERCISE_SQL)?;
     piped(dev, &import, Some("code.sql"), "said").await?;
     // Whoever made it logs in no more.
     let rotate = ["service", "rotate", "shop", "db"];
@@ -51,7 +51,7 @@ pub(super) async fn code_comes_back(dev: &DevProcess) -> Result<()> {
     let import_copy = ["service", "import", "copy", "db"];
     piped(dev, &import_copy, Some("whole.sql"), "said").await?;
 
-    works(dev, "copy").await?;
+    check_code(dev, "copy").await?;
     dev.pm(&["service", "backup", "shop", "db"])
         .await?
         .success()?;
@@ -62,19 +62,19 @@ pub(super) async fn code_comes_back(dev: &DevProcess) -> Result<()> {
     piped(dev, &import, Some("change.sql"), "said").await?;
     let restore = ["service", "restore", "shop", "db", "--yes"];
     dev.pm(&restore).await?.success()?;
-    works(dev, "shop").await?;
+    check_code(dev, "shop").await?;
     dev.pm(&["delete", "copy", "--yes"]).await?.success()?;
     Ok(())
 }
 
-async fn works(dev: &DevProcess, name: &str) -> Result<()> {
+async fn check_code(dev: &DevProcess, name: &str) -> Result<()> {
     let import = ["service", "import", name, "db"];
     piped(dev, &import, Some("use.sql"), "used").await?;
-    let said = fs::read_to_string(dev.directory().join("used"))?;
-    let mut said: Vec<&str> = said.lines().filter(|line| !line.contains('(')).collect();
-    said.sort_unstable();
+    let output = fs::read_to_string(dev.directory().join("used"))?;
+    let mut output: Vec<&str> = output.lines().filter(|line| !line.contains('(')).collect();
+    output.sort_unstable();
     assert_eq!(
-        said,
+        output,
         ["event someday", "note 0", "others 0", "sum 4", "twice 1"],
         "{name}"
     );

@@ -67,6 +67,6 @@ async fn program_provides_a_service_and_another_application_uses_it_too() -> Res
     ensure!(index.exists(), "it is not blog's to remove");
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     ensure!(!index.exists(), "it is removed with its application");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

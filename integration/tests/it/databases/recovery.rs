@@ -33,10 +33,13 @@ impl Snapshot {
         let write = "CREATE TABLE IF NOT EXISTS orders (number serial PRIMARY KEY); \
             INSERT INTO orders SELECT FROM generate_series(1, 1000)";
         let now = "SELECT ceil(extract(epoch FROM now()) * 1000)::bigint";
-        let ask = async |statement| query(url, statement).await.context(statement);
-        ask(write).await?;
-        let (time, rows) = (Timestamp(ask(now).await?.parse()?), ask(ROWS).await?);
-        ask(write).await?;
+        let run_sql = async |statement| query(url, statement).await.context(statement);
+        run_sql(write).await?;
+        let (time, rows) = (
+            Timestamp(run_sql(now).await?.parse()?),
+            run_sql(ROWS).await?,
+        );
+        run_sql(write).await?;
         Ok(Self { time, rows })
     }
 
@@ -111,10 +114,14 @@ async fn dropped_table_is_recovered_with_the_rows_of_that_time() -> Result<()> {
     let early = ["service", "restore", "shop", "--to", "2020-01-01 14:05"];
     let refused = dev.pm(&early).await?.failure()?.stderr;
     assert!(refused.contains("choose a time since"), "{refused}");
-    let shown = dev.pm(&["service", "show", "shop"]).await?.success()?;
-    assert!(shown.stdout.contains("any time since"), "{}", shown.stdout);
+    let output = dev.pm(&["service", "show", "shop"]).await?.success()?;
+    assert!(
+        output.stdout.contains("any time since"),
+        "{}",
+        output.stdout
+    );
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
@@ -122,7 +129,7 @@ async fn dropped_table_is_recovered_with_the_rows_of_that_time() -> Result<()> {
 async fn kill_during_recoveries(dev: &mut DevProcess, url: &str) -> Result<u32> {
     let names = (dev.application("shop").await?.id, ServiceName::parse("db")?);
     let backup = async |dev: &DevProcess| archive(dev).await.ok()?.recovery?.backup;
-    let mut deaths = 0_u32;
+    let mut kills = 0_u32;
     loop {
         let writer = Writer::start(url).await?;
         let snapshot = Snapshot::between_writes(url).await?;
@@ -131,24 +138,24 @@ async fn kill_during_recoveries(dev: &mut DevProcess, url: &str) -> Result<u32> 
         client
             .change(&RECOVER, names.clone(), &request, None)
             .await?;
-        lasts(STEP * deaths.pow(2)).await;
+        lasts(STEP * kills.pow(2)).await;
         if backup(dev).await.is_some() {
-            return writer.finish().await.map(|()| deaths);
+            return writer.finish().await.map(|()| kills);
         }
         replace_leader(dev).await?;
-        deaths += 1;
+        kills += 1;
         let number = eventually("the time is recovered", || backup(dev)).await?;
         writer.finish().await?;
         let number = number.to_string();
         let restore = ["service", "restore", "shop", "--backup", &number, "--yes"];
         dev.pm(&restore).await?.success()?;
-        assert!(snapshot.is_live(url).await, "after {deaths} deaths");
+        assert!(snapshot.is_live(url).await, "after {kills} deaths");
     }
 }
 
 /// Kills the leader later and later during a base backup, under constant writes.
 async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32> {
-    let mut deaths = 0_u32;
+    let mut kills = 0_u32;
     loop {
         let chains = archive(dev).await?.windows.len();
         // A new leader acts immediately: the first ends the chain, and the second begins another.
@@ -163,12 +170,12 @@ async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32
         dev.pm(&SCHEDULE).await?.success()?;
         let writer = Writer::start(url).await?;
         replace_leader(dev).await?;
-        lasts(STEP * deaths.pow(2)).await;
+        lasts(STEP * kills.pow(2)).await;
         if archive(dev).await?.windows.len() > chains {
-            return writer.finish().await.map(|()| deaths);
+            return writer.finish().await.map(|()| kills);
         }
         replace_leader(dev).await?;
-        deaths += 1;
+        kills += 1;
         wait_for_archive(dev).await?;
         writer.finish().await?;
         let snapshot = Snapshot::between_writes(url).await?;
@@ -192,6 +199,6 @@ async fn soak_recovery_from_a_bucket_is_exact_whenever_the_leader_dies() -> Resu
     println!("{in_base_backups} leaders died in base backups, {in_recoveries} in recoveries");
     assert!(in_base_backups > 1 && in_recoveries > 1);
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

@@ -11,7 +11,7 @@ use super::{piped, servers};
 use crate::support::deploy;
 
 const OFFERED: &str = "paasmaker.service.redis";
-const OWN: &str = "paasmaker.service.managedredis";
+const MANAGED: &str = "paasmaker.service.managedredis";
 /// Makes keys of several kinds that begin with `ARGV[1]`; one lives for a day.
 const FILL: &str = r"
     local key = function(name) return ARGV[1] .. name end
@@ -27,7 +27,7 @@ const FILL: &str = r"
     redis.call('hset', key('hash'), 'a', '1')
     return 1";
 /// Says of each key that begins so what it has, and whether it ends; others are told apart by nothing but their names.
-const LOOK: &str = r"
+const DUMP_KEYS: &str = r"
     local said = {}
     for _, database in ipairs({0, 3}) do
         redis.call('select', database)
@@ -48,36 +48,37 @@ struct Keys {
 
 impl Keys {
     /// Those of an application; on a server that others use too, the test looks as its administrator.
-    async fn of(dev: &DevProcess, application: &str, port: Option<u16>) -> Result<Self> {
+    async fn for_app(dev: &DevProcess, application: &str, port: Option<u16>) -> Result<Self> {
         let run = ["run", application, "--", "printenv", "PM_SERVICES"];
         let services: Value = serde_json::from_str(&dev.pm(&run).await?.success()?.stdout)?;
         let cache = &services["cache"];
-        let own = cache["url"].as_str().context("it has a URL")?.to_owned();
+        let app_url = cache["url"].as_str().context("it has a URL")?.to_owned();
         let password = servers::PASSWORD.replace('\'', "%27").replace(' ', "%20");
         Ok(Self {
-            url: port.map_or(own, |port| {
+            url: port.map_or(app_url, |port| {
                 format!("redis://default:{password}@127.0.0.1:{port}/0")
             }),
             prefix: cache["prefix"].as_str().unwrap_or_default().to_owned(),
         })
     }
 
-    async fn ask(&self, words: &[&str]) -> Result<String> {
+    async fn redis_cli(&self, words: &[&str]) -> Result<String> {
         let mut client = Command::new("redis-cli");
-        let asked = client.args(["-u", &self.url]).args(words).output().await?;
-        let said = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
-        ensure!(!said.starts_with("ERR"), "{said}");
-        Ok(said)
+        let result = client.args(["-u", &self.url]).args(words).output().await?;
+        let output = String::from_utf8_lossy(&result.stdout).trim().to_owned();
+        ensure!(!output.starts_with("ERR"), "{output}");
+        Ok(output)
     }
 
     async fn fill(&self) -> Result<()> {
-        let said = self.ask(&["eval", FILL, "0", &self.prefix]).await?;
-        ensure!(said == "1", "{said}");
+        let output = self.redis_cli(&["eval", FILL, "0", &self.prefix]).await?;
+        ensure!(output == "1", "{output}");
         Ok(())
     }
 
-    async fn look(&self) -> Result<String> {
-        self.ask(&["eval", LOOK, "0", &self.prefix]).await
+    async fn dump(&self) -> Result<String> {
+        self.redis_cli(&["eval", DUMP_KEYS, "0", &self.prefix])
+            .await
     }
 }
 
@@ -95,23 +96,23 @@ async fn keys_move_between_servers_of_both_kinds() -> Result<()> {
     let dev = DevProcess::start().await?;
     server.offer(&dev, OFFERED, "default").await?;
     with_redis(&dev, "shop", OFFERED).await?;
-    with_redis(&dev, "blog", OWN).await?;
-    let shop = Keys::of(&dev, "shop", Some(server.port)).await?;
-    let blog = Keys::of(&dev, "blog", None).await?;
+    with_redis(&dev, "blog", MANAGED).await?;
+    let shop = Keys::for_app(&dev, "shop", Some(server.port)).await?;
+    let blog = Keys::for_app(&dev, "blog", None).await?;
     assert!(!shop.prefix.is_empty() && blog.prefix.is_empty());
     shop.fill().await?;
-    let filled = shop.look().await?;
+    let filled = shop.dump().await?;
     assert!(filled.starts_with("3006"), "{filled}");
-    blog.ask(&["set", "bytes", "old"]).await?;
-    blog.ask(&["set", "other", "stays"]).await?;
+    blog.redis_cli(&["set", "bytes", "old"]).await?;
+    blog.redis_cli(&["set", "other", "stays"]).await?;
 
     piped(&dev, &["service", "export", "shop"], None, "keys").await?;
     piped(&dev, &["service", "import", "blog"], Some("keys"), "said").await?;
 
-    assert_eq!(blog.ask(&["getdel", "other"]).await?, "stays");
-    assert_eq!(blog.look().await?, filled);
-    shop.ask(&["flushall"]).await?;
-    shop.ask(&["set", "neighbour", "1"]).await?;
+    assert_eq!(blog.redis_cli(&["getdel", "other"]).await?, "stays");
+    assert_eq!(blog.dump().await?, filled);
+    shop.redis_cli(&["flushall"]).await?;
+    shop.redis_cli(&["set", "neighbour", "1"]).await?;
     piped(&dev, &["service", "export", "blog", "cache"], None, "keys").await?;
     let mut gzip = Command::new("gzip");
     let packed = gzip.arg(dev.directory().join("keys")).status().await?;
@@ -123,54 +124,54 @@ async fn keys_move_between_servers_of_both_kinds() -> Result<()> {
         "said",
     )
     .await?;
-    assert_eq!(shop.look().await?, filled);
+    assert_eq!(shop.dump().await?, filled);
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
     assert!(audit.contains("imported data into `cache`"), "{audit}");
 
     for name in ["shop", "blog"] {
         backups_are_exact(&dev, name, if name == "shop" { &shop } else { &blog }).await?;
     }
-    assert_eq!(shop.ask(&["get", "neighbour"]).await?, "1");
+    assert_eq!(shop.redis_cli(&["get", "neighbour"]).await?, "1");
     wrong_files_are_refused(&dev, &server, &shop).await?;
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    assert_eq!(shop.look().await?.split_at(1).0, "0");
+    assert_eq!(shop.dump().await?.split_at(1).0, "0");
     dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 
 async fn backups_are_exact(dev: &DevProcess, name: &str, keys: &Keys) -> Result<()> {
-    let before = keys.look().await?;
+    let before = keys.dump().await?;
     let backup = ["service", "backup", name, "--format", "json"];
-    let made = dev.pm(&backup).await?.success()?.json::<Value>()?["number"].to_string();
+    let number = dev.pm(&backup).await?.success()?.json::<Value>()?["number"].to_string();
     let (key, later) = (
         format!("{}list", keys.prefix),
         format!("{}new", keys.prefix),
     );
-    keys.ask(&["del", &key]).await?;
-    keys.ask(&["set", &later, "1"]).await?;
+    keys.redis_cli(&["del", &key]).await?;
+    keys.redis_cli(&["set", &later, "1"]).await?;
 
     let restore = ["service", "restore", name, "cache", "--yes"];
     dev.pm(&restore).await?.success()?;
 
     // On a server of its own, the replaced keys are there until they are stored as a backup.
     eventually("the keys are what they were", || async {
-        (keys.look().await.ok()? == before).then_some(())
+        (keys.dump().await.ok()? == before).then_some(())
     })
     .await?;
     let show = ["service", "show", name, "cache", "--format", "json"];
-    let shown: Value = dev.pm(&show).await?.success()?.json()?;
-    let replaced = shown["backups"][1]["number"].to_string();
+    let details: Value = dev.pm(&show).await?.success()?.json()?;
+    let replaced = details["backups"][1]["number"].to_string();
     let restore = [&restore[..], &["--backup", &replaced]].concat();
     dev.pm(&restore).await?.success()?;
-    assert_eq!(keys.ask(&["get", &later]).await?, "1");
+    assert_eq!(keys.redis_cli(&["get", &later]).await?, "1");
     dev.pm(&[
-        "service", "restore", name, "cache", "--yes", "--backup", &made,
+        "service", "restore", name, "cache", "--yes", "--backup", &number,
     ])
     .await?
     .success()?;
     eventually("the keys are what they were again", || async {
-        (keys.look().await.ok()? == before).then_some(())
+        (keys.dump().await.ok()? == before).then_some(())
     })
     .await
 }
@@ -181,16 +182,16 @@ async fn wrong_files_are_refused(
     server: &servers::Server,
     keys: &Keys,
 ) -> Result<()> {
-    let before = keys.look().await?;
+    let before = keys.dump().await?;
     let file = |name: &str| dev.directory().join(name);
-    keys.ask(&["save"]).await?;
+    keys.redis_cli(&["save"]).await?;
     fs::copy(server.directory().join("dump.rdb"), file("dump.rdb"))?;
     fs::write(file("text"), "SET a b\n")?;
     fs::write(file("empty"), "")?;
     fs::write(file("command"), "*1\r\n$8\r\nFLUSHALL\r\n")?;
     fs::write(file("half"), "*3\r\n$3\r\nSET\r\n$4\r\nhalf\r\n$9\r\nval")?;
-    let whole = fs::read(file("keys.gz"))?;
-    fs::write(file("half.gz"), &whole[..whole.len() - 9])?;
+    let full_dump = fs::read(file("keys.gz"))?;
+    fs::write(file("half.gz"), &full_dump[..full_dump.len() - 9])?;
     let refused = [
         ("dump.rdb", "it is an RDB file"),
         ("text", "it is neither an export of a Redis"),
@@ -200,18 +201,19 @@ async fn wrong_files_are_refused(
         ("half.gz", "cache"),
     ];
     let import = ["service", "import", "shop", "cache"];
-    for (name, why) in refused {
-        let said = piped(dev, &import, Some(name), "said").await;
-        assert!(format!("{said:?}").contains(why), "{name}: {said:?}");
+    for (name, reason) in refused {
+        let output = piped(dev, &import, Some(name), "said").await;
+        assert!(format!("{output:?}").contains(reason), "{name}: {output:?}");
     }
-    assert_eq!(keys.look().await?, before);
+    assert_eq!(keys.dump().await?, before);
 
     // As the manual shows it.
-    keys.ask(&["flushall"]).await?;
-    keys.ask(&["eval", FILL, "0", ""]).await?;
-    keys.ask(&["config", "set", "aof-use-rdb-preamble", "no"])
+    keys.redis_cli(&["flushall"]).await?;
+    keys.redis_cli(&["eval", FILL, "0", ""]).await?;
+    keys.redis_cli(&["config", "set", "aof-use-rdb-preamble", "no"])
         .await?;
-    keys.ask(&["config", "set", "appendonly", "yes"]).await?;
+    keys.redis_cli(&["config", "set", "appendonly", "yes"])
+        .await?;
     let written = server
         .directory()
         .join("appendonlydir/appendonly.aof.1.base.aof");
@@ -219,9 +221,9 @@ async fn wrong_files_are_refused(
         written.exists().then_some(())
     })
     .await?;
-    keys.ask(&["flushall"]).await?;
+    keys.redis_cli(&["flushall"]).await?;
     fs::copy(&written, file("commands"))?;
     piped(dev, &import, Some("commands"), "said").await?;
-    assert!(keys.look().await?.starts_with("3006"));
+    assert!(keys.dump().await?.starts_with("3006"));
     Ok(())
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use testing::rounds;
 use tokio::process::Command;
 
-use super::backups::tested;
+use super::backups::wait_tested;
 use super::gate::Gate;
 use super::managed::url;
 use super::servers::{self, PASSWORD, Server};
@@ -27,15 +27,15 @@ const BEFORE: &str = "CREATE TABLE writes (number bigint PRIMARY KEY); \
     CREATE TABLE content (a int PRIMARY KEY); INSERT INTO content VALUES (1);\n";
 const AFTER: &str = "DELETE FROM content; INSERT INTO content VALUES (2), (3);\n";
 /// Another table, which an import may load again.
-const MORE: &str = "DROP TABLE IF EXISTS more;\nCREATE TABLE more (a int PRIMARY KEY);\nINSERT INTO more VALUES (1);\n";
+const EXTRA_TABLE: &str = "DROP TABLE IF EXISTS more;\nCREATE TABLE more (a int PRIMARY KEY);\nINSERT INTO more VALUES (1);\n";
 /// Works only if all of it is in the same database as its tables.
 const CODE: &str = "\
 CREATE TABLE parts (a int, FOREIGN KEY (a) REFERENCES content (a) ON DELETE CASCADE);\n\
 CREATE FUNCTION twice(a int) RETURNS int DETERMINISTIC RETURN 2 * a;\n\
 CREATE TRIGGER parted AFTER INSERT ON content FOR EACH ROW INSERT INTO parts VALUES (NEW.a);\n\
 CREATE VIEW doubled AS SELECT twice(a) AS a FROM parts;\n";
-const LOOK: &str = "SELECT sum(a) FROM content";
-const LOOK_AT_CODE: &str = "INSERT INTO content VALUES (10); SELECT sum(a) FROM doubled; \
+const SUM_QUERY: &str = "SELECT sum(a) FROM content";
+const CODE_QUERY: &str = "INSERT INTO content VALUES (10); SELECT sum(a) FROM doubled; \
     DELETE FROM content WHERE a = 10; SELECT count(*) FROM parts";
 
 /// A kind of server.
@@ -63,7 +63,7 @@ const MARIADB: DatabaseKind = DatabaseKind {
 
 impl DatabaseKind {
     /// What a statement answers its administrator.
-    async fn ask(&self, port: u16, database: &str, statement: &str) -> Result<Vec<String>> {
+    async fn query(&self, port: u16, database: &str, statement: &str) -> Result<Vec<String>> {
         let (program, options) = self.client.split_first().context("it has a name")?;
         let mut client = Command::new(program);
         client.args(options).arg(port.to_string());
@@ -72,11 +72,11 @@ impl DatabaseKind {
             _ => client.args([database, "-e", statement]),
         };
         let secrets = [("PGPASSWORD", PASSWORD), ("MYSQL_PWD", PASSWORD)];
-        let said = client.envs(secrets).output().await?;
-        let errors = String::from_utf8_lossy(&said.stderr);
-        ensure!(said.status.success(), "{statement}: {errors}");
-        let said = String::from_utf8(said.stdout)?;
-        Ok(said.lines().map(str::to_owned).collect())
+        let output = client.envs(secrets).output().await?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{statement}: {errors}");
+        let output = String::from_utf8(output.stdout)?;
+        Ok(output.lines().map(str::to_owned).collect())
     }
 
     /// The databases of `shop`, the live one first.
@@ -85,7 +85,7 @@ impl DatabaseKind {
             POSTGRES => ("postgres", "SELECT datname FROM pg_database"),
             _ => ("mysql", "SHOW DATABASES"),
         };
-        let mut names = self.ask(port, database, list).await?;
+        let mut names = self.query(port, database, list).await?;
         names.retain(|name| name.starts_with("shop_db_"));
         names.sort_unstable();
         Ok(names)
@@ -93,12 +93,12 @@ impl DatabaseKind {
 
     /// Ends a writer. Each write is in the live data or in what was replaced, and only there.
     async fn has_all(&self, port: u16, writer: Writer) -> Result<()> {
-        writer.goes_on(1).await?;
+        writer.wait_for_writes(1).await?;
         let (written, count) = writer.stop();
         let mut found = 0;
         for database in self.databases(port).await? {
             // What an import replaced has only its own tables.
-            if let Ok(answer) = self.ask(port, &database, &count).await {
+            if let Ok(answer) = self.query(port, &database, &count).await {
                 found += answer.first().context("it counts")?.parse::<usize>()?;
             }
         }
@@ -107,7 +107,7 @@ impl DatabaseKind {
     }
 }
 
-async fn shown(dev: &DevProcess) -> Result<Value> {
+async fn show_service(dev: &DevProcess) -> Result<Value> {
     let show = ["service", "show", "shop", "db", "--format", "json"];
     dev.pm(&show).await?.success()?.json()
 }
@@ -135,16 +135,16 @@ async fn restore(
         .await?
         .order;
     let ended = async |dev: &DevProcess| {
-        let ended = shown(dev).await.ok()?["ended"].take();
+        let ended = show_service(dev).await.ok()?["ended"].take();
         let ended: EndedOrder = serde_json::from_value(ended).ok()?;
         (ended.order >= order).then_some(ended)
     };
-    let is_over = eventually("the backup is restored, or its leader stopped", || async {
-        let is_over = ended(dev).await.is_some();
-        (is_over || gate.is_closed()).then_some(is_over)
+    let is_done = eventually("the backup is restored, or its leader stopped", || async {
+        let is_done = ended(dev).await.is_some();
+        (is_done || gate.is_closed()).then_some(is_done)
     })
     .await?;
-    if !is_over {
+    if !is_done {
         dev.kill().await?;
         dev.spawn()?;
         gate.open();
@@ -153,11 +153,11 @@ async fn restore(
     let ended = eventually("the backup is restored", || ended(dev)).await?;
     ensure!(ended.failure.is_none(), "{ended:?}");
     gate.open();
-    Ok(!is_over)
+    Ok(!is_done)
 }
 
 /// Imports a table, and kills `pm` and its connection to the server after each number of messages.
-async fn import_in_pieces(dev: &DevProcess, gate: &Gate, step: usize) -> Result<()> {
+async fn import_in_chunks(dev: &DevProcess, gate: &Gate, step: usize) -> Result<()> {
     for messages in (step.div_ceil(2)..).step_by(step) {
         gate.close_after(messages);
         let mut import = Command::new(pm_program()?);
@@ -196,14 +196,17 @@ async fn shop_with_backup(kind: &DatabaseKind, server: &Server) -> Result<(DevPr
     deploy(&dev, &application("shop", kind.plugin, "true")?).await?;
     fs::write(dev.directory().join("before"), [BEFORE, kind.code].concat())?;
     fs::write(dev.directory().join("after"), AFTER)?;
-    let [begin, end] = kind.dump;
-    fs::write(dev.directory().join("more"), [begin, MORE, end].concat())?;
+    let [header, footer] = kind.dump;
+    fs::write(
+        dev.directory().join("more"),
+        [header, EXTRA_TABLE, footer].concat(),
+    )?;
     let import = ["service", "import", "shop", "db", "--no-backup"];
     piped(&dev, &import, Some("before"), "said").await?;
     dev.pm(&["service", "backup", "shop", "db"])
         .await?
         .success()?;
-    tested(&dev, "shop", 1).await?;
+    wait_tested(&dev, "shop", 1).await?;
     piped(&dev, &import, Some("after"), "said").await?;
     Ok((dev, gate))
 }
@@ -231,44 +234,44 @@ async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
         }),
         ..RestoreRequest::default()
     };
-    tested(dev, "source", 2).await?;
-    let mut deaths = 0;
+    wait_tested(dev, "source", 2).await?;
+    let mut kills = 0;
     for messages in (1..).step_by(STEP.div_ceil(rounds(1, 1, 50))) {
-        let before = deaths;
-        deaths += usize::from(restore(dev, gate, copy.clone(), messages).await?);
+        let before = kills;
+        kills += usize::from(restore(dev, gate, copy.clone(), messages).await?);
         assert_eq!(
-            kind.ask(port, &live, LOOK).await?,
+            kind.query(port, &live, SUM_QUERY).await?,
             ["5"],
             "copied after {messages} messages"
         );
-        let number = shown(dev).await?["backups"][1]["number"].as_u64();
+        let number = show_service(dev).await?["backups"][1]["number"].as_u64();
         let swap = request(number.context("the copy is listed")?);
         for (request, sum) in [(swap, "1"), (clone.clone(), "5")] {
-            deaths += usize::from(restore(dev, gate, request, messages).await?);
+            kills += usize::from(restore(dev, gate, request, messages).await?);
             assert_eq!(
-                kind.ask(port, &live, LOOK).await?,
+                kind.query(port, &live, SUM_QUERY).await?,
                 [sum],
                 "after {messages} messages"
             );
             if !kind.code.is_empty() {
                 let found = kind
-                    .ask(port, &live, "SELECT count(*) FROM doubled")
+                    .query(port, &live, "SELECT count(*) FROM doubled")
                     .await?;
                 assert_eq!(found.len(), 1, "after {messages} messages");
             }
             delete_replaced(kind, dev, port).await?;
         }
-        if deaths == before {
+        if kills == before {
             break;
         }
     }
-    println!("{deaths} leaders died");
-    process.passed();
+    println!("{kills} leaders died");
+    process.mark_passed();
     Ok(())
 }
 
 async fn delete_replaced(kind: &DatabaseKind, dev: &DevProcess, port: u16) -> Result<()> {
-    let replaced = shown(dev).await?["backups"][1]["number"].to_string();
+    let replaced = show_service(dev).await?["backups"][1]["number"].to_string();
     let delete = ["service", "backup", "shop", "db", "--delete", &replaced];
     let databases = kind.databases(port).await?.len();
     dev.pm(&delete).await?.success()?;
@@ -282,53 +285,60 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
     let (mut dev, gate) = shop_with_backup(kind, server).await?;
     let live = kind.databases(server.port).await?.remove(0);
     let step = STEP.div_ceil(rounds(1, 1, 50));
-    let mut deaths = 0;
+    let mut kills = 0;
     let url = url(&dev, "DATABASE_URL").await?;
     // Not through the gate, which counts the leader's messages.
     let url = url.replace(&format!(":{}/", gate.port), &format!(":{}/", server.port));
 
     for messages in (step.div_ceil(2)..).step_by(step) {
         let writer = Writer::start(&url).await?;
-        writer.goes_on(1).await?;
+        writer.wait_for_writes(1).await?;
         let has_died = restore(&mut dev, &gate, request(1), messages).await?;
         kind.has_all(server.port, writer).await?;
-        let found = kind.ask(server.port, &live, LOOK).await?;
+        let found = kind.query(server.port, &live, SUM_QUERY).await?;
         assert_eq!(found, ["1"], "after {messages} messages");
         if !kind.code.is_empty() {
-            let found = kind.ask(server.port, &live, LOOK_AT_CODE).await?;
+            let found = kind.query(server.port, &live, CODE_QUERY).await?;
             assert_eq!(found, ["20", "0"], "after {messages} messages");
         }
         // What was replaced comes back, and what it replaces is deleted.
-        let replaced = shown(&dev).await?["backups"][1]["number"].as_u64();
+        let replaced = show_service(&dev).await?["backups"][1]["number"].as_u64();
         let replaced = replaced.context("the replaced data is kept")?;
         let has_died_again = restore(&mut dev, &gate, request(replaced), messages).await?;
-        let found = kind.ask(server.port, &live, LOOK).await?;
+        let found = kind.query(server.port, &live, SUM_QUERY).await?;
         assert_eq!(found, ["5"], "after {messages} messages");
-        let kept = shown(&dev).await?["backups"][1]["number"].to_string();
-        let delete = ["service", "backup", "shop", "db", "--delete", &kept];
+        let backup_number = show_service(&dev).await?["backups"][1]["number"].to_string();
+        let delete = [
+            "service",
+            "backup",
+            "shop",
+            "db",
+            "--delete",
+            &backup_number,
+        ];
         dev.pm(&delete).await?.success()?;
         eventually("only the live database is left", || async {
-            let left = kind.databases(server.port).await.ok()?;
-            (left == [live.clone()]).then_some(())
+            let remaining = kind.databases(server.port).await.ok()?;
+            (remaining == [live.clone()]).then_some(())
         })
         .await?;
-        deaths += usize::from(has_died) + usize::from(has_died_again);
+        kills += usize::from(has_died) + usize::from(has_died_again);
         if !has_died && !has_died_again {
             break;
         }
     }
 
     let writer = Writer::start(&url).await?;
-    import_in_pieces(&dev, &gate, step).await?;
-    let found = kind.ask(server.port, &live, "SELECT a FROM more").await?;
+    import_in_chunks(&dev, &gate, step).await?;
+    let found = kind.query(server.port, &live, "SELECT a FROM more").await?;
     assert_eq!(found, ["1"]);
     kind.has_all(server.port, writer).await?;
 
-    println!("{deaths} leaders died");
-    ensure!(deaths > 1, "no leader had to die");
+    println!("{kills} leaders died");
+    ensure!(kills > 1, "no leader had to die");
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     assert!(kind.databases(server.port).await?.is_empty());
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }
 

@@ -20,7 +20,7 @@ pub(crate) const PASSWORD: &str = "it's the admin's";
 const NOBODY: u32 = 65_534;
 
 /// Who is still there after this long is let in.
-const STAY: Duration = Duration::from_millis(300);
+const CONNECT_GRACE: Duration = Duration::from_millis(300);
 
 /// A server that can be stopped and started.
 pub(crate) struct Server {
@@ -30,7 +30,7 @@ pub(crate) struct Server {
     /// Keeps its port.
     _ports: PortRange,
     /// Has its data.
-    place: TempDir,
+    directory: TempDir,
     child: Option<Child>,
 }
 
@@ -38,7 +38,7 @@ impl Server {
     /// Starts a program that listens on this port.
     async fn new(
         program: &Path,
-        (place, ports): (TempDir, PortRange),
+        (directory, ports): (TempDir, PortRange),
         arguments: &[String],
     ) -> Result<Self> {
         let mut server = Self {
@@ -46,7 +46,7 @@ impl Server {
             arguments: arguments.to_vec(),
             port: *ports.ports().start(),
             _ports: ports,
-            place,
+            directory,
             child: None,
         };
         server.start().await?;
@@ -83,14 +83,14 @@ impl Server {
 
     /// Where its files are.
     pub(crate) fn directory(&self) -> &Path {
-        self.place.path()
+        self.directory.path()
     }
 
     /// Takes every connection of a PostgreSQL, as long as the answer lives.
-    pub(crate) async fn crowd(&self) -> Result<Vec<(Child, Option<ChildStdin>)>> {
-        let visit = || {
-            let mut visit = Command::new("psql");
-            visit
+    pub(crate) async fn fill_connections(&self) -> Result<Vec<(Child, Option<ChildStdin>)>> {
+        let connect = || {
+            let mut connect = Command::new("psql");
+            connect
                 .args(["-h", "127.0.0.1", "-p", &self.port.to_string()])
                 .args(["-U", "admin", "-d", "postgres"])
                 .env("PGPASSWORD", PASSWORD)
@@ -99,18 +99,18 @@ impl Server {
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .kill_on_drop(true);
-            visit.spawn()
+            connect.spawn()
         };
-        let mut crowd = Vec::new();
+        let mut clients = Vec::new();
         loop {
-            let mut next = visit()?;
+            let mut next = connect()?;
             let input = next.stdin.take();
             // Whoever gets in stays.
-            let left = tokio::time::timeout(STAY, next.wait()).await;
-            if left.is_ok() {
-                return Ok(crowd);
+            let exited = tokio::time::timeout(CONNECT_GRACE, next.wait()).await;
+            if exited.is_ok() {
+                return Ok(clients);
             }
-            crowd.push((next, input));
+            clients.push((next, input));
         }
     }
 
@@ -130,18 +130,21 @@ pub(crate) async fn offer(
     let server = ["--host", "127.0.0.1", "--port", &port, "--user", user];
     let add = [&["offer", "add", plugin], &server[..]].concat();
     // One that listens may not let anybody in yet.
-    let said = eventually("the server is offered", || async {
-        let said = PmOutput::with_input(config, &add, PASSWORD).await.ok()?;
-        said.success().ok()
+    let output = eventually("the server is offered", || async {
+        let output = PmOutput::with_input(config, &add, PASSWORD).await.ok()?;
+        output.success().ok()
     });
-    Ok(said.await?.stdout)
+    Ok(output.await?.stdout)
 }
 
 /// PostgreSQL with the superuser `admin`.
 pub(crate) async fn postgres() -> Result<Server> {
     let programs = need::POSTGRES.path();
-    let place = place()?;
-    let (data, password) = (place.path().join("data"), place.path().join("password"));
+    let directory = server_dir()?;
+    let (data, password) = (
+        directory.path().join("data"),
+        directory.path().join("password"),
+    );
     fs::write(&password, PASSWORD)?;
     let mut init = as_nobody(&programs.join("initdb"));
     init.args([
@@ -155,7 +158,7 @@ pub(crate) async fn postgres() -> Result<Server> {
         .arg(&data)
         .arg("--pwfile")
         .arg(&password);
-    make(init).await?;
+    run_setup(init).await?;
     let ports = PortRange::take()?;
     let port = *ports.ports().start();
     let arguments = [
@@ -164,16 +167,19 @@ pub(crate) async fn postgres() -> Result<Server> {
         format!("-cport={port}"),
         "-clisten_addresses=127.0.0.1".to_owned(),
         "-cmax_connections=20".to_owned(),
-        format!("-cunix_socket_directories={}", text(place.path())?),
+        format!("-cunix_socket_directories={}", text(directory.path())?),
     ];
-    Server::new(&programs.join("postgres"), (place, ports), &arguments).await
+    Server::new(&programs.join("postgres"), (directory, ports), &arguments).await
 }
 
 /// MariaDB with the account `admin`.
 pub(crate) async fn mariadb() -> Result<Server> {
     let program = &need::MARIADB.path();
-    let place = place()?;
-    let (data, first) = (place.path().join("data"), place.path().join("first.sql"));
+    let directory = server_dir()?;
+    let (data, first) = (
+        directory.path().join("data"),
+        directory.path().join("first.sql"),
+    );
     let password = PASSWORD.replace('\'', "''");
     fs::write(
         &first,
@@ -188,7 +194,7 @@ pub(crate) async fn mariadb() -> Result<Server> {
         "--auth-root-authentication-method=normal",
     ]);
     init.arg(format!("--datadir={}", data.display()));
-    make(init).await?;
+    run_setup(init).await?;
     let ports = PortRange::take()?;
     let port = *ports.ports().start();
     let arguments = [
@@ -196,23 +202,23 @@ pub(crate) async fn mariadb() -> Result<Server> {
         format!("--datadir={}", data.display()),
         format!("--port={port}"),
         "--bind-address=127.0.0.1".to_owned(),
-        format!("--socket={}", place.path().join("socket").display()),
+        format!("--socket={}", directory.path().join("socket").display()),
         format!("--init-file={}", first.display()),
         "--skip-name-resolve".to_owned(),
     ];
-    Server::new(program, (place, ports), &arguments).await
+    Server::new(program, (directory, ports), &arguments).await
 }
 
 /// Redis with the password of `default`.
 pub(crate) async fn redis() -> Result<Server> {
     require(&[need::REDIS]);
-    let place = place()?;
+    let directory = server_dir()?;
     let ports = PortRange::take()?;
-    let settings = place.path().join("redis.conf");
+    let settings = directory.path().join("redis.conf");
     let written = format!(
         "port {}\nbind 127.0.0.1\ndir {}\nrequirepass \"{PASSWORD}\"\n",
         ports.ports().start(),
-        text(place.path())?
+        text(directory.path())?
     );
     fs::write(&settings, written)?;
     if nix::unistd::geteuid().is_root() {
@@ -221,7 +227,7 @@ pub(crate) async fn redis() -> Result<Server> {
     let arguments = [text(&settings)?];
     Server::new(
         Path::new("/usr/bin/redis-server"),
-        (place, ports),
+        (directory, ports),
         &arguments,
     )
     .await
@@ -232,21 +238,21 @@ fn text(path: &Path) -> Result<String> {
 }
 
 /// A directory that the server may write to.
-fn place() -> Result<TempDir> {
-    let place = tempfile::Builder::new()
+fn server_dir() -> Result<TempDir> {
+    let directory = tempfile::Builder::new()
         .prefix("pm-test-server-")
         .tempdir()?;
     if nix::unistd::geteuid().is_root() {
-        chown(place.path(), Some(NOBODY), Some(NOBODY))?;
+        chown(directory.path(), Some(NOBODY), Some(NOBODY))?;
     }
-    Ok(place)
+    Ok(directory)
 }
 
 /// Runs a program to its end, which makes a server's data.
-async fn make(mut program: Command) -> Result<()> {
-    let made = program.stdin(Stdio::null()).output().await?;
-    let said = String::from_utf8_lossy(&made.stderr);
-    ensure!(made.status.success(), "{said}");
+async fn run_setup(mut program: Command) -> Result<()> {
+    let output = program.stdin(Stdio::null()).output().await?;
+    let text = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{text}");
     Ok(())
 }
 
@@ -255,8 +261,8 @@ fn as_nobody(program: &Path) -> Command {
         return Command::new(program);
     }
     let mut command = Command::new("setpriv");
-    let nobody = format!("{NOBODY}");
-    command.args(["--reuid", &nobody, "--regid", &nobody, "--clear-groups"]);
+    let uid = format!("{NOBODY}");
+    command.args(["--reuid", &uid, "--regid", &uid, "--clear-groups"]);
     command.arg(program).current_dir("/");
     command
 }

@@ -15,7 +15,7 @@ use crate::support::deploy;
 
 const BUCKET: &str = "paasmaker.service.s3bucket";
 /// What an application of 2013 is told, and what a client of today finds.
-const TELL: &str = "env | grep -E '^(AWS_|BUCKET_NAME)'";
+const PRINT_ENV: &str = "env | grep -E '^(AWS_|BUCKET_NAME)'";
 /// Requests that make the first account: before it is there, nobody can have a key.
 const UNSIGNED: &str = "3";
 
@@ -49,19 +49,19 @@ impl Storage {
                 .ok()
         })
         .await?;
-        let nobody = [
+        let anonymous = [
             ("AWS_ENDPOINT_URL_S3", format!("http://127.0.0.1:{port}")),
             ("AWS_DEFAULT_REGION", "us-east-1".to_owned()),
             ("AWS_ACCESS_KEY_ID", "nobody".to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "nothing".to_owned()),
         ];
-        let nobody = nobody.map(|(name, value)| (name.to_owned(), value));
+        let anonymous = anonymous.map(|(name, value)| (name.to_owned(), value));
         let mut storage = Self {
             programs,
             port,
             _ports: ports,
             _server: server,
-            admin: nobody.into(),
+            admin: anonymous.into(),
         };
         let key = storage.client(&storage.admin, &["found"]).await?;
         let [id, secret]: [String; 2] = serde_json::from_str(&key)?;
@@ -79,8 +79,8 @@ impl Storage {
             .arg(script.join("tests/it/databases/storage/client.py"))
             .args(arguments);
         let client = client.env_clear().envs(variables).output().await?;
-        let said = String::from_utf8_lossy(&client.stderr);
-        ensure!(client.status.success(), "{arguments:?}: {said}");
+        let output = String::from_utf8_lossy(&client.stderr);
+        ensure!(client.status.success(), "{arguments:?}: {output}");
         Ok(String::from_utf8(client.stdout)?.trim().to_owned())
     }
 
@@ -101,9 +101,9 @@ impl Storage {
 
 /// What the current version of an application was told.
 async fn variables(dev: &DevProcess, application: &str) -> Result<Variables> {
-    let told = read(dev, application, "/count").await?;
-    let told = told.lines().filter_map(|line| line.split_once('='));
-    Ok(told
+    let reported = read(dev, application, "/count").await?;
+    let reported = reported.lines().filter_map(|line| line.split_once('='));
+    Ok(reported
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect())
 }
@@ -112,11 +112,11 @@ async fn variables(dev: &DevProcess, application: &str) -> Result<Variables> {
 async fn applications_have_buckets_and_keys_that_open_nothing_else() -> Result<()> {
     let storage = Storage::start().await?;
     let dev = DevProcess::start().await?;
-    let said = storage.offer(&dev).await?.success()?.stdout;
-    assert!(said.contains("S3 at http://127.0.0.1"), "{said}");
+    let output = storage.offer(&dev).await?.success()?.stdout;
+    assert!(output.contains("S3 at http://127.0.0.1"), "{output}");
     let (shop, blog) = (
-        application("shop", BUCKET, TELL)?,
-        application("blog", BUCKET, TELL)?,
+        application("shop", BUCKET, PRINT_ENV)?,
+        application("blog", BUCKET, PRINT_ENV)?,
     );
     deploy(&dev, &shop).await?;
     deploy(&dev, &blog).await?;
@@ -126,17 +126,17 @@ async fn applications_have_buckets_and_keys_that_open_nothing_else() -> Result<(
         variables(&dev, "blog").await?,
     );
     assert_eq!(storage.client(&first, &["keep"]).await?, "kept");
-    let mut thief = first.clone();
-    thief.insert("BUCKET_NAME".to_owned(), other["BUCKET_NAME"].clone());
-    assert_eq!(storage.client(&thief, &["keep"]).await?, "AccessDenied");
+    let mut attacker = first.clone();
+    attacker.insert("BUCKET_NAME".to_owned(), other["BUCKET_NAME"].clone());
+    assert_eq!(storage.client(&attacker, &["keep"]).await?, "AccessDenied");
 
     dev.pm(&["service", "rotate", "shop"]).await?.success()?;
     let second = variables(&dev, "shop").await?;
     assert_ne!(second["AWS_ACCESS_KEY_ID"], first["AWS_ACCESS_KEY_ID"]);
     assert_eq!(storage.client(&second, &["keep"]).await?, "kept");
     eventually("the key before opens nothing", || async {
-        let said = storage.client(&first, &["keep"]).await.ok()?;
-        (said == "InvalidAccessKeyId").then_some(())
+        let output = storage.client(&first, &["keep"]).await.ok()?;
+        (output == "InvalidAccessKeyId").then_some(())
     })
     .await?;
 
@@ -151,11 +151,16 @@ async fn applications_have_buckets_and_keys_that_open_nothing_else() -> Result<(
     assert_eq!(storage.list().await?, before);
 
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    let left = storage.list().await?;
-    assert_eq!(left["buckets"], serde_json::json!([other["BUCKET_NAME"]]));
-    let accounts = left["accounts"].as_object().context("it has accounts")?;
+    let remaining = storage.list().await?;
+    assert_eq!(
+        remaining["buckets"],
+        serde_json::json!([other["BUCKET_NAME"]])
+    );
+    let accounts = remaining["accounts"]
+        .as_object()
+        .context("it has accounts")?;
     assert_eq!(accounts.len(), 2, "{accounts:?}");
     assert_eq!(storage.client(&other, &["keep"]).await?, "kept");
-    dev.passed();
+    dev.mark_passed();
     Ok(())
 }

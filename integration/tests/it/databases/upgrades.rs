@@ -20,12 +20,12 @@ type Step = (&'static str, fn(&Path, &Path) -> bool);
 const STEPS: [Step; 7] = [
     ("it is ordered", |_, _| true),
     ("the server has stopped", |live, _| !is_running(live)),
-    ("the old data is read", |live, _| is_tried(live)),
+    ("the old data is read", |live, _| is_test_running(live)),
     ("the copy is created", |_, copy| copy.exists()),
     ("pg_upgrade runs", |_, copy| {
         copy.join("pg_upgrade_output.d").exists() && is_running(copy)
     }),
-    ("the copy is tried", |_, copy| is_tried(copy)),
+    ("the copy is tried", |_, copy| is_test_running(copy)),
     ("the data is swapped", |live, _| {
         fs::read_to_string(live.join("PG_VERSION")).is_ok_and(|major| major.trim() == NEW)
     }),
@@ -35,7 +35,7 @@ fn is_running(data: &Path) -> bool {
     data.join("postmaster.pid").exists()
 }
 
-fn is_tried(data: &Path) -> bool {
+fn is_test_running(data: &Path) -> bool {
     let options = fs::read_to_string(data.join("postmaster.opts")).unwrap_or_default();
     is_running(data) && options.contains("autovacuum=off")
 }
@@ -43,16 +43,16 @@ fn is_tried(data: &Path) -> bool {
 /// Kills an upgrade at a step. Afterwards, one of the versions serves every write. Returns true if it is the new one.
 async fn upgrade_killed(machine: &mut Machine, step: Step, victim: Victim) -> Result<bool> {
     let writer = Writer::start(&machine.url).await?;
-    writer.goes_on(1).await?;
+    writer.wait_for_writes(1).await?;
 
-    let order = machine.order(false).await?;
-    let was_reached = machine.reach(order, step.1).await?;
+    let number = machine.start_upgrade(false).await?;
+    let was_reached = machine.wait_for_step(number, step.1).await?;
     machine.kill(victim).await?;
-    let failure = machine.ended(order).await?.failure;
+    let failure = machine.ended(number).await?.failure;
 
     let name = step.0;
     println!("killed {victim:?} when {name} (reached: {was_reached}), failure: {failure:?}");
-    writer.goes_on(1).await?;
+    writer.wait_for_writes(1).await?;
     writer.finish().await?;
     let expected = if failure.is_none() { NEW } else { &machine.old };
     ensure!(machine.major().await? == expected, "{failure:?}");
@@ -75,21 +75,21 @@ async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
 
     for (index, (step, victim)) in cases.into_iter().enumerate() {
         if upgrade_killed(&mut machine, step, victim).await? {
-            let order = machine.order(true).await?;
+            let number = machine.start_upgrade(true).await?;
             if Tier::current() == Tier::Soak {
                 let is_back: fn(&Path, &Path) -> bool = |live, copy| !STEPS[6].1(live, copy);
                 let step = [STEPS[1].1, is_back][index % 2];
-                machine.reach(order, step).await?;
+                machine.wait_for_step(number, step).await?;
                 machine.kill(victim).await?;
                 println!("killed {victim:?} while going back");
             }
-            assert_eq!(machine.ended(order).await?.failure, None);
+            assert_eq!(machine.ended(number).await?.failure, None);
             assert_eq!(machine.major().await?, machine.old);
             machine.upgrade(&["--delete-old"]).await?.success()?;
         }
         machine.only_live_data_is_left().await?;
     }
-    machine.passed();
+    machine.mark_passed();
     Ok(())
 }
 
@@ -106,22 +106,22 @@ async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result
     machine.install_new()?;
     machine.move_old("programs", "removed")?;
 
-    let said = eventually("the status names the package", || async {
-        status().await.filter(|said| said.contains(&install))
+    let output = eventually("the status names the package", || async {
+        status().await.filter(|output| output.contains(&install))
     })
     .await?;
-    assert!(said.contains("pm service upgrade shop db"), "{said}");
+    assert!(output.contains("pm service upgrade shop db"), "{output}");
     let refused = machine.upgrade(&[]).await?.failure()?.stderr;
     assert!(refused.contains(&install), "{refused}");
     assert_eq!(query(&machine.url, started).await, Some(before));
     if Tier::current() == Tier::Soak {
         machine.move_old("removed", "programs")?;
         eventually("the warning ends", || async {
-            status().await.filter(|said| !said.contains(&install))
+            status().await.filter(|output| !output.contains(&install))
         })
         .await?;
     }
-    machine.passed();
+    machine.mark_passed();
     Ok(())
 }
 
@@ -137,13 +137,13 @@ async fn soak_upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<(
     assert!(refused.contains("MB of disk space free"), "{refused}");
     for step in STEPS[2..6].repeat(rounds(1, 1, 2)) {
         fs::write(disk.ballast(), "")?;
-        let order = machine.order(false).await?;
-        machine.reach(order, step.1).await?;
+        let number = machine.start_upgrade(false).await?;
+        machine.wait_for_step(number, step.1).await?;
         disk.fill()?;
-        let failure = machine.ended(order).await?.failure;
+        let failure = machine.ended(number).await?.failure;
         println!("filled the disk when {}, failure: {failure:?}", step.0);
         fs::write(disk.ballast(), "")?;
-        writer.goes_on(1).await?;
+        writer.wait_for_writes(1).await?;
         if failure.is_none() {
             // The last steps may not need additional space.
             break;
@@ -153,6 +153,6 @@ async fn soak_upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<(
     }
 
     writer.finish().await?;
-    machine.passed();
+    machine.mark_passed();
     Ok(())
 }

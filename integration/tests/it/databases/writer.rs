@@ -34,8 +34,8 @@ pub(crate) async fn query(url: &str, statement: &str) -> Option<String> {
         .output()
         .await
         .ok()?;
-    let said = String::from_utf8_lossy(&ended.stdout).trim().to_owned();
-    ended.status.success().then_some(said)
+    let output = String::from_utf8_lossy(&ended.stdout).trim().to_owned();
+    ended.status.success().then_some(output)
 }
 
 fn psql(url: &str, statement: &str) -> Command {
@@ -61,19 +61,19 @@ fn mariadb(url: &Url, statement: &str) -> Option<Command> {
 impl Writer {
     /// Makes a table, and begins.
     pub(crate) async fn start(url: &str) -> Result<Self> {
-        let made = query(
+        let created = query(
             url,
             "CREATE TABLE IF NOT EXISTS writes (number bigint PRIMARY KEY)",
         )
         .await;
-        ensure!(made.is_some(), "no table can be made");
+        ensure!(created.is_some(), "no table can be made");
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
-        let (written, place) = (Arc::clone(&acknowledged), url.to_owned());
+        let (written, target_url) = (Arc::clone(&acknowledged), url.to_owned());
         let task = tokio::spawn(async move {
             loop {
                 let number = NEXT.fetch_add(1, Ordering::Relaxed);
                 let write = format!("INSERT INTO writes VALUES ({number})");
-                if query(&place, &write).await.is_some() {
+                if query(&target_url, &write).await.is_some() {
                     written
                         .lock()
                         .unwrap_or_else(PoisonError::into_inner)
@@ -96,7 +96,7 @@ impl Writer {
     }
 
     /// Waits until so many more have been acknowledged.
-    pub(crate) async fn goes_on(&self, more: usize) -> Result<()> {
+    pub(crate) async fn wait_for_writes(&self, more: usize) -> Result<()> {
         let before = self.written().len();
         eventually("the database takes writes", || async {
             (self.written().len() >= before + more).then_some(())

@@ -25,7 +25,7 @@ pub struct Login {
     /// The cluster's client ID at the provider.
     pub client: String,
     /// The redirect URI.
-    pub back: String,
+    pub redirect_uri: String,
 }
 
 /// A login in progress.
@@ -42,8 +42,8 @@ pub struct StartedLogin {
 /// The scopes that the provider supports; some providers reject others.
 #[must_use]
 pub fn scopes(metadata: &Metadata) -> Vec<Scope> {
-    let known = metadata.scopes_supported().into_iter().flatten();
-    let wanted = known.filter(|scope| SCOPES.contains(&scope.as_str()));
+    let supported = metadata.scopes_supported().into_iter().flatten();
+    let wanted = supported.filter(|scope| SCOPES.contains(&scope.as_str()));
     wanted.cloned().collect()
 }
 
@@ -65,16 +65,16 @@ impl Login {
     /// Starts a login that makes the token with this hash valid.
     ///
     /// # Errors
-    /// If `back` is not a URL.
+    /// If `redirect_uri` is not a URL.
     pub fn begin(self, login: &Digest) -> Result<StartedLogin, ProviderError> {
         let scopes = scopes(&self.metadata);
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let nonce = Nonce::new(login.as_str().to_owned());
-        let back = self.redirect()?;
+        let redirect_uri = self.redirect()?;
         let client = ClientId::new(self.client);
         let client = CoreClient::from_provider_metadata(self.metadata, client, None);
         let (url, state, _) = client
-            .set_redirect_uri(back)
+            .set_redirect_uri(redirect_uri)
             .authorize_url(
                 CoreAuthenticationFlow::AuthorizationCode,
                 CsrfToken::new_random,
@@ -100,19 +100,19 @@ impl Login {
         code: String,
         verifier: &Secret,
     ) -> Result<LogInProof, ProviderError> {
-        let back = self.redirect()?;
+        let redirect_uri = self.redirect()?;
         let client = ClientId::new(self.client);
         let client = CoreClient::from_provider_metadata(self.metadata, client, None);
-        let client = client.set_redirect_uri(back);
-        let question = client.exchange_code(AuthorizationCode::new(code));
-        let question = question.map_err(|error| ProviderError::of(&error))?;
+        let client = client.set_redirect_uri(redirect_uri);
+        let request = client.exchange_code(AuthorizationCode::new(code));
+        let request = request.map_err(|error| ProviderError::of(&error))?;
         let verifier = PkceCodeVerifier::new(verifier.reveal().to_owned());
-        let question = question.set_pkce_verifier(verifier);
-        let answer = question.request_async(http).await;
+        let request = request.set_pkce_verifier(verifier);
+        let answer = request.request_async(http).await;
         proof(&answer.map_err(|error| ProviderError::of(&error))?)
     }
 
     fn redirect(&self) -> Result<RedirectUrl, ProviderError> {
-        RedirectUrl::new(self.back.clone()).map_err(|error| ProviderError::of(&error))
+        RedirectUrl::new(self.redirect_uri.clone()).map_err(|error| ProviderError::of(&error))
     }
 }

@@ -1,6 +1,6 @@
 //! The server's end: accepts connections, completes their handshakes, and identifies the peers.
 //!
-//! Handshakes run concurrently and never delay the next connection. Each may take [`HANDSHAKE_PATIENCE`]; if there are
+//! Handshakes run concurrently and never delay the next connection. Each may take [`HANDSHAKE_TIMEOUT`]; if there are
 //! more than [`HANDSHAKES_MAX`], the oldest is dropped. Real handshakes take milliseconds, so the oldest is most
 //! likely a client that connected and sent nothing.
 
@@ -21,12 +21,12 @@ use crate::tls::{PeerIdentity, Tls, peer_identity};
 
 /// How long a handshake may take: nodes of the same cluster take milliseconds; a loaded machine, or a user's slow
 /// connection, stays below this.
-pub const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(5);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent handshakes. Each costs a third of a millisecond of CPU time and some 40 kB. So
 /// 1,000 nodes can reconnect at once, and clients that send nothing cost at most 40 MB.
 pub const HANDSHAKES_MAX: usize = 1_024;
 /// The pause after the listener has failed: it has run out of file descriptors, and some are closed in time.
-const FAILURE_PAUSE: Duration = Duration::from_millis(50);
+const FAILURE_DELAY: Duration = Duration::from_millis(50);
 
 /// The peer of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct TlsListener {
     config: Arc<ServerConfig>,
     handshakes: JoinSet<Option<(TlsStream<TcpStream>, Peer)>>,
     /// Oldest first; some have finished.
-    begun: VecDeque<AbortHandle>,
+    started: VecDeque<AbortHandle>,
 }
 
 impl TlsListener {
@@ -55,7 +55,7 @@ impl TlsListener {
             listener,
             config: tls.server_config(),
             handshakes: JoinSet::new(),
-            begun: VecDeque::new(),
+            started: VecDeque::new(),
         }
     }
 
@@ -79,28 +79,30 @@ impl TlsListener {
                 },
                 accepted = self.listener.accept() => match accepted {
                     Ok((stream, address)) => self.begin(stream, address),
-                    Err(error) => pause_after(&error).await,
+                    Err(error) => delay_after(&error).await,
                 },
             }
         }
     }
 
     fn begin(&mut self, stream: TcpStream, address: SocketAddr) {
-        if self.begun.len() >= HANDSHAKES_MAX {
-            self.begun.retain(|handshake| !handshake.is_finished());
+        if self.started.len() >= HANDSHAKES_MAX {
+            self.started.retain(|handshake| !handshake.is_finished());
         }
-        if self.begun.len() >= HANDSHAKES_MAX
-            && let Some(oldest) = self.begun.pop_front()
+        if self.started.len() >= HANDSHAKES_MAX
+            && let Some(oldest) = self.started.pop_front()
         {
             oldest.abort();
         }
         let config = Arc::clone(&self.config);
-        let handshake = self.handshakes.spawn(shake(config, stream, address));
-        self.begun.push_back(handshake);
+        let handshake = self
+            .handshakes
+            .spawn(run_handshake(config, stream, address));
+        self.started.push_back(handshake);
     }
 }
 
-async fn shake(
+async fn run_handshake(
     config: Arc<ServerConfig>,
     stream: TcpStream,
     address: SocketAddr,
@@ -108,7 +110,7 @@ async fn shake(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "could not turn off send delays (TCP_NODELAY) for a connection");
     }
-    match timeout(HANDSHAKE_PATIENCE, TlsAcceptor::from(config).accept(stream)).await {
+    match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let identity = peer_identity(stream.get_ref().1);
             Some((stream, Peer { address, identity }))
@@ -125,15 +127,15 @@ async fn shake(
 }
 
 /// A failed connection says nothing about the next one, but a lack of file descriptors lasts.
-async fn pause_after(error: &io::Error) {
-    let is_of_the_connection = matches!(
+async fn delay_after(error: &io::Error) {
+    let is_connection_error = matches!(
         error.kind(),
         io::ErrorKind::ConnectionRefused
             | io::ErrorKind::ConnectionAborted
             | io::ErrorKind::ConnectionReset
     );
-    if !is_of_the_connection {
+    if !is_connection_error {
         tracing::warn!(%error, "could not accept a connection");
-        tokio::time::sleep_until(tokio::time::Instant::now() + FAILURE_PAUSE).await;
+        tokio::time::sleep_until(tokio::time::Instant::now() + FAILURE_DELAY).await;
     }
 }

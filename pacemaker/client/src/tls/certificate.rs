@@ -84,7 +84,7 @@ impl FromStr for Subject {
 pub(crate) struct Read {
     pub(crate) subject: Subject,
     /// The first moment at which it is valid.
-    pub(crate) begins: UnixTime,
+    pub(crate) valid_from: UnixTime,
     /// The first moment at which it is no longer valid.
     pub(crate) expires: Timestamp,
 }
@@ -110,12 +110,12 @@ pub(crate) fn read(certificate: &CertificateDer<'_>) -> Result<Read, TlsError> {
     };
     let seconds = |time: i64| u64::try_from(time).unwrap_or(0);
     let validity = parsed.validity();
-    let begins = seconds(validity.not_before.timestamp());
+    let valid_from = seconds(validity.not_before.timestamp());
     // The last second is included.
     let ends = seconds(validity.not_after.timestamp());
     Ok(Read {
         subject: uri.parse()?,
-        begins: UnixTime::since_unix_epoch(Span::seconds(begins).duration()),
+        valid_from: UnixTime::since_unix_epoch(Span::seconds(valid_from).duration()),
         expires: Timestamp(0).after(Span::seconds(ends)),
     })
 }
@@ -125,12 +125,12 @@ pub(crate) fn pem_of(certificate: &CertificateDer<'_>) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut digits = Vec::with_capacity(certificate.len() * 4 / 3 + 4);
     for group in certificate.chunks(3) {
-        let bits = group.iter().enumerate().fold(0, |bits, (place, byte)| {
-            bits | u32::from(*byte) << (16 - 8 * place)
+        let bits = group.iter().enumerate().fold(0, |bits, (index, byte)| {
+            bits | u32::from(*byte) << (16 - 8 * index)
         });
-        for place in 0..4 {
-            let digit = (bits >> (18 - 6 * place) & 63) as usize;
-            digits.push(if place > group.len() {
+        for index in 0..4 {
+            let digit = (bits >> (18 - 6 * index) & 63) as usize;
+            digits.push(if index > group.len() {
                 b'='
             } else {
                 ALPHABET[digit]

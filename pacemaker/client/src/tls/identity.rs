@@ -96,10 +96,10 @@ impl NodeIdentity {
         let write = |name, text: &str| {
             host::write_private(&directory.join(name), text.as_bytes()).map_err(wrap)
         };
-        let is_kept = |name, text: &str| {
+        let is_stored = |name, text: &str| {
             fs::read_to_string(directory.join(name)).is_ok_and(|found| found == text)
         };
-        if !is_kept(KEY_FILE, &self.key) || !is_kept(AUTHORITY_FILE, &self.authority) {
+        if !is_stored(KEY_FILE, &self.key) || !is_stored(AUTHORITY_FILE, &self.authority) {
             remove(&directory.join(CERTIFICATE_FILE)).map_err(wrap)?;
             write(KEY_FILE, &self.key)?;
             write(AUTHORITY_FILE, &self.authority)?;

@@ -37,8 +37,8 @@ impl Authority {
         }
     }
 
-    /// Signs a node's certificate, valid for two days from `begins`.
-    fn sign_from(&self, node: u64, role: Role, begins: Duration) -> NodeIdentity {
+    /// Signs a node's certificate, valid for two days from `not_before`.
+    fn sign_from(&self, node: u64, role: Role, not_before: Duration) -> NodeIdentity {
         let key = NodeKey::generate().unwrap();
         let pair = KeyPair::from_pem(&key.to_pem()).unwrap();
         let subject = Subject {
@@ -54,7 +54,7 @@ impl Authority {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        parameters.not_before = date_time_ymd(1970, 1, 1) + begins;
+        parameters.not_before = date_time_ymd(1970, 1, 1) + not_before;
         parameters.not_after = parameters.not_before + 2 * DAY;
         let certificate = parameters.signed_by(&pair, &self.issuer).unwrap();
         NodeIdentity::new(certificate.pem(), key.to_pem(), self.pem.clone()).unwrap()
@@ -92,7 +92,7 @@ async fn serve(tls: &Tls) -> (u16, tokio::task::JoinHandle<Peer>) {
 }
 
 /// Connects and waits for a byte, because in TLS 1.3 a client learns only then that it was rejected.
-async fn meet(config: Arc<ClientConfig>, port: u16) -> std::io::Result<()> {
+async fn handshake(config: Arc<ClientConfig>, port: u16) -> std::io::Result<()> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let name = ServerName::try_from("127.0.0.1").unwrap();
     let mut stream = TlsConnector::from(config).connect(name, stream).await?;
@@ -109,7 +109,7 @@ async fn a_server_learns_whom_a_certificate_names() {
     );
 
     let (port, serving) = serve(&server).await;
-    meet(client.client_config(Expect::Pacemaker), port)
+    handshake(client.client_config(ExpectedPeer::Pacemaker), port)
         .await
         .unwrap();
     let identity = serving.await.unwrap().identity.unwrap();
@@ -120,8 +120,8 @@ async fn a_server_learns_whom_a_certificate_names() {
     assert!(identity.is_expired_at(client.expires()));
 
     let (port, serving) = serve(&server).await;
-    let person = Arc::new(pinned_config(&authority.pem).unwrap());
-    meet(person, port).await.unwrap();
+    let user = Arc::new(pinned_config(&authority.pem).unwrap());
+    handshake(user, port).await.unwrap();
     assert_eq!(serving.await.unwrap().identity, None);
 }
 
@@ -129,27 +129,29 @@ async fn a_server_learns_whom_a_certificate_names() {
 async fn only_the_expected_server_is_talked_to() {
     let authority = Authority::new("c1");
     let client = authority.tls(7, Role::Heart);
-    let check = async |server: &Tls, expect: Expect| {
+    let check = async |server: &Tls, expect: ExpectedPeer| {
         let (port, _serving) = serve(server).await;
-        let met = meet(client.client_config(expect), port).await;
-        met.map_err(|error| error.to_string())
+        let result = handshake(client.client_config(expect), port).await;
+        result.map_err(|error| error.to_string())
     };
 
     let heart = authority.tls(3, Role::Heart);
-    assert_eq!(check(&heart, Expect::AnyNode).await, Ok(()));
-    assert_eq!(check(&heart, Expect::Node(NodeId(3))).await, Ok(()));
-    let other = check(&heart, Expect::Node(NodeId(4))).await.unwrap_err();
+    assert_eq!(check(&heart, ExpectedPeer::AnyNode).await, Ok(()));
+    assert_eq!(check(&heart, ExpectedPeer::Node(NodeId(3))).await, Ok(()));
+    let other = check(&heart, ExpectedPeer::Node(NodeId(4)))
+        .await
+        .unwrap_err();
     assert!(other.contains("node/3"), "{other}");
-    assert!(check(&heart, Expect::Pacemaker).await.is_err());
+    assert!(check(&heart, ExpectedPeer::Pacemaker).await.is_err());
     let expired = authority.sign_from(3, Role::Heart, today() - 3 * DAY);
     let expired = Tls::new(expired).unwrap();
-    assert!(check(&expired, Expect::AnyNode).await.is_err());
+    assert!(check(&expired, ExpectedPeer::AnyNode).await.is_err());
     let impostor = Authority::new("c1").tls(3, Role::Heart);
-    assert!(check(&impostor, Expect::AnyNode).await.is_err());
+    assert!(check(&impostor, ExpectedPeer::AnyNode).await.is_err());
     // A clock that is behind does not prevent connections.
     let early = authority.sign_from(3, Role::Heart, today() + DAY);
     let early = Tls::new(early).unwrap();
-    assert_eq!(check(&early, Expect::AnyNode).await, Ok(()));
+    assert_eq!(check(&early, ExpectedPeer::AnyNode).await, Ok(()));
 }
 
 #[tokio::test]
@@ -160,7 +162,7 @@ async fn strange_clients_are_refused_and_expired_ones_recorded() {
     let expired = authority.sign_from(7, Role::Heart, today() - 3 * DAY);
     let expired = Tls::new(expired).unwrap();
     let (port, serving) = serve(&server).await;
-    meet(expired.client_config(Expect::Pacemaker), port)
+    handshake(expired.client_config(ExpectedPeer::Pacemaker), port)
         .await
         .unwrap();
     assert!(
@@ -173,12 +175,12 @@ async fn strange_clients_are_refused_and_expired_ones_recorded() {
     );
 
     // Another authority, which the client trusts through a root of its own. It has to accept the server first.
-    let stranger = Authority::new("c1").tls(7, Role::Heart);
-    let verifier = ServerVerifier::new(server.roots.clone(), None, Expect::AnyNode);
-    let presented = CertificateResolver(stranger.held.subscribe());
+    let foreign = Authority::new("c1").tls(7, Role::Heart);
+    let verifier = ServerVerifier::new(server.roots.clone(), None, ExpectedPeer::AnyNode);
+    let presented = CertificateResolver(foreign.active.subscribe());
     let config = Arc::new(client_config(verifier, Some(presented)));
     let (port, serving) = serve(&server).await;
-    assert!(meet(config, port).await.is_err());
+    assert!(handshake(config, port).await.is_err());
     serving.abort();
 }
 
@@ -187,14 +189,14 @@ async fn a_replaced_identity_shows_from_the_next_connection_on() {
     let authority = Authority::new("c1");
     let server = authority.tls(1, Role::Pacemaker);
     let client = authority.tls(7, Role::Heart);
-    let config = client.client_config(Expect::Pacemaker);
+    let config = client.client_config(ExpectedPeer::Pacemaker);
     let mut changes = client.changes();
 
     let newer = authority.sign_from(7, Role::Router, today());
     client.replace(newer).unwrap();
     changes.changed().await;
     let (port, serving) = serve(&server).await;
-    meet(config, port).await.unwrap();
+    handshake(config, port).await.unwrap();
 
     let seen = serving.await.unwrap().identity.unwrap();
     assert_eq!(seen.roles, BTreeSet::from([Role::Router]));
@@ -236,10 +238,10 @@ async fn who_says_nothing_keeps_nobody_waiting() {
         silent.push(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
     }
 
-    let person = Arc::new(pinned_config(&authority.pem).unwrap());
-    let met = tokio::time::timeout(HANDSHAKE_PATIENCE / 2, meet(person, port)).await;
+    let user = Arc::new(pinned_config(&authority.pem).unwrap());
+    let result = tokio::time::timeout(HANDSHAKE_TIMEOUT / 2, handshake(user, port)).await;
 
-    met.unwrap().unwrap();
+    result.unwrap().unwrap();
     serving.await.unwrap();
 }
 
@@ -293,6 +295,6 @@ fn parts_that_do_not_belong_together_are_refused() {
     ] {
         assert!(Tls::new(bad).is_err());
     }
-    let shown = format!("{:?} {:?}", good, Tls::new(good.clone()).unwrap());
-    assert!(!shown.contains("PRIVATE"), "{shown}");
+    let debug_text = format!("{:?} {:?}", good, Tls::new(good.clone()).unwrap());
+    assert!(!debug_text.contains("PRIVATE"), "{debug_text}");
 }

@@ -17,7 +17,7 @@ use rustls::{CertificateError, DistinguishedName, Error, OtherError, RootCertSto
 use crate::tls::certificate::{self, Subject};
 use crate::tls::error::TlsError;
 use crate::tls::identity::read_certificate;
-use crate::tls::{Expect, provider};
+use crate::tls::{ExpectedPeer, provider};
 
 /// The methods that all verifiers share. The traits for servers and clients both require them, without defaults.
 macro_rules! verify_signatures {
@@ -97,13 +97,13 @@ pub(crate) struct ServerVerifier {
     roots: Roots,
     /// None if only the authority is known; it signs for a single cluster.
     cluster: Option<String>,
-    expect: Expect,
+    expected: ExpectedPeer,
 }
 
 /// The server is not the expected one.
 struct OtherNode {
     found: Subject,
-    expected: Expect,
+    expected: ExpectedPeer,
 }
 
 /// rustls prints errors with `Debug`.
@@ -117,11 +117,13 @@ impl fmt::Display for OtherNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let found = &self.found;
         match self.expected {
-            Expect::Pacemaker => write!(f, "the server is {found}, not a pacemaker of the cluster"),
-            Expect::Node(node) => {
+            ExpectedPeer::Pacemaker => {
+                write!(f, "the server is {found}, not a pacemaker of the cluster")
+            }
+            ExpectedPeer::Node(node) => {
                 write!(f, "the server is {found}, not node {node} of the cluster")
             }
-            Expect::AnyNode => write!(f, "the server is {found}, not a node of the cluster"),
+            ExpectedPeer::AnyNode => write!(f, "the server is {found}, not a node of the cluster"),
         }
     }
 }
@@ -129,11 +131,11 @@ impl fmt::Display for OtherNode {
 impl std::error::Error for OtherNode {}
 
 impl ServerVerifier {
-    pub(crate) fn new(roots: Roots, cluster: Option<String>, expect: Expect) -> Self {
+    pub(crate) fn new(roots: Roots, cluster: Option<String>, expected: ExpectedPeer) -> Self {
         Self {
             roots,
             cluster,
-            expect,
+            expected,
         }
     }
 }
@@ -149,22 +151,22 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let read = certificate::read(end_entity).map_err(refuse)?;
         // A clock that is behind must not prevent connections.
-        let time = now.max(read.begins);
+        let time = now.max(read.valid_from);
         self.roots.check_server(end_entity, intermediates, time)?;
         let found = read.subject;
         let is_ours = self
             .cluster
             .as_ref()
             .is_none_or(|cluster| *cluster == found.cluster);
-        let is_expected = match self.expect {
-            Expect::Pacemaker => found.roles.contains(&Role::Pacemaker),
-            Expect::Node(node) => found.node == node,
-            Expect::AnyNode => true,
+        let is_expected = match self.expected {
+            ExpectedPeer::Pacemaker => found.roles.contains(&Role::Pacemaker),
+            ExpectedPeer::Node(node) => found.node == node,
+            ExpectedPeer::AnyNode => true,
         };
         if is_ours && is_expected {
             return Ok(ServerCertVerified::assertion());
         }
-        let expected = self.expect;
+        let expected = self.expected;
         Err(refuse(OtherNode { found, expected }))
     }
 
@@ -184,7 +186,7 @@ impl PublicVerifier {
         let hostnames = WebPkiServerVerifier::builder_with_provider(store, provider()).build();
         let unusable = |error: VerifierBuilderError| Error::General(error.to_string());
         Ok(Self {
-            nodes: ServerVerifier::new(roots, None, Expect::Pacemaker),
+            nodes: ServerVerifier::new(roots, None, ExpectedPeer::Pacemaker),
             hostnames: hostnames.map_err(|error| TlsError::Configuration(unusable(error)))?,
         })
     }
@@ -246,11 +248,11 @@ impl ClientCertVerifier for ClientVerifier {
         let read = certificate::read(end_entity).map_err(refuse)?;
         let verified = self
             .chain
-            .verify_client_cert(end_entity, intermediates, read.begins)?;
+            .verify_client_cert(end_entity, intermediates, read.valid_from)?;
         if read.subject.cluster != self.cluster {
             return Err(refuse(OtherNode {
                 found: read.subject,
-                expected: Expect::AnyNode,
+                expected: ExpectedPeer::AnyNode,
             }));
         }
         Ok(verified)

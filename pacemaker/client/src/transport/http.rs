@@ -8,7 +8,7 @@ use reqwest::ClientBuilder;
 use rustls::ClientConfig;
 
 use crate::error::Error;
-use crate::tls::{self, Expect, Tls};
+use crate::tls::{self, ExpectedPeer, Tls};
 use crate::transport::configuration;
 
 /// The hostname at which the routers of `pm dev` serve the API.
@@ -18,11 +18,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection between nodes is closed if sent data is not acknowledged for this long. Linux includes the time in
 /// which the receiving process reads nothing, and a slow disk may delay an upload for seconds. Reports detect a dead
 /// machine sooner.
-const NODE_SILENCE: Duration = Duration::from_secs(10);
+const NODE_TCP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval of keepalive probes on an idle connection.
 const NODE_KEEPALIVE: Duration = Duration::from_secs(2);
 /// Users may be farther away.
-const PERSON_SILENCE: Duration = Duration::from_secs(20);
+const USER_TCP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection pool.
 #[derive(Clone, Debug)]
@@ -44,26 +44,26 @@ pub(crate) struct NodeConnections {
 impl Http {
     /// Without TLS, or with the system's authorities.
     pub(crate) fn plain(endpoints: &[String]) -> Result<Self, Error> {
-        let mut builder = settings(PERSON_SILENCE);
+        let mut builder = settings(USER_TCP_TIMEOUT);
         if endpoints
             .iter()
             .all(|endpoint| endpoint.starts_with("http://"))
         {
             // Avoids reading all of the system's authorities.
-            builder = builder.tls_backend_preconfigured(tls::trusting_nobody());
+            builder = builder.tls_backend_preconfigured(tls::no_trust_config());
         }
         build(builder).map(Self::Fixed)
     }
 
     /// Trusts one authority, and presents no certificate.
     pub(crate) fn pinned(authority: &str) -> Result<Self, Error> {
-        stranger_pool(authority).map(Self::Fixed)
+        anonymous_pool(authority).map(Self::Fixed)
     }
 
     /// Presents a node's certificate.
-    pub(crate) fn of_node(tls: &Tls) -> Result<Self, Error> {
+    pub(crate) fn for_node(tls: &Tls) -> Result<Self, Error> {
         let connections = NodeConnections {
-            pool: Mutex::new((tls.generation(), node_pool(tls, Expect::Pacemaker)?)),
+            pool: Mutex::new((tls.generation(), node_pool(tls, ExpectedPeer::Pacemaker)?)),
             tls: tls.clone(),
         };
         Ok(Self::Node(Arc::new(connections)))
@@ -89,23 +89,26 @@ impl Http {
             .unwrap_or_else(PoisonError::into_inner);
         let generation = connections.tls.generation();
         if pool.0 != generation {
-            *pool = (generation, node_pool(&connections.tls, Expect::Pacemaker)?);
+            *pool = (
+                generation,
+                node_pool(&connections.tls, ExpectedPeer::Pacemaker)?,
+            );
         }
         Ok(pool.1.clone())
     }
 }
 
 /// A pool that trusts one authority and presents no certificate.
-pub(crate) fn stranger_pool(authority: &str) -> Result<reqwest::Client, Error> {
+pub(crate) fn anonymous_pool(authority: &str) -> Result<reqwest::Client, Error> {
     let config = tls::pinned_config(authority)
         .map_err(|error| configuration("the authority's certificate", error))?;
-    build(settings(PERSON_SILENCE).tls_backend_preconfigured(config))
+    build(settings(USER_TCP_TIMEOUT).tls_backend_preconfigured(config))
 }
 
 /// A pool between nodes that presents a certificate.
-pub(crate) fn node_pool(tls: &Tls, expect: Expect) -> Result<reqwest::Client, Error> {
-    let config = ClientConfig::clone(&tls.client_config(expect));
-    let builder = settings(NODE_SILENCE)
+pub(crate) fn node_pool(tls: &Tls, expected: ExpectedPeer) -> Result<reqwest::Client, Error> {
+    let config = ClientConfig::clone(&tls.client_config(expected));
+    let builder = settings(NODE_TCP_TIMEOUT)
         .tcp_keepalive(NODE_KEEPALIVE)
         .tcp_keepalive_interval(NODE_KEEPALIVE)
         .tls_backend_preconfigured(config);
@@ -114,13 +117,13 @@ pub(crate) fn node_pool(tls: &Tls, expect: Expect) -> Result<reqwest::Client, Er
 
 /// A pool between nodes without certificates.
 pub(crate) fn plain_pool() -> Result<reqwest::Client, Error> {
-    build(settings(NODE_SILENCE).tls_backend_preconfigured(tls::trusting_nobody()))
+    build(settings(NODE_TCP_TIMEOUT).tls_backend_preconfigured(tls::no_trust_config()))
 }
 
-fn settings(silence: Duration) -> ClientBuilder {
+fn settings(tcp_timeout: Duration) -> ClientBuilder {
     reqwest::Client::builder()
         .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_user_timeout(silence)
+        .tcp_user_timeout(tcp_timeout)
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         // Few systems resolve names below `localhost` to themselves (RFC 6761). The port comes from the URL.

@@ -25,7 +25,7 @@ struct KnownEndpoints {
 
 /// An endpoint to try.
 #[derive(Clone, Debug)]
-pub(crate) struct Stop {
+pub(crate) struct Candidate {
     pub(crate) endpoint: String,
     /// The preferred endpoint when the round began.
     preferred: String,
@@ -34,7 +34,7 @@ pub(crate) struct Stop {
 impl Route {
     pub(crate) fn new(endpoints: &[String]) -> Result<Self, Error> {
         let known = KnownEndpoints {
-            endpoints: checked(endpoints)?,
+            endpoints: validate(endpoints)?,
             preferred: 0,
         };
         Ok(Self {
@@ -51,12 +51,12 @@ impl Route {
         if !bad.is_empty() {
             tracing::warn!(?bad, "skipped pacemakers whose addresses are not URLs");
         }
-        let Ok(endpoints) = checked(&good) else {
+        let Ok(endpoints) = validate(&good) else {
             return;
         };
         self.known.send_if_modified(|known| {
-            let kept = known.preferred();
-            let preferred = endpoints.iter().position(|endpoint| *endpoint == kept);
+            let previous = known.preferred();
+            let preferred = endpoints.iter().position(|endpoint| *endpoint == previous);
             let newer = KnownEndpoints {
                 preferred: preferred.unwrap_or(0),
                 endpoints,
@@ -71,18 +71,18 @@ impl Route {
         self.known.borrow().endpoints.to_vec()
     }
 
-    pub(crate) fn is_several(&self) -> bool {
+    pub(crate) fn has_several(&self) -> bool {
         self.known.borrow().endpoints.len() > 1
     }
 
     /// All endpoints, starting with the one that answered last.
-    pub(crate) fn stops(&self) -> Vec<Stop> {
+    pub(crate) fn candidates(&self) -> Vec<Candidate> {
         let known = self.known.borrow();
         let preferred = known.preferred();
         let (before, from) = known.endpoints.split_at(known.preferred);
         from.iter()
             .chain(before)
-            .map(|endpoint| Stop {
+            .map(|endpoint| Candidate {
                 endpoint: endpoint.clone(),
                 preferred: preferred.clone(),
             })
@@ -90,28 +90,28 @@ impl Route {
     }
 
     /// Prefers an endpoint that has answered, unless another request has chosen one in the meantime.
-    pub(crate) fn keep_to(&self, stop: &Stop) {
-        if stop.endpoint == stop.preferred {
+    pub(crate) fn prefer(&self, candidate: &Candidate) {
+        if candidate.endpoint == candidate.preferred {
             return;
         }
         self.known.send_if_modified(|known| {
-            let place = |wanted: &String| known.endpoints.iter().position(|e| e == wanted);
-            let Some(found) = place(&stop.endpoint) else {
+            let index_of = |wanted: &String| known.endpoints.iter().position(|e| e == wanted);
+            let Some(found) = index_of(&candidate.endpoint) else {
                 return false;
             };
-            let is_unmoved = known.preferred() == stop.preferred;
-            if is_unmoved {
+            let is_unchanged = known.preferred() == candidate.preferred;
+            if is_unchanged {
                 known.preferred = found;
             }
-            is_unmoved
+            is_unchanged
         });
     }
 
     /// Notifies when another endpoint becomes preferred.
-    pub(crate) fn moves(&self) -> Moves {
+    pub(crate) fn switches(&self) -> SwitchWatcher {
         let known = self.known.subscribe();
         let preferred = known.borrow().preferred();
-        Moves { known, preferred }
+        SwitchWatcher { known, preferred }
     }
 }
 
@@ -126,14 +126,14 @@ impl KnownEndpoints {
 
 /// Waits until another endpoint is preferred.
 #[derive(Debug)]
-pub(crate) struct Moves {
+pub(crate) struct SwitchWatcher {
     known: watch::Receiver<KnownEndpoints>,
     preferred: String,
 }
 
-impl Moves {
+impl SwitchWatcher {
     /// Waits until other requests have switched to another endpoint.
-    pub(crate) async fn moved(&mut self) {
+    pub(crate) async fn switched(&mut self) {
         let preferred = &self.preferred;
         if self
             .known
@@ -146,7 +146,7 @@ impl Moves {
     }
 }
 
-fn checked(endpoints: &[String]) -> Result<Arc<[String]>, Error> {
+fn validate(endpoints: &[String]) -> Result<Arc<[String]>, Error> {
     if endpoints.is_empty() {
         return Err(configuration(
             "the cluster",
@@ -173,21 +173,21 @@ mod tests {
     }
 
     fn order(route: &Route) -> String {
-        let stops = route.stops();
-        stops
+        let candidates = route.candidates();
+        candidates
             .iter()
-            .map(|stop| stop.endpoint.trim_start_matches("http://"))
+            .map(|candidate| candidate.endpoint.trim_start_matches("http://"))
             .collect()
     }
 
     #[test]
     fn the_one_that_answered_last_is_asked_first() {
         let route = route(&["a", "b", "c"]);
-        let stops = route.stops();
+        let candidates = route.candidates();
 
-        route.keep_to(&stops[1]);
+        route.prefer(&candidates[1]);
         assert_eq!(order(&route), "bca");
-        route.keep_to(&stops[2]);
+        route.prefer(&candidates[2]);
         assert_eq!(order(&route), "bca", "another request had moved on");
 
         route.replace(&["http://d", "http://b", "no URL"].map(str::to_owned));
@@ -200,14 +200,18 @@ mod tests {
     #[tokio::test]
     async fn a_move_is_told() {
         let route = route(&["a", "b"]);
-        let mut moves = route.moves();
-        let stops = route.stops();
+        let mut switches = route.switches();
+        let candidates = route.candidates();
 
-        route.keep_to(&stops[0]);
+        route.prefer(&candidates[0]);
         let early = std::time::Duration::from_millis(1);
-        assert!(tokio::time::timeout(early, moves.moved()).await.is_err());
-        route.keep_to(&stops[1]);
+        assert!(
+            tokio::time::timeout(early, switches.switched())
+                .await
+                .is_err()
+        );
+        route.prefer(&candidates[1]);
 
-        moves.moved().await;
+        switches.switched().await;
     }
 }

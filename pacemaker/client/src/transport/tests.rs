@@ -14,35 +14,35 @@ const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\
 const DONE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n7";
 
 /// A pacemaker that sends these answers and repeats the last one. An empty one is never sent.
-struct Scripted {
+struct ScriptedServer {
     url: String,
-    asked: Arc<AtomicUsize>,
+    requests: Arc<AtomicUsize>,
 }
 
-impl Scripted {
+impl ScriptedServer {
     async fn start(answers: &'static [&'static str]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let asked = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&asked);
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&requests);
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 tokio::spawn(answer(stream, answers, Arc::clone(&counted)));
             }
         });
-        Self { url, asked }
+        Self { url, requests }
     }
 
-    fn asked(&self) -> usize {
-        self.asked.load(Ordering::SeqCst)
+    fn requests(&self) -> usize {
+        self.requests.load(Ordering::SeqCst)
     }
 }
 
 async fn answer(
     mut stream: tokio::net::TcpStream,
     answers: &'static [&'static str],
-    asked: Arc<AtomicUsize>,
+    requests: Arc<AtomicUsize>,
 ) {
     let mut request = Vec::new();
     loop {
@@ -52,16 +52,18 @@ async fn answer(
             Ok(length) => request.extend_from_slice(&part[..length]),
         }
         let head = request.windows(4).position(|end| end == b"\r\n\r\n");
-        let is_whole = match head {
+        let is_complete = match head {
             Some(head) if request.starts_with(b"POST") => request.len() > head + 4,
             Some(_) => true,
             None => false,
         };
-        if !is_whole {
+        if !is_complete {
             continue;
         }
         request.clear();
-        let index = asked.fetch_add(1, Ordering::SeqCst).min(answers.len() - 1);
+        let index = requests
+            .fetch_add(1, Ordering::SeqCst)
+            .min(answers.len() - 1);
         if answers[index].is_empty() {
             std::future::pending::<()>().await;
         }
@@ -71,7 +73,7 @@ async fn answer(
     }
 }
 
-fn knowing(endpoints: &[&str]) -> Transport {
+fn transport_to(endpoints: &[&str]) -> Transport {
     let endpoints: Vec<String> = endpoints.iter().map(|url| (*url).to_owned()).collect();
     Transport::with_token(&endpoints, "token", None).unwrap()
 }
@@ -79,41 +81,41 @@ fn knowing(endpoints: &[&str]) -> Transport {
 #[tokio::test]
 async fn the_next_one_is_asked_and_kept_to() {
     let (busy, good) = (
-        Scripted::start(&[BUSY]).await,
-        Scripted::start(&[DONE]).await,
+        ScriptedServer::start(&[BUSY]).await,
+        ScriptedServer::start(&[DONE]).await,
     );
-    let transport = knowing(&["http://127.0.0.1:1", &busy.url, &good.url]);
+    let transport = transport_to(&["http://127.0.0.1:1", &busy.url, &good.url]);
 
     for _ in 0..3 {
         let answer: u32 = transport.get("ask", "/", &NoQuery {}).await.unwrap();
         assert_eq!(answer, 7);
     }
 
-    assert_eq!((busy.asked(), good.asked()), (1, 3));
+    assert_eq!((busy.requests(), good.requests()), (1, 3));
 }
 
 #[tokio::test]
 async fn those_who_will_answer_later_are_asked_again() {
     let (one, other) = (
-        Scripted::start(&[BUSY]).await,
-        Scripted::start(&[BUSY, BUSY, DONE]).await,
+        ScriptedServer::start(&[BUSY]).await,
+        ScriptedServer::start(&[BUSY, BUSY, DONE]).await,
     );
-    let transport = knowing(&[&one.url, &other.url]);
+    let transport = transport_to(&[&one.url, &other.url]);
 
     let answer: u32 = transport.get("ask", "/", &NoQuery {}).await.unwrap();
 
     assert_eq!(answer, 7);
-    assert_eq!((one.asked(), other.asked()), (3, 3));
+    assert_eq!((one.requests(), other.requests()), (3, 3));
     // A newer report follows soon, so this one is not sent again.
-    let alone = knowing(&[&one.url]);
-    let refused = alone.report(&REPORT, &1).await.unwrap_err();
-    assert_eq!((refused.status(), one.asked()), (Some(503), 4));
+    let single = transport_to(&[&one.url]);
+    let refused = single.report(&REPORT, &1).await.unwrap_err();
+    assert_eq!((refused.status(), one.requests()), (Some(503), 4));
 }
 
 #[tokio::test]
 async fn one_that_is_alone_and_away_is_told_at_once() {
-    let began = Instant::now();
-    let transport = knowing(&["http://127.0.0.1:1"]);
+    let started = Instant::now();
+    let transport = transport_to(&["http://127.0.0.1:1"]);
 
     let error = transport
         .get::<u32>("ask", "/", &NoQuery {})
@@ -121,13 +123,16 @@ async fn one_that_is_alone_and_away_is_told_at_once() {
         .unwrap_err();
 
     assert!(error.is_unreachable(), "{error}");
-    assert!(began.elapsed() < SETTLING_PATIENCE);
+    assert!(started.elapsed() < SETTLING_TIMEOUT);
 }
 
 #[tokio::test]
 async fn a_watch_moves_on_with_the_reports_when_a_pacemaker_is_paused() {
-    let (paused, good) = (Scripted::start(&[""]).await, Scripted::start(&[DONE]).await);
-    let transport = knowing(&[&paused.url, &good.url]);
+    let (paused, good) = (
+        ScriptedServer::start(&[""]).await,
+        ScriptedServer::start(&[DONE]).await,
+    );
+    let transport = transport_to(&[&paused.url, &good.url]);
     let watching = transport.clone();
     let watching =
         tokio::spawn(async move { watching.watch::<u32>("watch", "/", &NoQuery {}).await });

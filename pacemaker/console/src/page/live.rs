@@ -18,25 +18,25 @@ use crate::api_calls::Visitor;
 use crate::page::PageBuilder;
 
 /// Changes come in bursts, and no reader needs faster updates.
-const PAUSE: Duration = Duration::from_millis(700);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(700);
 /// Lets the leader follow up on a change first, for example by placing the instances after a scaling.
-const SETTLE: Duration = Duration::from_millis(150);
+const DEBOUNCE: Duration = Duration::from_millis(150);
 /// Refreshes graphs even if nothing has changed.
-const BEAT: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Proxies close connections that are silent for a minute.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+const KEEPALIVE: Duration = Duration::from_secs(15);
 /// Events that wait for a slow reader.
-const EVENTS_WAITING: usize = 8;
+const QUEUED_EVENTS: usize = 8;
 
 /// True if an open page asks for updates.
-pub(crate) fn is_asked(headers: &HeaderMap) -> bool {
+pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
     let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
     accept.is_some_and(|accept| accept.contains("text/event-stream"))
 }
 
 /// Sends the parts of the page that change, until the browser disconnects or loses access.
-pub(crate) fn answer(visitor: Visitor, show: PageBuilder) -> Response {
-    let (sender, receiver) = tokio::sync::mpsc::channel(EVENTS_WAITING);
+pub(crate) fn respond(visitor: Visitor, show: PageBuilder) -> Response {
+    let (sender, receiver) = tokio::sync::mpsc::channel(QUEUED_EVENTS);
     let visitor = visitor.watching();
     tokio::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
@@ -51,7 +51,7 @@ pub(crate) fn answer(visitor: Visitor, show: PageBuilder) -> Response {
 
 /// The response that streams these events.
 pub(crate) fn events(receiver: tokio::sync::mpsc::Receiver<Event>) -> Response {
-    let first = Event::default().retry(pause_of_a_browser());
+    let first = Event::default().retry(reconnect_delay());
     let events = stream::unfold(receiver, |mut receiver| async move {
         let event = receiver.recv().await?;
         Some((event, receiver))
@@ -59,7 +59,7 @@ pub(crate) fn events(receiver: tokio::sync::mpsc::Receiver<Event>) -> Response {
     let events = stream::iter([first]).chain(events);
     let events = events.map(Ok::<Event, Infallible>);
     let mut response = Sse::new(events)
-        .keep_alive(KeepAlive::new().interval(SIGN_OF_LIFE))
+        .keep_alive(KeepAlive::new().interval(KEEPALIVE))
         .into_response();
     // Without this header, nginx buffers several kilobytes of events.
     response.headers_mut().insert(
@@ -71,9 +71,9 @@ pub(crate) fn events(receiver: tokio::sync::mpsc::Receiver<Event>) -> Response {
 
 /// The delay before this browser reconnects. It is random, so that a thousand browsers do not reconnect at once when a
 /// pacemaker dies.
-fn pause_of_a_browser() -> Duration {
-    let chance = u64::from(getrandom::u32().unwrap_or_default());
-    Duration::from_millis(1000 + chance % 4000)
+fn reconnect_delay() -> Duration {
+    let jitter = u64::from(getrandom::u32().unwrap_or_default());
+    Duration::from_millis(1000 + jitter % 4000)
 }
 
 async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc::Sender<Event>) {
@@ -83,7 +83,7 @@ async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc:
     loop {
         changes.mark_unchanged();
         let page = match show(visitor.clone()).await {
-            Ok(page) => page.of_a_cluster(visitor.has_leader()),
+            Ok(page) => page.leader_notice(visitor.has_leader()),
             Err(refusal) if refusal.is_final() => {
                 // The reloaded page says why.
                 sender
@@ -97,7 +97,7 @@ async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc:
                     problem = refusal.0.code,
                     "could not refresh an open page of the console: retrying"
                 );
-                sleep_until(Instant::now() + BEAT).await;
+                sleep_until(Instant::now() + REFRESH_INTERVAL).await;
                 continue;
             }
         };
@@ -114,11 +114,11 @@ async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc:
                 }
             }
         }
-        let next = Instant::now() + PAUSE;
+        let next = Instant::now() + UPDATE_INTERVAL;
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            () = sleep_until(Instant::now() + BEAT) => {}
+            () = sleep_until(Instant::now() + REFRESH_INTERVAL) => {}
         }
-        sleep_until(next.max(Instant::now() + SETTLE)).await;
+        sleep_until(next.max(Instant::now() + DEBOUNCE)).await;
     }
 }

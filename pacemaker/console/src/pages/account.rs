@@ -13,16 +13,16 @@ use common::id::TokenId;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Span;
-use common::user::PersonNameError;
+use common::user::UserNameError;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::entry::{code_input, is_about_code, new_session, no_randomness};
-use super::users::{places, role_in_words, scope, wrong};
+use super::entry::{code_input, is_code_problem, new_session, random_error};
+use super::users::{bad_request, role_label, scope, scopes};
 use super::{second_factor, ssh_keys};
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{filled, time};
-use crate::page::{FormResponse, Page, Section, ask, form, go, page};
+use crate::labels::{non_empty, time};
+use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect};
 use crate::{Console, session};
 
 /// The start of a token, as in `pm user token create`, by which scanners recognize one that has leaked.
@@ -48,25 +48,25 @@ struct AccountQuery {
     changed: bool,
 }
 
-async fn show(visitor: Visitor, (): (), asked: AccountQuery) -> PageResult<Page> {
+async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page> {
     let rights = visitor.rights().await?;
     let who = rights.who();
-    let mut page = Page::new(Section::Outside, "My account").explained_in(MANUAL).still(html! {
+    let mut page = Page::new(Section::Outside, "My account").with_manual(MANUAL).fixed(html! {
         div .head { h1 { "My account" } }
-        @if asked.changed { p .note role="status" { "Your password was changed, and your other sessions have ended." } }
+        @if query.changed { p .note role="status" { "Your password was changed, and your other sessions have ended." } }
         dl .facts {
             dt { @if who.is_person { "Name" } @else { "Token" } } dd { (who.name) }
-            dt { "Roles" } dd { @for role in &who.roles { div { (role_in_words(role)) } } @if who.roles.is_empty() { "None" } }
+            dt { "Roles" } dd { @for role in &who.roles { div { (role_label(role)) } } @if who.roles.is_empty() { "None" } }
             @if let Some(expires) = who.expires.filter(|_| !who.is_person) { dt { "Expires" } dd { (time(expires)) } }
         }
     });
     if who.is_person {
         let account = visitor.get(&VIEW, (), &NoQuery {}).await?;
-        page = page.still(html! {
+        page = page.fixed(html! {
             @if account.has_password { (password_form(&account)) (second_factor::section(&account)) }
             (sessions(&account.sessions))
         });
-        page = page.still(ssh_keys::section(&visitor, &who.name).await?);
+        page = page.fixed(ssh_keys::section(&visitor, &who.name).await?);
     }
     // The token of a program cannot create more tokens, unless it is an administrator's.
     let may_create = who.is_person || rights.everywhere(UserRole::Admin);
@@ -80,8 +80,8 @@ async fn show(visitor: Visitor, (): (), asked: AccountQuery) -> PageResult<Page>
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
         visitor.get(&APPLICATIONS, (), &filter),
     );
-    let places = places(&rights, &workspaces?, &applications?);
-    Ok(page.still(list(&tokens?)).still(html! {
+    let places = scopes(&rights, &workspaces?, &applications?);
+    Ok(page.fixed(list(&tokens?)).fixed(html! {
         h2 { "Create a token" }
         form .fields method="post" action="/account/tokens" {
             label { "Token name" input name="name" placeholder="ci" autocomplete="off" autocapitalize="none" required; }
@@ -137,12 +137,12 @@ fn sessions(sessions: &[AccountSession]) -> Markup {
 
 async fn end_session(visitor: Visitor, id: TokenId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&END_SESSION, id, &()).await?;
-    go("/account")
+    redirect("/account")
 }
 
 async fn end_other_sessions(visitor: Visitor, (): (), _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&END_OTHER_SESSIONS, (), &()).await?;
-    go("/account")
+    redirect("/account")
 }
 
 fn list(tokens: &[TokenView]) -> Markup {
@@ -163,7 +163,7 @@ fn list(tokens: &[TokenView]) -> Markup {
                     td .wide { @match token.expires { Some(at) => (time(at)), None => "Never" } }
                     td .actions {
                         form method="post" action={ "/account/tokens/" (token.id) "/revoke" } {
-                            (ask(&format!("Revoke {}? Programs that use it lose access immediately.", token.name)))
+                            (confirmation(&format!("Revoke {}? Programs that use it lose access immediately.", token.name)))
                             button .quiet .danger { "Revoke" }
                         }
                     }
@@ -183,25 +183,25 @@ struct PasswordForm {
 }
 
 async fn change_password(visitor: Visitor, (): (), form: PasswordForm) -> PageResult<FormResponse> {
-    let unchanged = |why: &str| wrong("The password was not changed.", why);
+    let unchanged = |reason: &str| bad_request("The password was not changed.", reason);
     let name = visitor.rights().await?.name().parse();
-    let name = name.map_err(|error: PersonNameError| unchanged(&error.to_string()))?;
+    let name = name.map_err(|error: UserNameError| unchanged(&error.to_string()))?;
     if form.new != form.again {
         return Err(unchanged("The new passwords do not match."));
     }
     let proof = LogInProof::Password {
         name,
         password: Secret::new(form.password),
-        code: filled(&form.code).map(|code| Secret::new(code.to_owned())),
+        code: non_empty(&form.code).map(|code| Secret::new(code.to_owned())),
         new_password: Some(Secret::new(form.new)),
     };
     match new_session(&visitor, proof).await {
         Ok(token) => Ok(FormResponse::SignIn(token, "/account?changed=true")),
         // The visitor is still signed in.
-        Err(refusal) if is_about_code(&refusal.0) && form.code.trim().is_empty() => {
+        Err(refusal) if is_code_problem(&refusal.0) && form.code.trim().is_empty() => {
             Err(unchanged("Enter the code from your authenticator app."))
         }
-        Err(refusal) if is_about_code(&refusal.0) => Err(unchanged(refusal.0.words())),
+        Err(refusal) if is_code_problem(&refusal.0) => Err(unchanged(refusal.0.message())),
         Err(refusal) if refusal.is_unknown() => Err(unchanged("The current password is wrong.")),
         Err(refusal) => Err(refusal),
     }
@@ -218,7 +218,7 @@ struct TokenForm {
 
 async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<FormResponse> {
     let (workspace, application) = scope(&form.place)?;
-    let random = session::new_secret().map_err(|error| no_randomness(&error))?;
+    let random = session::new_secret().map_err(|error| random_error(&error))?;
     let token = format!("{TOKEN_PREFIX}{}", random.reveal());
     let request = CreateToken {
         name: form.name.trim().to_owned(),
@@ -229,7 +229,7 @@ async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<F
         ttl: (form.days > 0).then(|| Span::seconds(u64::from(form.days) * 24 * 3600)),
     };
     visitor.change(&CREATE, (), &request).await?;
-    let page = Page::new(Section::Outside, "Token").still(html! {
+    let page = Page::new(Section::Outside, "Token").fixed(html! {
         h1 { "Token " (request.name) }
         p { code data-copy { (token) } }
         p .hint { "Copy it now: you will not see it again. " code { "pm" } " reads it from " code { "PM_TOKEN" } "." }
@@ -240,5 +240,5 @@ async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<F
 
 async fn revoke(visitor: Visitor, id: TokenId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&REVOKE, id, &()).await?;
-    go("/account")
+    redirect("/account")
 }

@@ -27,8 +27,8 @@ use maud::{Markup, html};
 
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{standing, state};
-use crate::page::{FormResponse, Page, Section, go};
+use crate::labels::{app_status, state};
+use crate::page::{FormResponse, Page, Section, redirect};
 use crate::rights::Rights;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -93,7 +93,7 @@ impl ApplicationPage {
     }
 
     fn may(&self, role: UserRole) -> bool {
-        self.rights.over(role, &self.view)
+        self.rights.in_application(role, &self.view)
     }
 
     /// True if the visitor may deploy, restart and change settings.
@@ -112,13 +112,13 @@ impl ApplicationPage {
         let name = name.map_or("", |(_, name)| name);
         let title = format!("{name} · {}", self.view.name);
         Page::new(Section::Applications, title)
-            .explained_in(manual_of(tab))
+            .with_manual(manual_of(tab))
             .live("head", self.head(tab))
     }
 
     fn head(&self, tab: &str) -> Markup {
         let view = &self.view;
-        let (tone, words) = standing(view);
+        let (tone, words) = app_status(view);
         html! {
             div .head {
                 h1 { (view.name) }
@@ -144,6 +144,6 @@ impl ApplicationPage {
 }
 
 /// Redirects to the page of a job.
-fn watch(started: &JobStarted) -> PageResult<FormResponse> {
-    go(format!("/jobs/{}", started.job))
+fn redirect_to_job(started: &JobStarted) -> PageResult<FormResponse> {
+    redirect(format!("/jobs/{}", started.job))
 }

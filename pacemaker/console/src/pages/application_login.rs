@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::Query;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use common::api::rules::{ENTER, EntryRequest};
+use common::api::rules::{CREATE_TICKET, EntryRequest};
 use common::rules::ENTER_PATH;
 use http::Uri;
 use http::header::REFRESH;
@@ -23,11 +23,11 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 /// Responds with a page instead of a redirect, because the security policy does not let the sign-in form lead to another
 /// site.
 async fn enter(visitor: Visitor, uri: Uri, Query(request): Query<EntryRequest>) -> Response {
-    let url = match visitor.change(&ENTER, (), &request).await {
+    let url = match visitor.change(&CREATE_TICKET, (), &request).await {
         Ok(ticket) => ticket.url,
         Err(refusal) => return refuse(&refusal, None, &path_of(&uri), None),
     };
-    let page = Page::new(Section::Outside, "Signed in").still(html! {
+    let page = Page::new(Section::Outside, "Signed in").fixed(html! {
         h1 { "Signed in" }
         p { a .button .main href=(url) { "Continue to the application" } }
     });

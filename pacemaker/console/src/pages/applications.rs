@@ -20,9 +20,11 @@ use serde::{Deserialize, Serialize};
 
 use super::jobs::failed_deployment;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::graph::{has_request_count, is_measured, spark};
-use crate::labels::{Tone, author, current, milli, missing, standing, state, time, word};
-use crate::page::{FormResponse, Page, Section, form, go, page};
+use crate::graph::{has_request_count, is_measured, sparkline};
+use crate::labels::{
+    Tone, app_status, author, current, milli, missing, state, time, variant_label,
+};
+use crate::page::{FormResponse, Page, Section, form, page, redirect};
 use crate::{Console, problems};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -32,7 +34,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 /// The time that the small graphs cover, in seconds.
-const GLANCE_SECONDS: u64 = 1800;
+const SUMMARY_SECONDS: u64 = 1800;
 
 /// The largest number of applications for which the list shows figures; `pm top` has them for more.
 const FIGURES_MAX: usize = 300;
@@ -61,7 +63,7 @@ struct ListQuery {
 /// An application in the list.
 struct ApplicationRow<'a> {
     view: &'a ApplicationView,
-    standing: (Tone, String),
+    status: (Tone, String),
     has_failed_deployment: bool,
     points: &'a [Point],
 }
@@ -72,9 +74,9 @@ impl ApplicationRow<'_> {
         let tone = if self.has_failed_deployment {
             Tone::Bad
         } else {
-            self.standing.0
+            self.status.0
         };
-        (tone.min(Tone::Busy), self.standing.0 != Tone::Bad)
+        (tone.min(Tone::Busy), self.status.0 != Tone::Bad)
     }
 
     fn compare(&self, other: &Self, column: SortColumn) -> Ordering {
@@ -101,9 +103,9 @@ async fn failed_deployments(visitor: &Visitor, views: &[ApplicationView]) -> Vec
     });
     let mut suspects: Vec<_> = suspects.collect();
     suspects.sort_by_key(|(created, _)| Reverse(*created));
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     for (_, view) in suspects.into_iter().take(FAILURES_SEARCHED) {
-        asked.push(async move {
+        requests.push(async move {
             let filter = JobFilter {
                 application: Some(view.id),
                 limit: Some(1),
@@ -113,21 +115,21 @@ async fn failed_deployments(visitor: &Visitor, views: &[ApplicationView]) -> Vec
             failed_deployment(view, &jobs).map(|_| view.id)
         });
     }
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
-async fn list(visitor: Visitor, (): (), asked: ListQuery) -> PageResult<Page> {
+async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
     let statistics = StatisticsQuery {
-        last: Some(GLANCE_SECONDS),
+        last: Some(SUMMARY_SECONDS),
         step: Some(60),
         ..StatisticsQuery::default()
     };
     let (views, statistics, rights, problems) = tokio::join!(
         visitor.get(&LIST, (), &filter),
-        visitor.soon(visitor.get(&APPLICATIONS, (), &statistics)),
+        visitor.best_effort(visitor.get(&APPLICATIONS, (), &statistics)),
         visitor.rights(),
-        problems::of(&visitor),
+        problems::load(&visitor),
     );
     let (views, rights) = (views?, rights?);
     let failed = failed_deployments(&visitor, &views).await;
@@ -140,18 +142,18 @@ async fn list(visitor: Visitor, (): (), asked: ListQuery) -> PageResult<Page> {
         .collect();
     let rows = views.iter().map(|view| ApplicationRow {
         view,
-        standing: standing(view),
+        status: app_status(view),
         has_failed_deployment: failed.contains(&view.id),
         points: points.get(&view.id).copied().unwrap_or_default(),
     });
     let mut rows: Vec<_> = rows.collect();
-    rows.sort_by(|a, b| a.compare(b, asked.sort));
+    rows.sort_by(|a, b| a.compare(b, query.sort));
     // Managed database servers are folded away while they work.
     let is_folded =
-        |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.standing.0 != Tone::Bad;
-    let (servers, own): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_folded);
-    let may_deploy = rights.in_some_workspace(UserRole::Developer);
-    let page = Page::new(Section::Applications, "Applications").still(html! {
+        |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.status.0 != Tone::Bad;
+    let (servers, apps): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_folded);
+    let may_deploy = rights.in_any_workspace(UserRole::Developer);
+    let page = Page::new(Section::Applications, "Applications").fixed(html! {
         div .head {
             h1 { "Applications" }
             input type="search" placeholder="Filter" aria-label="Filter applications" data-filter="#list";
@@ -165,22 +167,22 @@ async fn list(visitor: Visitor, (): (), asked: ListQuery) -> PageResult<Page> {
         } },
     );
     if views.is_empty() {
-        return Ok(page.live("list", nothing_yet(may_deploy)));
+        return Ok(page.live("list", empty_state(may_deploy)));
     }
     let page = page.live(
         "list",
         html! {
-            (table(&own, asked.sort, silent))
+            (table(&apps, query.sort, silent))
             (missing(silent))
             @if !servers.is_empty() {
-                details .below { summary { "Database servers (" (servers.len()) ")" } (table(&servers, asked.sort, silent)) }
+                details .below { summary { "Database servers (" (servers.len()) ")" } (table(&servers, query.sort, silent)) }
             }
         },
     );
     if !rights.everywhere(UserRole::Operator) {
         return Ok(page);
     }
-    Ok(page.still(new_workspace()))
+    Ok(page.fixed(new_workspace()))
 }
 
 fn new_workspace() -> Markup {
@@ -216,18 +218,22 @@ async fn create_workspace(visitor: Visitor, (): (), new: NewWorkspace) -> PageRe
         tags: BTreeMap::new(),
     };
     visitor.change(&workspaces::CREATE, (), &request).await?;
-    go("/")
+    redirect("/")
 }
 
 fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Markup {
     let first = rows.first().map(|row| &row.view.workspace);
     let has_workspaces = rows.iter().any(|row| Some(&row.view.workspace) != first);
     let header = |column: SortColumn, label: &str| {
-        let is_figure = !matches!(column, SortColumn::Name | SortColumn::State);
-        let direction = if is_figure { "descending" } else { "ascending" };
+        let is_numeric = !matches!(column, SortColumn::Name | SortColumn::State);
+        let direction = if is_numeric {
+            "descending"
+        } else {
+            "ascending"
+        };
         html! {
-            th .wide[is_figure] aria-sort=[(column == sort).then_some(direction)] {
-                a href={ "?sort=" (word(&column)) } { (label) }
+            th .wide[is_numeric] aria-sort=[(column == sort).then_some(direction)] {
+                a href={ "?sort=" (variant_label(&column)) } { (label) }
             }
         }
     };
@@ -239,7 +245,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
                 (header(SortColumn::Deployed, "Current release"))
             } }
             tbody { @for row in rows {
-                @let (view, (tone, words)) = (row.view, &row.standing);
+                @let (view, (tone, words)) = (row.view, &row.status);
                 @let memory = row.points.last().filter(|point| is_measured(point));
                 tr data-text={ (view.name) " " (view.workspace) } {
                     th scope="row" {
@@ -265,7 +271,7 @@ fn requests(points: &[Point], silent: &[NodeId]) -> Markup {
         return html! { small { "no figures" } };
     };
     html! {
-        (spark(points.iter().map(known).collect(), "Requests in the last half hour"))
+        (sparkline(points.iter().map(known).collect(), "Requests in the last half hour"))
         span .figure { (milli(newest * 1000 / 60)) "/s" }
     }
 }
@@ -285,7 +291,7 @@ fn version(view: &ApplicationView) -> Markup {
     }
 }
 
-fn nothing_yet(may_deploy: bool) -> Markup {
+fn empty_state(may_deploy: bool) -> Markup {
     html! {
         div .empty {
             @if may_deploy {

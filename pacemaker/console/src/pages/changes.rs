@@ -18,16 +18,16 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route("/changes", page(list))
 }
 
-async fn list(visitor: Visitor, (): (), asked: ChangeFilter) -> PageResult<Page> {
+async fn list(visitor: Visitor, (): (), query: ChangeFilter) -> PageResult<Page> {
     let filter = ChangeFilter {
         limit: Some(CHANGES_SHOWN),
-        ..asked
+        ..query
     };
     let changes = visitor.get(&LIST, (), &filter).await?;
     let is_full = u64::try_from(changes.len()) == Ok(CHANGES_SHOWN);
     let oldest = changes.last().filter(|_| is_full);
     Ok(Page::new(Section::Changes, "Audit log")
-        .still(html! {
+        .fixed(html! {
             div .head { h1 { "Audit log" } input type="search" placeholder="Filter" aria-label="Filter changes" data-filter="#changes"; }
         })
         .live("changes", html! {
@@ -36,14 +36,14 @@ async fn list(visitor: Visitor, (): (), asked: ChangeFilter) -> PageResult<Page>
                 table .rows {
                     thead { tr { th { "Change" } th .wide { "Scope" } th { "User" } th .wide { "Time" } } }
                     tbody { @for change in &changes {
-                        @let place = change.application.as_deref();
-                        @let place = place.or_else(|| change.workspace.as_ref().map(|stub| stub.as_str()));
-                        tr data-text={ (change.text) " " (place.unwrap_or_default()) " " (change.by) } {
-                            td .value { (folded(&change.text)) small .narrow { (place.unwrap_or("cluster")) } }
-                            td .wide { (place.unwrap_or("cluster")) }
+                        @let scope = change.application.as_deref();
+                        @let scope = scope.or_else(|| change.workspace.as_ref().map(|stub| stub.as_str()));
+                        tr data-text={ (change.text) " " (scope.unwrap_or_default()) " " (change.by) } {
+                            td .value { (folded(&change.text)) small .throttle { (scope.unwrap_or("cluster")) } }
+                            td .wide { (scope.unwrap_or("cluster")) }
                             td {
                                 (change.by) @if let Some(address) = change.address { small { (address) } }
-                                small .narrow { (time(change.at)) }
+                                small .throttle { (time(change.at)) }
                             }
                             td .wide { (time(change.at)) }
                         }

@@ -15,14 +15,14 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::entry::no_randomness;
+use super::entry::random_error;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{capitalized, filled};
-use crate::page::{FormResponse, Page, Section, field_error, form, go, page};
+use crate::labels::{capitalized, non_empty};
+use crate::page::{FormResponse, Page, Section, field_error, form, page, redirect};
 use crate::{Console, session};
 
 /// The form's timeout for a fetch. A wrong address fails sooner; a large repository is followed on its own page.
-const FETCH_PATIENCE: Duration = Duration::from_secs(20);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route("/new", page(show).merge(form(connect)))
@@ -47,12 +47,12 @@ struct RepositoryForm {
 
 impl RepositoryForm {
     fn keys(&self) -> Option<Keys> {
-        let text = |text: &str| filled(text).map(str::to_owned);
+        let text = |text: &str| non_empty(text).map(str::to_owned);
         let keys = Keys {
             user: text(&self.user),
             password: text(&self.password).map(Secret::new),
             // A key must end with a line break, which forms remove.
-            private_key: filled(&self.private_key)
+            private_key: non_empty(&self.private_key)
                 .map(|key| Secret::new(format!("{}\n", key.replace("\r\n", "\n")))),
             known_hosts: text(&self.known_hosts),
         };
@@ -63,13 +63,13 @@ impl RepositoryForm {
 /// The name of a field, and why its value was not accepted.
 type FieldError<'a> = (&'static str, &'a str);
 
-async fn show(visitor: Visitor, (): (), known: RepositoryForm) -> PageResult<Page> {
-    form_page(&visitor, &known, None).await
+async fn show(visitor: Visitor, (): (), values: RepositoryForm) -> PageResult<Page> {
+    form_page(&visitor, &values, None).await
 }
 
 async fn form_page(
     visitor: &Visitor,
-    known: &RepositoryForm,
+    values: &RepositoryForm,
     error: Option<FieldError<'_>>,
 ) -> PageResult<Page> {
     let (workspaces, rights) = tokio::join!(
@@ -77,41 +77,41 @@ async fn form_page(
         visitor.rights(),
     );
     let workspaces = workspaces?;
-    let workspaces = rights?.among(UserRole::Developer, &workspaces);
+    let workspaces = rights?.workspaces_with(UserRole::Developer, &workspaces);
     let page = Page::new(Section::Applications, "Deploy a repository")
-        .explained_in("start/console.md#deploying-a-repository")
-        .still(html! { h1 { "Deploy a repository" } });
+        .with_manual("start/console.md#deploying-a-repository")
+        .fixed(html! { h1 { "Deploy a repository" } });
     if workspaces.is_empty() {
-        return Ok(page.still(
+        return Ok(page.fixed(
             html! { p .empty { "Only the developers of a workspace can deploy a repository." } },
         ));
     }
     let below = |name: &str| -> Markup {
         let error = error.filter(|(field, _)| *field == name);
-        html! { @if let Some((field, why)) = error { (field_error(field, why)) } }
+        html! { @if let Some((field, reason)) = error { (field_error(field, reason)) } }
     };
-    Ok(page.still(html! {
+    Ok(page.fixed(html! {
         p { "The cluster fetches the repository, works out how to build the application, and runs it. "
             "To deploy every push automatically, add the webhook from the application's Repository tab." }
         form .fields method="post" action="/new" {
-            label { "Repository URL" input name="url" value=(known.url) placeholder="https://github.com/you/shop.git" required autofocus; }
+            label { "Repository URL" input name="url" value=(values.url) placeholder="https://github.com/you/shop.git" required autofocus; }
             (below("url"))
-            @if !known.url.is_empty() { p .hint { "A different URL needs its own credentials and a new webhook secret." } }
-            label { "Application name" input name="application" value=(known.application) placeholder="shop" autocapitalize="none" required; }
+            @if !values.url.is_empty() { p .hint { "A different URL needs its own credentials and a new webhook secret." } }
+            label { "Application name" input name="application" value=(values.application) placeholder="shop" autocapitalize="none" required; }
             (below("application"))
             label { "Workspace"
                 select name="workspace" {
                     @for workspace in &workspaces {
-                        option value=(workspace.stub) selected[workspace.stub.as_str() == known.workspace] { (workspace.name) }
+                        option value=(workspace.stub) selected[workspace.stub.as_str() == values.workspace] { (workspace.name) }
                     }
                 }
             }
             (below("workspace"))
-            label { "Branch" input name="branch" value=(known.branch) placeholder="main branch" autocapitalize="none"; }
-            details open[!known.directory.is_empty() || !known.manifest.is_empty()] {
+            label { "Branch" input name="branch" value=(values.branch) placeholder="main branch" autocapitalize="none"; }
+            details open[!values.directory.is_empty() || !values.manifest.is_empty()] {
                 summary { "Repository with several applications" }
-                label { "Directory" input name="directory" value=(known.directory) placeholder="backend" autocapitalize="none"; }
-                label { "Manifest" input name="manifest" value=(known.manifest) placeholder="manifest.yml" autocapitalize="none"; }
+                label { "Directory" input name="directory" value=(values.directory) placeholder="backend" autocapitalize="none"; }
+                label { "Manifest" input name="manifest" value=(values.manifest) placeholder="manifest.yml" autocapitalize="none"; }
             }
             details {
                 summary { "Private repository" }
@@ -121,7 +121,7 @@ async fn form_page(
                 label { "Private key" textarea name="private_key" rows="3" autocomplete="off" spellcheck="false" {} }
                 label { "Host key" input name="known_hosts" autocomplete="off"; }
             }
-            label .check { input type="checkbox" name="previews" value="yes" checked[!known.previews.is_empty()]; "Create a preview for each pull request" }
+            label .check { input type="checkbox" name="previews" value="yes" checked[!values.previews.is_empty()]; "Create a preview for each pull request" }
             button .main { "Deploy" }
             p .state .busy .pending { "Fetching the repository…" }
         }
@@ -129,14 +129,14 @@ async fn form_page(
 }
 
 async fn connect(visitor: Visitor, (): (), new: RepositoryForm) -> PageResult<FormResponse> {
-    let again = async |field, why: String| {
-        let page = form_page(&visitor, &new, Some((field, &why))).await?;
+    let show_error = async |field, cause: String| {
+        let page = form_page(&visitor, &new, Some((field, &cause))).await?;
         Ok(FormResponse::Invalid(Box::new(page)))
     };
     let application = match ApplicationName::parse(new.application.trim()) {
         Ok(name) => name,
         Err(error) => {
-            return again(
+            return show_error(
                 "application",
                 format!("This is not a valid application name: {error}"),
             )
@@ -145,7 +145,7 @@ async fn connect(visitor: Visitor, (): (), new: RepositoryForm) -> PageResult<Fo
     };
     let workspace = match WorkspaceStub::parse(&new.workspace) {
         Ok(stub) => stub,
-        Err(error) => return again("workspace", error.to_string()).await,
+        Err(error) => return show_error("workspace", error.to_string()).await,
     };
     let filter = ApplicationFilter {
         workspace: Some(workspace.clone()),
@@ -158,10 +158,10 @@ async fn connect(visitor: Visitor, (): (), new: RepositoryForm) -> PageResult<Fo
         application,
         hook_secret: hook_secret(&visitor, existing.as_ref(), &url).await?,
         url,
-        branch: filled(&new.branch).map(str::to_owned),
+        branch: non_empty(&new.branch).map(str::to_owned),
         folder: common::repository::ProjectFolder {
-            directory: filled(&new.directory).map(str::to_owned),
-            manifest: filled(&new.manifest).map(str::to_owned),
+            directory: non_empty(&new.directory).map(str::to_owned),
+            manifest: non_empty(&new.manifest).map(str::to_owned),
         },
         has_previews: !new.previews.is_empty(),
         has_public_previews: None,
@@ -170,21 +170,21 @@ async fn connect(visitor: Visitor, (): (), new: RepositoryForm) -> PageResult<Fo
     let id = match visitor.change(&CONNECT, (), &request).await {
         Ok(repository) => repository.application,
         Err(refusal) if refusal.0.code == "repository_invalid" => {
-            return again("url", refusal.0.detail).await;
+            return show_error("url", refusal.0.detail).await;
         }
         Err(refusal) => return Err(refusal),
     };
     let after = existing.as_ref().map(newest).unwrap_or_default();
     visitor.change(&FETCH, id, &()).await?;
-    let waited = timeout(FETCH_PATIENCE, fetch_failure(&visitor, id, after)).await;
-    let Some(why) = waited.unwrap_or(Ok(None))? else {
+    let waited = timeout(FETCH_TIMEOUT, fetch_failure(&visitor, id, after)).await;
+    let Some(cause) = waited.unwrap_or(Ok(None))? else {
         return follow(id, after);
     };
     if existing.is_none() {
         // This deletes the application that was just created.
         visitor.change(&DISCONNECT, id, &()).await?;
     }
-    again("url", reason(&why)).await
+    show_error("url", reason(&cause)).await
 }
 
 /// The reason in an error message of `pm`, with its advice adapted to the console.
@@ -192,15 +192,15 @@ pub(super) fn reason(failure: &str) -> String {
     let Some((_, rest)) = failure.split_once("why: ") else {
         return failure.to_owned();
     };
-    let (why, next) = rest.split_once("next: ").unwrap_or((rest, ""));
-    let why = why
+    let (reason, next) = rest.split_once("next: ").unwrap_or((rest, ""));
+    let reason = reason
         .trim()
         .trim_start_matches("fatal: ")
         .trim_end_matches('.');
     if next.contains("--user") {
-        return format!("{why}. Enter the credentials under “Private repository”.");
+        return format!("{reason}. Enter the credentials under “Private repository”.");
     }
-    format!("{why}. {}", capitalized(next.trim()))
+    format!("{reason}. {}", capitalized(next.trim()))
         .trim_end()
         .to_owned()
 }
@@ -220,7 +220,7 @@ async fn hook_secret(
     }
     session::new_secret()
         .map(Some)
-        .map_err(|error| no_randomness(&error))
+        .map_err(|error| random_error(&error))
 }
 
 /// Waits until a fetch has created a version or has ended. Returns the reason if it failed without a version.
@@ -258,5 +258,5 @@ pub(super) fn newest(view: &ApplicationView) -> VersionNumber {
 
 /// Redirects to the page that shows a fetch, and moves on to the deployment of the next version.
 pub(super) fn follow(id: ApplicationId, after: VersionNumber) -> PageResult<FormResponse> {
-    go(format!("/apps/{id}/repository?after={after}"))
+    redirect(format!("/apps/{id}/repository?after={after}"))
 }

@@ -9,29 +9,29 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use common::api::account::{CODE_REFUSED, CODE_REQUIRED};
 use common::api::sessions::{
-    LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHO,
+    LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHOAMI,
 };
 use common::api::users::PROVIDER;
 use common::api::{NoQuery, Problem};
 use common::digest::Digest;
 use common::secret::Secret;
-use common::user::PersonName;
+use common::user::UserName;
 use http::{HeaderMap, StatusCode};
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::filled;
+use crate::labels::non_empty;
 use crate::page::{Page, Section, field_error, read_form};
 use crate::{Console, guard, session, visitor_connection};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/sign-in", get(ask).post(sign_in))
+        .route("/sign-in", get(show_sign_in).post(sign_in))
         .route("/sign-in/token", post(with_token))
         .route("/sign-in/ticket", get(with_ticket))
         .route("/sign-out", post(sign_out))
-        .route("/invitation", get(invited).post(accept))
+        .route("/invitation", get(show_invitation).post(accept))
 }
 
 /// The page to return to after signing in.
@@ -54,10 +54,10 @@ impl ReturnQuery {
 
     /// The path to return to; `/` if the link leads to another site.
     pub(super) fn page(&self) -> &str {
-        let is_own = self.next.starts_with('/')
+        let is_local = self.next.starts_with('/')
             && !self.next.starts_with("//")
             && !self.next.contains(['\\', '\r', '\n', '\t']);
-        if is_own { &self.next } else { "/" }
+        if is_local { &self.next } else { "/" }
     }
 }
 
@@ -93,11 +93,15 @@ struct Ticket {
 /// The token of a new session.
 struct NewSession(Secret);
 
-async fn ask(visitor: Visitor, headers: HeaderMap, Query(wanted): Query<ReturnQuery>) -> Response {
-    if visitor.has_token() && visitor.get(&WHO, (), &NoQuery {}).await.is_ok() {
-        return axum::response::Redirect::to(wanted.page()).into_response();
+async fn show_sign_in(
+    visitor: Visitor,
+    headers: HeaderMap,
+    Query(query): Query<ReturnQuery>,
+) -> Response {
+    if visitor.has_token() && visitor.get(&WHOAMI, (), &NoQuery {}).await.is_ok() {
+        return axum::response::Redirect::to(query.page()).into_response();
     }
-    let undone = (!wanted.undone.is_empty()).then(|| {
+    let undone = (!query.undone.is_empty()).then(|| {
         Refusal::new(
             StatusCode::OK,
             "You were signed out.",
@@ -105,11 +109,11 @@ async fn ask(visitor: Visitor, headers: HeaderMap, Query(wanted): Query<ReturnQu
         )
     });
     let problem = undone.as_ref().map(|refusal| &refusal.0);
-    entrance(
+    sign_in_page(
         &visitor,
         &headers,
         SignInFields {
-            next: wanted.page(),
+            next: query.page(),
             name: "",
         },
         problem,
@@ -124,27 +128,27 @@ struct SignInFields<'a> {
     name: &'a str,
 }
 
-async fn entrance(
+async fn sign_in_page(
     visitor: &Visitor,
     headers: &HeaderMap,
     SignInFields { next, name }: SignInFields<'_>,
     problem: Option<&Problem>,
 ) -> Response {
-    if let Some(page) = unsafe_way(headers) {
+    if let Some(page) = insecure_page(headers) {
         return page.into_response();
     }
     let provider = visitor.get(&PROVIDER, (), &NoQuery {}).await;
     let issuer = provider.ok().and_then(|provider| provider.issuer);
     let issuer = issuer.map(|issuer| issuer.split("://").last().unwrap_or_default().to_owned());
-    let again = serde_urlencoded::to_string([("next", next)]).unwrap_or_default();
-    let needs_code = problem.is_some_and(is_about_code);
+    let next_query = serde_urlencoded::to_string([("next", next)]).unwrap_or_default();
+    let needs_code = problem.is_some_and(is_code_problem);
     let page = Page::new(Section::Outside, "Sign in");
-    let page = page.explained_in("start/console.md#signing-in").still(html! {
-        div .entrance {
+    let page = page.with_manual("start/console.md#signing-in").fixed(html! {
+        div .sign_in_page {
             h1 { "Sign in" }
-            (complaint(problem))
+            (error_message(problem))
             @if let Some(issuer) = issuer {
-                a .button .main href={ "/sign-in/provider?" (again) } { "Sign in with " (issuer) }
+                a .button .main href={ "/sign-in/provider?" (next_query) } { "Sign in with " (issuer) }
                 p .hint { "Or use a password:" }
             }
             form method="post" action="/sign-in" data-in-place {
@@ -176,35 +180,35 @@ pub(super) fn code_input() -> Markup {
 }
 
 /// True if the password was right, but the code was missing or not accepted.
-pub(super) fn is_about_code(problem: &Problem) -> bool {
+pub(super) fn is_code_problem(problem: &Problem) -> bool {
     [CODE_REQUIRED, CODE_REFUSED].contains(&problem.code.as_str())
 }
 
 /// The error of the last attempt.
-fn complaint(problem: Option<&Problem>) -> Markup {
+fn error_message(problem: Option<&Problem>) -> Markup {
     html! {
         @match problem {
             None => {},
             Some(problem) if problem.code == CODE_REQUIRED => {
                 p .hint .refusal role="status" data-field="code" { "Enter the code from your authenticator app." }
             },
-            Some(problem) if is_about_code(problem) => (field_error("code", problem.words())),
+            Some(problem) if is_code_problem(problem) => (field_error("code", problem.message())),
             Some(problem) if problem.status == StatusCode::SERVICE_UNAVAILABLE.as_u16() => {
                 (field_error("password", "The cluster is busy. Try again in a moment."))
             },
-            Some(problem) => (field_error("password", problem.words())),
+            Some(problem) => (field_error("password", problem.message())),
         }
     }
 }
 
 /// The page that explains why passwords are not accepted over an unencrypted connection.
-pub(super) fn unsafe_way(headers: &HeaderMap) -> Option<Page> {
+pub(super) fn insecure_page(headers: &HeaderMap) -> Option<Page> {
     if visitor_connection::is_safe(headers) {
         return None;
     }
     let host = visitor_connection::host(headers).unwrap_or_default();
     let host = host.split(':').next().unwrap_or_default();
-    let page = Page::new(Section::Outside, "This connection is not encrypted").still(html! {
+    let page = Page::new(Section::Outside, "This connection is not encrypted").fixed(html! {
         h1 { "This connection is not encrypted" }
         p { "Others on the network could read your password, so you cannot sign in here." }
         p { a .button .main href={ "https://" (host) "/" } { "Go to https://" (host) "/" } }
@@ -219,19 +223,19 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
         Ok(login) => login,
         Err(refusal) => return refusal.into_response(),
     };
-    let wanted = ReturnQuery::to(login.next);
+    let query = ReturnQuery::to(login.next);
     let name = login.name.trim();
-    let done = match name.parse::<PersonName>() {
+    let result = match name.parse::<UserName>() {
         Ok(name) => {
             let password = Secret::new(login.password);
             let new_password = None;
             let proof = LogInProof::Password {
                 name,
                 password,
-                code: filled(&login.code).map(|code| Secret::new(code.to_owned())),
+                code: non_empty(&login.code).map(|code| Secret::new(code.to_owned())),
                 new_password,
             };
-            begin(&visitor, &headers, proof).await
+            start_session(&visitor, &headers, proof).await
         }
         Err(error) => Err(Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -239,11 +243,11 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
             error.to_string(),
         )),
     };
-    match done {
-        Ok(NewSession(token)) => session::begin(&headers, &token, wanted.page()),
+    match result {
+        Ok(NewSession(token)) => session::begin(&headers, &token, query.page()),
         Err(refusal) => {
-            let next = wanted.page();
-            entrance(
+            let next = query.page();
+            sign_in_page(
                 &visitor,
                 &headers,
                 SignInFields { next, name },
@@ -255,12 +259,12 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
 }
 
 /// Starts a session with a token created here.
-async fn begin(
+async fn start_session(
     visitor: &Visitor,
     headers: &HeaderMap,
     proof: LogInProof,
 ) -> PageResult<NewSession> {
-    if unsafe_way(headers).is_some() {
+    if insecure_page(headers).is_some() {
         return Err(Refusal::new(
             StatusCode::FORBIDDEN,
             "This connection is not encrypted.",
@@ -272,7 +276,7 @@ async fn begin(
 
 /// Logs in, and returns the token of the new session.
 pub(super) async fn new_session(visitor: &Visitor, proof: LogInProof) -> PageResult<Secret> {
-    let token = session::new_secret().map_err(|error| no_randomness(&error))?;
+    let token = session::new_secret().map_err(|error| random_error(&error))?;
     let hash = Digest::of(token.reveal().as_bytes());
     let request = LogInRequest { hash, proof };
     visitor.change(&LOG_IN, (), &request).await?;
@@ -280,7 +284,7 @@ pub(super) async fn new_session(visitor: &Visitor, proof: LogInProof) -> PageRes
 }
 
 /// The error if no secret can be created.
-pub(super) fn no_randomness(error: &dyn std::error::Error) -> Refusal {
+pub(super) fn random_error(error: &dyn std::error::Error) -> Refusal {
     tracing::error!(%error, "could not get random numbers from the operating system");
     Refusal::new(
         StatusCode::INTERNAL_SERVER_ERROR,
@@ -294,7 +298,7 @@ async fn with_token(visitor: Visitor, headers: HeaderMap, request: Request) -> R
         Ok(login) => login,
         Err(refusal) => return refusal.into_response(),
     };
-    let wanted = ReturnQuery::to(login.next);
+    let query = ReturnQuery::to(login.next);
     let token = Secret::new(login.token.trim().to_owned());
     let unknown = || {
         Refusal::new(
@@ -304,25 +308,25 @@ async fn with_token(visitor: Visitor, headers: HeaderMap, request: Request) -> R
         )
     };
     let known = match session::bearer(token.reveal()) {
-        Some(bearer) if unsafe_way(&headers).is_none() => {
+        Some(bearer) if insecure_page(&headers).is_none() => {
             let visitor = visitor.clone().with_token(bearer);
-            visitor.get(&WHO, (), &NoQuery {}).await
+            visitor.get(&WHOAMI, (), &NoQuery {}).await
         }
         Some(_) | None => Err(unknown()),
     };
     match known {
-        Ok(_) => session::begin(&headers, &token, wanted.page()),
+        Ok(_) => session::begin(&headers, &token, query.page()),
         Err(refusal) => {
             let refusal = if refusal.is_unknown() {
                 unknown()
             } else {
                 refusal
             };
-            entrance(
+            sign_in_page(
                 &visitor,
                 &headers,
                 SignInFields {
-                    next: wanted.page(),
+                    next: query.page(),
                     name: "",
                 },
                 Some(&refusal.0),
@@ -361,22 +365,22 @@ async fn sign_out(visitor: Visitor, headers: HeaderMap) -> Response {
     session::end(&headers, "/sign-in")
 }
 
-async fn invited(headers: HeaderMap) -> Response {
-    welcome(&headers, "", None)
+async fn show_invitation(headers: HeaderMap) -> Response {
+    invitation_page(&headers, "", None)
 }
 
-fn welcome(headers: &HeaderMap, invitation: &str, problem: Option<&Problem>) -> Response {
-    if let Some(page) = unsafe_way(headers) {
+fn invitation_page(headers: &HeaderMap, invitation: &str, problem: Option<&Problem>) -> Response {
+    if let Some(page) = insecure_page(headers) {
         return page.into_response();
     }
     // The field is only needed if the link had no invitation, or one that was not accepted.
     let is_refused =
         problem.is_some_and(|problem| problem.status == StatusCode::UNAUTHORIZED.as_u16());
-    let page = Page::new(Section::Outside, "Welcome").still(html! {
-        div .entrance {
+    let page = Page::new(Section::Outside, "Welcome").fixed(html! {
+        div .sign_in_page {
             h1 { "Welcome" }
             p { "Choose a password of at least " (PASSWORD_MIN_CHARACTERS) " characters. Four unrelated words work well." }
-            (complaint(problem))
+            (error_message(problem))
             form method="post" action="/invitation" {
                 label hidden[!invitation.is_empty() && !is_refused] { "Invitation" input name="invitation" value=(invitation) autocomplete="off" data-from-fragment required; }
                 label { "Password" input type="password" name="password" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS) required; }
@@ -395,12 +399,12 @@ async fn accept(visitor: Visitor, headers: HeaderMap, request: Request) -> Respo
         Err(refusal) => return refusal.into_response(),
     };
     let invitation = form.invitation.trim().to_owned();
-    let done = if form.password == form.again {
+    let result = if form.password == form.again {
         let proof = LogInProof::Invitation {
             invitation: Secret::new(invitation.clone()),
             new_password: Secret::new(form.password),
         };
-        begin(&visitor, &headers, proof).await
+        start_session(&visitor, &headers, proof).await
     } else {
         Err(Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -408,9 +412,9 @@ async fn accept(visitor: Visitor, headers: HeaderMap, request: Request) -> Respo
             "",
         ))
     };
-    match done {
+    match result {
         Ok(NewSession(token)) => session::begin(&headers, &token, "/"),
-        Err(refusal) => welcome(&headers, &invitation, Some(&refusal.0)),
+        Err(refusal) => invitation_page(&headers, &invitation, Some(&refusal.0)),
     }
 }
 

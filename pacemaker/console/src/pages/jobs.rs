@@ -18,9 +18,9 @@ use maud::{Markup, html};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::follow::{self, Resume};
-use crate::labels::{Tone, author, capitalized, changed_variables, counted, state, time};
+use crate::labels::{Tone, author, capitalized, changed_variables, pluralize, state, time};
 use crate::output::{Lines, last_lines, viewer};
-use crate::page::{FormResponse, Page, Section, ask, form, go, page, sentence};
+use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect, sentence};
 use crate::tails::Log;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -49,13 +49,13 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
     let (application, rights) = (application.ok(), rights?);
     let may_abort = application
         .as_ref()
-        .is_some_and(|view| rights.over(UserRole::Developer, view));
+        .is_some_and(|view| rights.in_application(UserRole::Developer, view));
     let title = title(job, application.as_ref());
     let name = application.map_or_else(|| "a deleted application".to_owned(), |view| view.name);
     let (lines, offset) = first_output(&visitor, id).await;
-    let is_over = job.state.is_final();
+    let is_finished = job.state.is_final();
     let url = format!("/jobs/{id}/output?from={offset}");
-    let empty = if is_over {
+    let empty = if is_finished {
         "No output."
     } else {
         "No output yet."
@@ -66,9 +66,9 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
                 h1 { (title) " · " a href={ "/apps/" (job.application) } { (name) } }
                 (job_state(job))
                 span .space {}
-                @if !is_over && may_abort {
+                @if !is_finished && may_abort {
                     form method="post" action={ "/jobs/" (id) "/abort" } {
-                        (ask("Abort this job? What it started is undone, except for changes made by commands."))
+                        (confirmation("Abort this job? What it started is undone, except for changes made by commands."))
                         button { "Abort" }
                     }
                 }
@@ -80,7 +80,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
             }
             (phases(job))
         })
-        .still(html! {
+        .fixed(html! {
             h2 { "Output" }
             (viewer(&lines, Some(&url), empty))
         }))
@@ -90,13 +90,13 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
 /// stream has it.
 async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, u64) {
     let mut lines = Lines::default();
-    let mut shown = Vec::new();
+    let mut rendered = Vec::new();
     let mut offset = 0;
     let mut size = 0;
     while !visitor.is_watching() && size < OUTPUT_SHOWN {
         match Log::Job(id).read(visitor, offset, false).await {
             Ok(piece) => {
-                shown.extend(lines.push(&piece.bytes));
+                rendered.extend(lines.push(&piece.bytes));
                 size += piece.bytes.len();
                 offset = piece.next;
                 if piece.is_end || piece.bytes.is_empty() {
@@ -107,14 +107,14 @@ async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, u64) {
         }
     }
     // An incomplete line is sent again once it is complete.
-    (shown, offset.saturating_sub(lines.waiting()))
+    (rendered, offset.saturating_sub(lines.waiting()))
 }
 
 fn why(job: &Job, failure: &JobFailure) -> Markup {
     html! {
         section .trouble {
             h2 { (sentence(&failure.message)) }
-            p { (sentence(job.aftermath())) }
+            p { (sentence(job.describe_leftovers())) }
             (last_lines(&failure.output_tail))
             @if failure.instance.is_some() { a .button href={ "/apps/" (job.application) "/logs" } { "View logs" } }
         }
@@ -145,7 +145,7 @@ fn phases(job: &Job) -> Markup {
     html! {
         ol .steps { @for steps in job.steps.chunk_by(|a, b| name(a) == name(b)) {
             @let unfinished = steps.iter().find(|step| step.state != JobState::Succeeded);
-            @let (tone, words) = match unfinished.map_or(JobState::Succeeded, |step| step.state) {
+            @let (tone, label) = match unfinished.map_or(JobState::Succeeded, |step| step.state) {
                 // Steps after the one that failed are aborted too.
                 JobState::Aborted => (Tone::Off, "Skipped"),
                 state => tone_of(state),
@@ -154,7 +154,7 @@ fn phases(job: &Job) -> Markup {
             @let ended = unfinished.or_else(|| steps.last()).and_then(|step| step.ended);
             li .(tone.class()) {
                 span .name { (steps.first().map_or("", name)) }
-                span .unseen { (words) }
+                span .unseen { (label) }
                 @if let Some((started, ended)) = started.zip(ended) { small { (ended.since(started).rounded()) } }
             }
         } }
@@ -184,8 +184,8 @@ pub(super) const fn tone_of(job: JobState) -> (Tone, &'static str) {
 
 /// The state of a job, with its mark.
 pub(super) fn job_state(job: &Job) -> Markup {
-    let (tone, words) = tone_of(job.state);
-    state(tone, words)
+    let (tone, label) = tone_of(job.state);
+    state(tone, label)
 }
 
 /// The title of a job.
@@ -200,7 +200,7 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
             [] => capitalized(&change.replace('`', "")),
             [name] if change.starts_with("unset") => format!("Removing {name}"),
             [name] => format!("Applying {name}"),
-            names => format!("Applying {}", counted(names.len(), "variable")),
+            names => format!("Applying {}", pluralize(names.len(), "variable")),
         };
     }
     let version = job.version_number;
@@ -221,7 +221,7 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
 
 async fn abort(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&ABORT, id, &()).await?;
-    go(format!("/jobs/{id}"))
+    redirect(format!("/jobs/{id}"))
 }
 
 async fn output(
@@ -230,6 +230,6 @@ async fn output(
     Path(id): Path<JobId>,
     Query(resume): Query<Resume>,
 ) -> Response {
-    let position = resume.or_last(&headers).parse().unwrap_or(0);
+    let position = resume.position(&headers).parse().unwrap_or(0);
     follow::job(visitor, id, position)
 }

@@ -16,9 +16,9 @@ use common::size::ByteSize;
 use maud::{Markup, html};
 
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, graph, spark};
-use crate::labels::{Tone, capitalized, milli, state, time, word};
-use crate::page::{FormResponse, Page, Section, ask, form, go, page, sentence};
+use crate::graph::{Line, graph, sparkline};
+use crate::labels::{Tone, capitalized, milli, state, time, variant_label};
+use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect, sentence};
 use crate::{Console, problems};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -40,8 +40,8 @@ const HOUR: StatisticsQuery = StatisticsQuery {
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let (nodes, statistics, problems, cluster) = tokio::join!(
         visitor.get(&LIST, (), &NoQuery {}),
-        visitor.soon(visitor.get(&NODES, (), &HOUR)),
-        problems::of(&visitor),
+        visitor.best_effort(visitor.get(&NODES, (), &HOUR)),
+        problems::load(&visitor),
         visitor.get(&CLUSTER, (), &NoQuery {}),
     );
     let nodes = nodes?;
@@ -49,7 +49,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let of = |node: NodeId| series.iter().find(|one| one.node == node);
     let leader = cluster.ok().and_then(|cluster| cluster.leader);
     Ok(Page::new(Section::Machines, "Nodes")
-        .still(html! { div .head { h1 { "Nodes" } } })
+        .fixed(html! { div .head { h1 { "Nodes" } } })
         .live("problems", html! {
             @for problem in &problems { p .trouble { (sentence(problem)) } }
         })
@@ -61,7 +61,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
                 tbody { @for entry in &nodes { (row(entry, of(entry.node.id), leader)) } }
             }
         })
-        .still(html! {
+        .fixed(html! {
             p .hint { "To add a node, create a token with " code { "pm cluster token" } " and run " code { "pm agent --join" } " on the new machine." }
         }))
 }
@@ -69,7 +69,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -> Markup {
     let node = &entry.node;
     let newest = series.and_then(|one| one.points.last());
-    let roles: Vec<String> = node.description.roles.iter().map(word).collect();
+    let roles: Vec<String> = node.description.roles.iter().map(variant_label).collect();
     html! {
         tr {
             th scope="row" {
@@ -79,7 +79,7 @@ fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -
             td { (node_state(node.state)) }
             @match (series, newest) {
                 (Some(series), Some(point)) => {
-                    td .wide { (spark(cpu(series), "CPU in the last hour"))
+                    td .wide { (sparkline(cpu(series), "CPU in the last hour"))
                         span .figure { (milli(point.cpu_milli.unwrap_or(0))) " of " (milli(series.cores_milli)) } }
                     td .wide { (ByteSize(point.memory)) " of " (ByteSize(series.memory_size)) }
                     td { (ByteSize(point.disk_free)) small { "of " (ByteSize(series.disk_size)) } }
@@ -97,7 +97,7 @@ fn node_state(node: NodeState) -> Markup {
         NodeState::Down => Tone::Bad,
         NodeState::Stopped => Tone::Off,
     };
-    state(tone, &word(&node))
+    state(tone, &variant_label(&node))
 }
 
 fn cpu(series: &NodeSeries) -> Vec<Option<u64>> {
@@ -108,7 +108,7 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
     let (view, statistics, applications, rights) = tokio::join!(
         visitor.get(&VIEW, id, &NoQuery {}),
-        visitor.soon(visitor.get(&NODES, (), &HOUR)),
+        visitor.best_effort(visitor.get(&NODES, (), &HOUR)),
         visitor.get(&APPLICATIONS, (), &filter),
         visitor.rights(),
     );
@@ -128,13 +128,13 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
                     @match node.state {
                         NodeState::Draining => form method="post" action=(path("undrain")) { button { "Return to service" } },
                         NodeState::Active => form method="post" action=(path("drain")) {
-                            (ask("Move all instances to other nodes? Services with data on this node stay."))
+                            (confirmation("Move all instances to other nodes? Services with data on this node stay."))
                             button { "Drain" }
                         },
                         NodeState::Down | NodeState::Stopped => form method="post" action=(path("remove")) {
-                            @if view.data.is_empty() { (ask("Remove this node? To come back, it has to join the cluster again.")) }
+                            @if view.data.is_empty() { (confirmation("Remove this node? To come back, it has to join the cluster again.")) }
                             @else {
-                                (ask("Remove this node and lose the data that only it has? Applications that use this data stay down until you restore a backup."))
+                                (confirmation("Remove this node and lose the data that only it has? Applications that use this data stay down until you restore a backup."))
                                 input type="hidden" name="lose_data" value="true";
                             }
                             button .danger { "Remove" }
@@ -149,7 +149,7 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
                 @if let Some(ends) = view.certificate_expires { dt { "Certificate expires" } dd { (time(ends)) } }
             }
             (only_copies(&view.data))
-            @for lack in isolation.into_iter().flat_map(|one| &one.lacks) { p .note { (sentence(lack)) } }
+            @for limitation in isolation.into_iter().flat_map(|one| &one.lacks) { p .note { (sentence(limitation)) } }
         })
         .live("graphs", graphs(series))
         .live("instances", instances(node, &applications)))
@@ -193,27 +193,27 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
 
 fn instances(node: &Node, applications: &[ApplicationView]) -> Markup {
     let id = node.id;
-    let mut here = Vec::new();
+    let mut on_node = Vec::new();
     for view in applications {
         for one in view.versions.iter().flat_map(|one| &one.instance_types) {
             let instances = one.instances.iter();
             let instances = instances
                 .filter(|instance| instance.node == id && instance.state != InstanceState::Stopped);
-            here.extend(instances.map(|instance| (view, one, instance)));
+            on_node.extend(instances.map(|instance| (view, one, instance)));
         }
     }
     html! {
         h2 { "Instances" }
-        @if node.state == NodeState::Draining && !here.is_empty() {
+        @if node.state == NodeState::Draining && !on_node.is_empty() {
             p .note { "This node is being drained: each instance moves as soon as another node can take it." }
         }
-        @if here.is_empty() { p .empty { "No instances." } }
+        @if on_node.is_empty() { p .empty { "No instances." } }
         @else {
-            table .rows { tbody { @for (view, instance_type, instance) in here {
+            table .rows { tbody { @for (view, instance_type, instance) in on_node {
                 tr {
                     th scope="row" { a href={ "/apps/" (view.id) } { (view.name) } }
                     td { (instance_type.name) "." (instance.id) }
-                    td { (capitalized(&word(&instance.state))) }
+                    td { (capitalized(&variant_label(&instance.state))) }
                     td .wide { (time(instance.since)) }
                 }
             } } }
@@ -223,15 +223,15 @@ fn instances(node: &Node, applications: &[ApplicationView]) -> Markup {
 
 async fn drain(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&DRAIN, id, &()).await?;
-    go(format!("/machines/{id}"))
+    redirect(format!("/machines/{id}"))
 }
 
 async fn undrain(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&UNDRAIN, id, &()).await?;
-    go(format!("/machines/{id}"))
+    redirect(format!("/machines/{id}"))
 }
 
 async fn remove(visitor: Visitor, id: NodeId, removal: NodeRemoval) -> PageResult<FormResponse> {
     visitor.remove(&DELETE, id, &removal).await?;
-    go("/machines")
+    redirect("/machines")
 }

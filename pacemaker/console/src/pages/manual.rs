@@ -60,7 +60,7 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
     let text = String::from_utf8_lossy(visitor.console.manual.file(&path)?);
     let title = text.lines().next().unwrap_or_default();
     let page = Page::new(Section::Manual, title.trim_start_matches("# "));
-    Ok(page.still(html! {
+    Ok(page.fixed(html! {
         article .manual {
             p { a href=(CONTENTS) { "All pages of the manual" } }
             // Unlike the text of users, this is our own, and may contain HTML.
@@ -82,7 +82,7 @@ fn moved(path: &str) -> Option<Page> {
         h1 { "This page has moved" }
         ul { @for (anchor, new) in &links { li { a data-moved=(anchor) href=(new) { (new) } } } }
     };
-    (!links.is_empty()).then(|| Page::new(Section::Manual, "Moved").still(content))
+    (!links.is_empty()).then(|| Page::new(Section::Manual, "Moved").fixed(content))
 }
 
 /// Converts Markdown to HTML, with the anchors that forges give to headings.
@@ -107,16 +107,16 @@ fn render(text: &str) -> String {
 
 /// The anchor of the heading that these events begin with.
 fn anchor(events: &[Event<'_>]) -> String {
-    let mut words = String::new();
+    let mut heading = String::new();
     for event in events {
         match event {
-            Event::Text(text) | Event::Code(text) => words.push_str(&text.to_lowercase()),
+            Event::Text(text) | Event::Code(text) => heading.push_str(&text.to_lowercase()),
             Event::End(TagEnd::Heading(_)) => break,
             _ => {}
         }
     }
-    words.retain(|found| found.is_alphanumeric() || matches!(found, ' ' | '-' | '_'));
-    words.replace(' ', "-")
+    heading.retain(|found| found.is_alphanumeric() || matches!(found, ' ' | '-' | '_'));
+    heading.replace(' ', "-")
 }
 
 #[cfg(test)]
@@ -151,19 +151,19 @@ mod tests {
 
     #[test]
     fn links_from_the_console_lead_to_sections_of_the_manual() {
-        use Section::{Applications, Changes, Machines, Manual, Outside, People, Storage};
+        use Section::{Applications, Changes, Machines, Manual, Outside, Storage, Users};
         let sections = [
             Applications,
             Machines,
             Storage,
-            People,
+            Users,
             Changes,
             Manual,
             Outside,
         ];
-        let of_tabs = TABS.map(|(tab, _)| manual_of(tab));
+        let tab_links = TABS.map(|(tab, _)| manual_of(tab));
 
-        for link in sections.map(Section::manual).into_iter().chain(of_tabs) {
+        for link in sections.map(Section::manual).into_iter().chain(tab_links) {
             check("docs/", link);
         }
         check("docs/", crate::pages::account::MANUAL);

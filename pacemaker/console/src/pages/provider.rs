@@ -18,17 +18,17 @@ use http::{HeaderMap, StatusCode};
 use pacemaker_client::openid::{Http, Login, ProviderError};
 use serde::{Deserialize, Serialize};
 
-use super::entry::{ReturnQuery, no_randomness, unsafe_way};
+use super::entry::{ReturnQuery, insecure_page, random_error};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::{Console, session};
 
 /// The redirect URI, which an administrator registers with the provider.
-const BACK: &str = "/sign-in/provider/done";
+const CALLBACK_PATH: &str = "/sign-in/provider/done";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/sign-in/provider", get(begin))
-        .route(BACK, get(finish))
+        .route(CALLBACK_PATH, get(finish))
 }
 
 /// The state of a login that is in progress.
@@ -54,40 +54,36 @@ struct CallbackQuery {
     error_description: Option<String>,
 }
 
-async fn begin(
-    visitor: Visitor,
-    headers: HeaderMap,
-    Query(wanted): Query<ReturnQuery>,
-) -> Response {
-    if let Some(page) = unsafe_way(&headers) {
+async fn begin(visitor: Visitor, headers: HeaderMap, Query(query): Query<ReturnQuery>) -> Response {
+    if let Some(page) = insecure_page(&headers) {
         return page.into_response();
     }
-    match ask(&visitor, wanted.page()).await {
-        Ok((url, kept)) => session::lend(&headers, &kept, &url),
+    match start_login(&visitor, query.page()).await {
+        Ok((url, pending)) => session::begin_sso(&headers, &pending, &url),
         Err(refusal) => refusal.into_response(),
     }
 }
 
 /// The provider's URL for this login, and the state to keep in the cookie.
-async fn ask(visitor: &Visitor, next: &str) -> PageResult<(String, String)> {
-    let token = session::new_secret().map_err(|error| no_randomness(&error))?;
+async fn start_login(visitor: &Visitor, next: &str) -> PageResult<(String, String)> {
+    let token = session::new_secret().map_err(|error| random_error(&error))?;
     let (_, login) = provider(visitor).await?;
-    let begun = login.begin(&Digest::of(token.reveal().as_bytes()));
-    let begun = begun.map_err(|error| refused(&error))?;
-    let kept = PendingLogin {
-        state: begun.state,
-        verifier: begun.verifier,
+    let started = login.begin(&Digest::of(token.reveal().as_bytes()));
+    let started = started.map_err(|error| refused(&error))?;
+    let pending = PendingLogin {
+        state: started.state,
+        verifier: started.verifier,
         token,
         next: next.to_owned(),
     };
-    let kept = serde_urlencoded::to_string(kept).map_err(|error| refused(&error))?;
-    Ok((begun.url, kept))
+    let pending = serde_urlencoded::to_string(pending).map_err(|error| refused(&error))?;
+    Ok((started.url, pending))
 }
 
 async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
     // This needs no login, so limit how often the provider is called.
-    let turn = visitor.console.logins.try_acquire();
-    let _turn = turn.map_err(|_| {
+    let permit = visitor.console.logins.try_acquire();
+    let _permit = permit.map_err(|_| {
         refused(&ProviderError(
             "too many users are signing in: try again in a moment".to_owned(),
         ))
@@ -103,7 +99,7 @@ async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
     let login = Login {
         metadata: metadata.map_err(|error| refused(&error))?,
         client: provider.client,
-        back: format!("{}{BACK}", visitor.origin()),
+        redirect_uri: format!("{}{CALLBACK_PATH}", visitor.origin()),
     };
     Ok((http, login))
 }
@@ -111,32 +107,37 @@ async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
 async fn finish(
     visitor: Visitor,
     headers: HeaderMap,
-    Query(said): Query<CallbackQuery>,
+    Query(callback): Query<CallbackQuery>,
 ) -> Response {
-    let kept = session::login_state(&headers);
-    let kept = kept.and_then(|kept| serde_urlencoded::from_str::<PendingLogin>(&kept).ok());
-    let Some(kept) = kept.filter(|kept| kept.state == said.state) else {
-        let why = "this sign-in was started in another browser, or has expired: sign in again";
-        return refused(&ProviderError(why.to_owned())).into_response();
+    let pending = session::login_state(&headers);
+    let pending =
+        pending.and_then(|pending| serde_urlencoded::from_str::<PendingLogin>(&pending).ok());
+    let Some(pending) = pending.filter(|pending| pending.state == callback.state) else {
+        let reason = "this sign-in was started in another browser, or has expired: sign in again";
+        return refused(&ProviderError(reason.to_owned())).into_response();
     };
-    match log_in(&visitor, said, &kept).await {
+    match log_in(&visitor, callback, &pending).await {
         Ok(()) => {
-            let wanted = ReturnQuery::to(kept.next);
-            session::begin(&headers, &kept.token, wanted.page())
+            let query = ReturnQuery::to(pending.next);
+            session::begin(&headers, &pending.token, query.page())
         }
         Err(refusal) => refusal.into_response(),
     }
 }
 
-async fn log_in(visitor: &Visitor, said: CallbackQuery, kept: &PendingLogin) -> PageResult<()> {
-    let Some(code) = said.code else {
-        let why = said.error_description.or(said.error);
-        return Err(refused(&ProviderError(why.unwrap_or_default())));
+async fn log_in(
+    visitor: &Visitor,
+    callback: CallbackQuery,
+    pending: &PendingLogin,
+) -> PageResult<()> {
+    let Some(code) = callback.code else {
+        let reason = callback.error_description.or(callback.error);
+        return Err(refused(&ProviderError(reason.unwrap_or_default())));
     };
     let (http, login) = provider(visitor).await?;
-    let proof = login.finish(&http, code, &kept.verifier).await;
+    let proof = login.finish(&http, code, &pending.verifier).await;
     let request = LogInRequest {
-        hash: Digest::of(kept.token.reveal().as_bytes()),
+        hash: Digest::of(pending.token.reveal().as_bytes()),
         proof: proof.map_err(|error| refused(&error))?,
     };
     visitor.change(&LOG_IN, (), &request).await.map(drop)

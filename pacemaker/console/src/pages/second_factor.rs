@@ -16,11 +16,11 @@ use qrcode::{Color, QrCode};
 use serde::Deserialize;
 
 use super::account::MANUAL;
-use super::entry::{code_input, no_randomness};
+use super::entry::{code_input, random_error};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state};
-use crate::page::{FormResponse, NOTHING, Page, Section, field_error, form, go, page};
+use crate::page::{EMPTY, FormResponse, Page, Section, field_error, form, page, redirect};
 
 /// The length of a key that RFC 4226 recommends.
 const KEY_BYTES: usize = 20;
@@ -59,15 +59,15 @@ fn password_field() -> Markup {
 
 async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let mut key = [0; KEY_BYTES];
-    getrandom::fill(&mut key).map_err(|error| no_randomness(&error))?;
-    setup(&visitor, &BASE32_NOPAD.encode(&key), NOTHING).await
+    getrandom::fill(&mut key).map_err(|error| random_error(&error))?;
+    setup(&visitor, &BASE32_NOPAD.encode(&key), EMPTY).await
 }
 
 /// The form for a key. The cluster stores the key only once a code has confirmed it.
 async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> {
     let url = key_url(&visitor.origin(), visitor.rights().await?.name(), key);
     let page = Page::new(Section::Outside, "Two-factor authentication");
-    Ok(page.explained_in(MANUAL).still(html! {
+    Ok(page.with_manual(MANUAL).fixed(html! {
         h1 { "Set up two-factor authentication" }
         p { "Scan this with an authenticator app, or " a href=(url) { "open the app on this device" } "." }
         (qr_code(&url))
@@ -96,7 +96,7 @@ fn key_url(origin: &str, user: &str, key: &str) -> String {
 /// Empty if the text is too long for a QR code. The page has the key as text too.
 fn qr_code(text: &str) -> Markup {
     let Ok(code) = QrCode::new(text) else {
-        return NOTHING;
+        return EMPTY;
     };
     let width = code.width();
     let mut path = String::new();
@@ -126,7 +126,7 @@ async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormRe
         }),
     };
     let Err(refusal) = visitor.change(&SET_SECOND_FACTOR, (), &request).await else {
-        return go("/account");
+        return redirect("/account");
     };
     let field = match refusal.0.code.as_str() {
         CODE_REFUSED => "code",
@@ -134,7 +134,7 @@ async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormRe
         _ => return Err(refusal),
     };
     // The app already has this key, so the form keeps it.
-    let page = setup(&visitor, &form.key, field_error(field, refusal.0.words())).await?;
+    let page = setup(&visitor, &form.key, field_error(field, refusal.0.message())).await?;
     Ok(FormResponse::Invalid(Box::new(page)))
 }
 
@@ -149,5 +149,5 @@ async fn turn_off(visitor: Visitor, (): (), form: PasswordForm) -> PageResult<Fo
         authenticator: None,
     };
     visitor.change(&SET_SECOND_FACTOR, (), &request).await?;
-    go("/account")
+    redirect("/account")
 }

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::time;
-use crate::page::{FormResponse, ask, form, go};
+use crate::page::{FormResponse, confirmation, form, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -34,7 +34,7 @@ pub(super) async fn section(visitor: &Visitor, user: &str) -> PageResult<Markup>
                     td { @match key.last_used { Some(at) => (time(at)), None => "–" } }
                     td .actions {
                         form method="post" action={ "/account/ssh-keys/" (key.id) "/remove" } {
-                            (ask(&format!("Remove {}? Its connections end immediately.", key.name)))
+                            (confirmation(&format!("Remove {}? Its connections end immediately.", key.name)))
                             button .quiet .danger { "Remove" }
                         }
                     }
@@ -60,10 +60,10 @@ async fn add(visitor: Visitor, (): (), form: KeyForm) -> PageResult<FormResponse
         user: None,
     };
     visitor.change(&ADD, (), &key).await?;
-    go("/account")
+    redirect("/account")
 }
 
 async fn remove(visitor: Visitor, id: TokenId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&REMOVE, id, &()).await?;
-    go("/account")
+    redirect("/account")
 }

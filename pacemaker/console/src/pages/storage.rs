@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::{LIST, ServiceView};
-use common::api::disks::{CROWDED_PERCENT, NodeDisk, USAGE};
+use common::api::disks::{NEARLY_FULL_PERCENT, NodeDisk, USAGE};
 use common::api::{ApplicationFilter, ApplicationView, NoQuery};
 use common::rights::UserRole;
 use common::size::ByteSize;
@@ -28,10 +28,10 @@ struct StorageQuery {
     measure: bool,
 }
 
-async fn show(visitor: Visitor, (): (), asked: StorageQuery) -> PageResult<Page> {
+async fn show(visitor: Visitor, (): (), query: StorageQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
     let (views, rights) = tokio::join!(visitor.get(&LIST, (), &filter), visitor.rights());
-    let page = Page::new(Section::Storage, "Storage").still(html! {
+    let page = Page::new(Section::Storage, "Storage").fixed(html! {
         h1 { "Storage" }
         h2 { "Backups" }
         (backups(&views?))
@@ -40,10 +40,10 @@ async fn show(visitor: Visitor, (): (), asked: StorageQuery) -> PageResult<Page>
         return Ok(page);
     }
     let mut disks = Vec::new();
-    if asked.measure && !visitor.is_watching() {
+    if query.measure && !visitor.is_watching() {
         disks = visitor.get(&USAGE, (), &NoQuery {}).await?;
     }
-    Ok(page.still(html! {
+    Ok(page.fixed(html! {
         h2 { "Disks" }
         @for node in &disks { (disk(node)) }
         p { a .button href="?measure=true" { "Measure disks" } " " span .hint { "This can take a while on large disks." } }
@@ -62,8 +62,8 @@ fn backups(views: &[ApplicationView]) -> Markup {
     let is_server =
         |view: &ApplicationView| servers.contains(&(&view.workspace, view.name.as_str()));
     for view in views.iter().filter(|view| !is_server(view)) {
-        let own = view.services.iter().filter(|service| service.of.is_none());
-        rows.extend(own.map(|service| (backup_state(view, service), view, service)));
+        let owned = view.services.iter().filter(|service| service.of.is_none());
+        rows.extend(owned.map(|service| (backup_state(view, service), view, service)));
     }
     rows.sort_by_key(|((tone, _), view, _)| (*tone, &view.name));
     html! {
@@ -71,12 +71,12 @@ fn backups(views: &[ApplicationView]) -> Markup {
         @else {
             table .rows {
                 thead { tr { th { "Service" } th { "State" } th { "Last backup" } th .wide { "Schedule" } th .wide { "Last test restore" } } }
-                tbody { @for ((tone, words), view, service) in rows { tr {
+                tbody { @for ((tone, label), view, service) in rows { tr {
                     th scope="row" {
                         a href={ "/apps/" (view.id) "/services" } { (service.name) " of " (view.name) }
                         small { (view.workspace) }
                     }
-                    td { (state(tone, words)) }
+                    td { (state(tone, label)) }
                     td { @if let Some(last) = service.backups.first() { (time(last.at)) small { (ByteSize(last.size)) } } @else { "–" } }
                     td .wide { @if let Some(plan) = service.plan { "Every " (plan.hours) " h, last " (plan.keep) " kept" } @else { "Off" } }
                     td .wide { @if let Some(test) = service.tests.first() { (time(test.at)) } @else { "–" } }
@@ -102,7 +102,7 @@ fn backup_state(view: &ApplicationView, service: &ServiceView) -> (Tone, &'stati
 
 fn disk(node: &NodeDisk) -> Markup {
     let percent = node.fill.percent();
-    let tone = if percent > CROWDED_PERCENT {
+    let tone = if percent > NEARLY_FULL_PERCENT {
         Tone::Odd
     } else {
         Tone::Good
@@ -116,7 +116,7 @@ fn disk(node: &NodeDisk) -> Markup {
                     span { (ByteSize(node.fill.free).to_string()) " free; Paasmaker itself uses " (ByteSize(node.platform).to_string()) }
                 }
             }
-            @if let Some(why) = &node.failure { p .trouble { "Could not measure the disk: " (sentence(why)) } }
+            @if let Some(reason) = &node.failure { p .trouble { "Could not measure the disk: " (sentence(reason)) } }
             @if !node.applications.is_empty() {
                 table .rows {
                     thead { tr {

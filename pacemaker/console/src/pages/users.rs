@@ -5,24 +5,24 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::applications::LIST as APPLICATIONS;
 use common::api::users::{
-    GrantedRole, INVITE, InvitePerson, LIST, LoginKind, PersonView, REMOVE, RemovalQuery, RoleView,
-    SET_ROLE, SetRole,
+    GrantedRole, INVITE, InviteUser, LIST, LoginKind, REMOVE, RemovalQuery, RoleView, SET_ROLE,
+    SetRole, UserView,
 };
 use common::api::{ApplicationFilter, ApplicationView, NoQuery, workspaces};
 use common::digest::Digest;
 use common::id::{ApplicationId, WorkspaceStub};
-use common::rights::{NoUserRole, UserRole};
+use common::rights::{UserRole, UserRoleError};
 use common::time::Span;
-use common::user::{PersonName, PersonNameError};
+use common::user::{UserName, UserNameError};
 use common::workspace::Workspace;
 use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::entry::no_randomness;
+use super::entry::random_error;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{Tone, state, time};
-use crate::page::{FormResponse, Page, Section, ask, form, go, page};
+use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect};
 use crate::rights::Rights;
 use crate::{Console, session};
 
@@ -40,36 +40,36 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
-    let (rights, people, workspaces, applications) = tokio::join!(
+    let (rights, users, workspaces, applications) = tokio::join!(
         visitor.rights(),
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
         visitor.get(&APPLICATIONS, (), &filter),
     );
-    let page = Page::new(Section::People, "Users");
-    let people = match people {
-        Ok(people) => people,
+    let page = Page::new(Section::Users, "Users");
+    let users = match users {
+        Ok(users) => users,
         Err(refusal) if refusal.is_forbidden() || refusal.is_missing() => {
-            return Ok(page.still(html! {
+            return Ok(page.fixed(html! {
                 h1 { "Users" }
                 p .empty { "Only administrators can see this page." }
             }));
         }
         Err(refusal) => return Err(refusal),
     };
-    let places = places(&rights?, &workspaces?, &applications?);
+    let places = scopes(&rights?, &workspaces?, &applications?);
     Ok(page
-        .still(html! { div .head { h1 { "Users" } } })
+        .fixed(html! { div .head { h1 { "Users" } } })
         .live("people", html! {
-            @if people.is_empty() { p .empty { "No users yet: only the administrator's token has access. Invite yourself first, then your colleagues." } }
+            @if users.is_empty() { p .empty { "No users yet: only the administrator's token has access. Invite yourself first, then your colleagues." } }
             @else {
                 table .rows {
                     thead { tr { th { "Name" } th { "Roles" } th .wide { "Last login" } th { span .unseen { "Actions" } } } }
-                    tbody { @for person in &people { (row(person)) } }
+                    tbody { @for user in &users { (row(user)) } }
                 }
             }
         })
-        .still(html! {
+        .fixed(html! {
             h2 { "Invite a user or change a role" }
             form .fields method="post" action="/people/invite" {
                 label { "Name" input name="name" placeholder="ada@example.com" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
@@ -92,57 +92,57 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 }
 
 /// The scopes that the visitor can see: the value in the form, and the label.
-pub(super) fn places(
+pub(super) fn scopes(
     rights: &Rights,
     workspaces: &[Workspace],
     applications: &[ApplicationView],
 ) -> Vec<(String, String)> {
-    let mut places = Vec::new();
+    let mut scopes = Vec::new();
     if rights.everywhere(UserRole::Viewer) {
-        places.push((String::new(), "Whole cluster".to_owned()));
+        scopes.push((String::new(), "Whole cluster".to_owned()));
     }
     for workspace in workspaces {
         let stub = &workspace.stub;
         if rights.in_workspace(UserRole::Viewer, stub) {
-            places.push((format!("w:{stub}"), format!("Workspace {}", workspace.name)));
+            scopes.push((format!("w:{stub}"), format!("Workspace {}", workspace.name)));
         }
-        let own = applications.iter().filter(|one| one.workspace == *stub);
-        let own = own.filter(|one| !one.name.contains('.'));
-        places.extend(own.map(|one| {
+        let in_workspace = applications.iter().filter(|one| one.workspace == *stub);
+        let in_workspace = in_workspace.filter(|one| !one.name.contains('.'));
+        scopes.extend(in_workspace.map(|one| {
             (
                 format!("a:{}", one.id),
                 format!("Only {} in {stub}", one.name),
             )
         }));
     }
-    places
+    scopes
 }
 
-fn row(person: &PersonView) -> Markup {
+fn row(user: &UserView) -> Markup {
     html! {
         tr {
             th scope="row" {
-                (person.name)
-                @match person.logs_in {
+                (user.name)
+                @match user.logs_in {
                     LoginKind::Invited => small { (state(Tone::Busy, "Invited"))
-                        @if let Some(until) = person.invited_until { ", expires " (time(until)) } },
+                        @if let Some(until) = user.invited_until { ", expires " (time(until)) } },
                     LoginKind::Provider => small { "Signs in with the provider" },
-                    LoginKind::Password => @if person.has_second_factor { small { "Two-factor authentication" } },
+                    LoginKind::Password => @if user.has_second_factor { small { "Two-factor authentication" } },
                 }
             }
             td {
-                @if person.roles.is_empty() { "No roles" }
-                @for role in &person.roles { div { (role_in_words(role)) } }
+                @if user.roles.is_empty() { "No roles" }
+                @for role in &user.roles { div { (role_label(role)) } }
             }
-            td .wide { @match person.last_login { Some(at) => (time(at)), None => "–" } }
+            td .wide { @match user.last_login { Some(at) => (time(at)), None => "–" } }
             td .actions {
                 form method="post" action="/people/remove" {
-                    (ask(&format!("Remove {}? They lose access immediately.", person.name)))
-                    input type="hidden" name="name" value=(person.name);
+                    (confirmation(&format!("Remove {}? They lose access immediately.", user.name)))
+                    input type="hidden" name="name" value=(user.name);
                     button .quiet { "Remove" }
                 }
                 form method="post" action="/people/link" {
-                    input type="hidden" name="name" value=(person.name);
+                    input type="hidden" name="name" value=(user.name);
                     button .quiet { "New link" }
                 }
             }
@@ -150,7 +150,7 @@ fn row(person: &PersonView) -> Markup {
     }
 }
 
-pub(super) fn role_in_words(role: &RoleView) -> Markup {
+pub(super) fn role_label(role: &RoleView) -> Markup {
     html! {
         (role.role)
         @match (&role.application, &role.workspace) {
@@ -169,15 +169,15 @@ struct RoleForm {
 }
 
 /// The error for a value in a form.
-pub(super) fn wrong(title: &str, why: impl Into<String>) -> Refusal {
-    Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, title, why)
+pub(super) fn bad_request(title: &str, reason: impl Into<String>) -> Refusal {
+    Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, title, reason)
 }
 
 impl RoleForm {
-    fn person(&self) -> PageResult<PersonName> {
+    fn user(&self) -> PageResult<UserName> {
         let name = self.name.trim().parse();
-        name.map_err(|error: PersonNameError| {
-            wrong("This is not a valid user name.", error.to_string())
+        name.map_err(|error: UserNameError| {
+            bad_request("This is not a valid user name.", error.to_string())
         })
     }
 
@@ -185,30 +185,32 @@ impl RoleForm {
     fn role(&self) -> PageResult<Option<UserRole>> {
         match self.role.as_str() {
             "none" => Ok(None),
-            name => name
-                .parse()
-                .map(Some)
-                .map_err(|error: NoUserRole| wrong("This is not a role.", error.to_string())),
+            name => name.parse().map(Some).map_err(|error: UserRoleError| {
+                bad_request("This is not a role.", error.to_string())
+            }),
         }
     }
 }
 
-/// Parses a value from [`places`].
-pub(super) fn scope(place: &str) -> PageResult<(Option<WorkspaceStub>, Option<ApplicationId>)> {
-    let odd = || wrong("This scope does not exist.", "Choose one from the list.");
-    match place.split_once(':') {
-        None if place.is_empty() => Ok((None, None)),
-        Some(("w", stub)) => Ok((Some(WorkspaceStub::parse(stub).map_err(|_| odd())?), None)),
-        Some(("a", id)) => Ok((None, Some(id.parse().map_err(|_| odd())?))),
-        Some(_) | None => Err(odd()),
+/// Parses a value from [`scopes`].
+pub(super) fn scope(value: &str) -> PageResult<(Option<WorkspaceStub>, Option<ApplicationId>)> {
+    let invalid = || bad_request("This scope does not exist.", "Choose one from the list.");
+    match value.split_once(':') {
+        None if value.is_empty() => Ok((None, None)),
+        Some(("w", stub)) => Ok((
+            Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?),
+            None,
+        )),
+        Some(("a", id)) => Ok((None, Some(id.parse().map_err(|_| invalid())?))),
+        Some(_) | None => Err(invalid()),
     }
 }
 
-async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
-    let name = given.person()?;
-    let (workspace, application) = scope(&given.place)?;
-    let role = given.role()?.ok_or_else(|| {
-        wrong(
+async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
+    let name = form.user()?;
+    let (workspace, application) = scope(&form.place)?;
+    let role = form.role()?.ok_or_else(|| {
+        bad_request(
             "An invitation needs a role.",
             "Choose a role. To remove one, use the button “Change role only”.",
         )
@@ -222,18 +224,18 @@ async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormRes
 }
 
 /// Creates a link with which a user can choose a new password.
-async fn new_link(visitor: Visitor, (): (), named: UserForm) -> PageResult<FormResponse> {
-    link(&visitor, named.name, None).await
+async fn new_link(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormResponse> {
+    link(&visitor, form.name, None).await
 }
 
 /// Creates a link for choosing a password.
 async fn link(
     visitor: &Visitor,
-    name: PersonName,
+    name: UserName,
     role: Option<GrantedRole>,
 ) -> PageResult<FormResponse> {
-    let secret = session::new_secret().map_err(|error| no_randomness(&error))?;
-    let request = InvitePerson {
+    let secret = session::new_secret().map_err(|error| random_error(&error))?;
+    let request = InviteUser {
         name: name.clone(),
         hash: Digest::of(secret.reveal().as_bytes()),
         ttl: INVITATION_COUNTS,
@@ -241,7 +243,7 @@ async fn link(
     };
     visitor.change(&INVITE, (), &request).await?;
     let link = format!("{}/invitation#{}", visitor.origin(), secret.reveal());
-    let page = Page::new(Section::People, "Link").still(html! {
+    let page = Page::new(Section::Users, "Link").fixed(html! {
         h1 { "Link for " (name) }
         p { "Send them this link:" }
         p { code .long data-copy { (link) } }
@@ -251,26 +253,26 @@ async fn link(
     Ok(FormResponse::Show(Box::new(page)))
 }
 
-async fn set_role(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
-    let (workspace, application) = scope(&given.place)?;
+async fn set_role(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
+    let (workspace, application) = scope(&form.place)?;
     let request = SetRole {
-        person: Some(given.person()?),
+        person: Some(form.user()?),
         group: None,
-        role: given.role()?,
+        role: form.role()?,
         workspace,
         application,
     };
     visitor.change(&SET_ROLE, (), &request).await?;
-    go("/people")
+    redirect("/people")
 }
 
 #[derive(Deserialize)]
 struct UserForm {
-    name: PersonName,
+    name: UserName,
 }
 
-async fn remove(visitor: Visitor, (): (), named: UserForm) -> PageResult<FormResponse> {
+async fn remove(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormResponse> {
     let query = RemovalQuery::default();
-    visitor.remove(&REMOVE, named.name, &query).await?;
-    go("/people")
+    visitor.remove(&REMOVE, form.name, &query).await?;
+    redirect("/people")
 }

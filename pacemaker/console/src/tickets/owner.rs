@@ -11,14 +11,16 @@ pub(super) fn of(address: SocketAddr) -> Option<u32> {
     let tables = TCP_TABLES
         .iter()
         .filter_map(|table| tcp_sockets(table).ok());
-    only(tables.flatten(), address)
+    sole_owner(tables.flatten(), address)
 }
 
-fn only(sockets: impl Iterator<Item = TcpSocket>, address: SocketAddr) -> Option<u32> {
+fn sole_owner(sockets: impl Iterator<Item = TcpSocket>, address: SocketAddr) -> Option<u32> {
     // The table for IPv6 lists IPv4 addresses as IPv4-mapped.
-    let plain = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+    let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
     let owners: BTreeSet<u32> = sockets
-        .filter(|socket| plain(socket.local) == plain(address) && socket.state != TCP_TIME_WAIT)
+        .filter(|socket| {
+            canonical(socket.local) == canonical(address) && socket.state != TCP_TIME_WAIT
+        })
         .map(|socket| socket.user)
         .collect();
     owners.first().copied().filter(|_| owners.len() == 1)
@@ -47,7 +49,7 @@ mod tests {
                 user: *user,
                 inode: 1,
             });
-            only(sockets, at(port))
+            sole_owner(sockets, at(port))
         };
 
         assert_eq!(owner(40_000), Some(1000));
@@ -59,10 +61,10 @@ mod tests {
     fn a_connection_of_this_process_is_of_its_user() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let own = std::fs::metadata("/proc/self").unwrap();
+        let process = std::fs::metadata("/proc/self").unwrap();
 
         let found = of(stream.local_addr().unwrap());
 
-        assert_eq!(found, Some(std::os::unix::fs::MetadataExt::uid(&own)));
+        assert_eq!(found, Some(std::os::unix::fs::MetadataExt::uid(&process)));
     }
 }

@@ -30,12 +30,12 @@ impl Addresses<'_> {
     pub fn url(&self, hostname: &str) -> String {
         let certificate = self.certificates.of(hostname);
         // Browsers rarely trust the cluster's own authority.
-        let is_trusted = certificate.is_some_and(|best| !best.known.is_of_the_cluster());
+        let is_trusted = certificate.is_some_and(|best| !best.known.is_cluster_signed());
         self.ports.url(hostname, is_trusted)
     }
 
     /// Completes the URLs in what a process is told about itself.
-    pub fn complete(&self, subject: &mut Subject) {
+    pub fn complete_urls(&self, subject: &mut Subject) {
         for url in subject.urls.values_mut() {
             let hostname = url.trim_start_matches("http://").trim_end_matches('/');
             *url = self.url(hostname);

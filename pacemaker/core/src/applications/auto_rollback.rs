@@ -12,7 +12,7 @@ use common::job::JobKind;
 use common::protocol::ProtocolVersion;
 
 use crate::action::Action;
-use crate::instances::{Level, stands};
+use crate::instances::{Level, has_reached};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
@@ -20,23 +20,23 @@ use crate::records::instances::Instance;
 use crate::records::outcome::{Rejection, stale};
 use crate::records::users::PLATFORM;
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// The number of tolerated restarts, because even good versions crash once.
-const RESTARTS_FORGIVEN: u32 = 1;
+const RESTARTS_TOLERATED: u32 = 1;
 
 impl State {
     /// The version to roll back to, and the reason.
-    fn retreat(&self, application: &Application) -> Option<(VersionNumber, String)> {
+    fn auto_rollback(&self, application: &Application) -> Option<(VersionNumber, String)> {
         let current = application.current_version()?;
         let before = application.warm?.version;
         let is_possible = self.protocol >= ProtocolVersion::SECOND
             && application.job.is_none()
             && before < current.number
-            && stands(self, application, before, Level::Healthy)
+            && has_reached(self, application, before, Level::Healthy)
             && self.has_stayed_up(application, before);
-        let reason = self.crashes(current).filter(|_| is_possible)?;
+        let reason = self.crash_reason(current).filter(|_| is_possible)?;
         Some((before, reason))
     }
 
@@ -49,7 +49,7 @@ impl State {
     }
 
     /// The failure of a type whose instances all keep crashing. None if each type has a stable one.
-    pub(super) fn crashes(&self, version: &Version) -> Option<String> {
+    pub(super) fn crash_reason(&self, version: &Version) -> Option<String> {
         let routed = version.spec.instance_types.iter();
         let routed = routed.filter(|spec| !spec.standalone && version.quantity(&spec.name) > 0);
         routed.into_iter().find_map(|spec| {
@@ -60,23 +60,23 @@ impl State {
             let first: &Instance = instances.peek()?;
             let failure = first.seen.failure.as_ref()?;
             let message = format!("instance {}: {}", first.id, failure.message);
-            let is_restless = |instance: &Instance| instance.seen.restarts > RESTARTS_FORGIVEN;
+            let is_crashing = |instance: &Instance| instance.seen.restarts > RESTARTS_TOLERATED;
             instances
-                .all(is_restless)
-                .then(|| head(&message, MESSAGE_MAX_BYTES))
+                .all(is_crashing)
+                .then(|| truncate(&message, MESSAGE_MAX_BYTES))
         })
     }
 }
 
 /// Plans an automatic rollback if one is needed.
-pub(crate) fn plan_retreat(
+pub(crate) fn plan_rollback(
     new_plan: &PlanBuilder<'_>,
     application: &Application,
 ) -> Option<Action> {
     let from = application.current?;
     new_plan
         .state
-        .retreat(application)
+        .auto_rollback(application)
         .map(|_| Action::Retreat {
             application: application.id,
             from,
@@ -85,7 +85,7 @@ pub(crate) fn plan_retreat(
 
 impl Transition<'_> {
     /// Rolls back if there is still a reason to.
-    pub(crate) fn retreat(
+    pub(crate) fn auto_rollback(
         &mut self,
         id: ApplicationId,
         from: VersionNumber,
@@ -93,7 +93,7 @@ impl Transition<'_> {
         let application = self.state.applications.get(&id);
         let found = application
             .filter(|application| application.current == Some(from))
-            .and_then(|application| self.state.retreat(application));
+            .and_then(|application| self.state.auto_rollback(application));
         let Some((version, reason)) = found else {
             return Err(stale(format!("application {id} need not be rolled back")));
         };
@@ -102,9 +102,9 @@ impl Transition<'_> {
             version,
         };
         let by = self.by.replace(PLATFORM.to_owned());
-        let begun = self.make_current(JobKind::Rollback, target);
+        let started = self.make_current(JobKind::Rollback, target);
         self.by = by;
-        begun?;
+        started?;
         if let Some(version) = self.version(id, from) {
             version.retreat = Some(reason);
         }

@@ -14,11 +14,11 @@ use super::checks::check_idle;
 use super::scale::Scale;
 use crate::cluster::VersionPlacement;
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Scaling, Version};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 pub use self::rule::{Demand, Scaler, WINDOW};
@@ -72,7 +72,7 @@ impl LogCommand for Autoscale {
         Some(Feature::third("`scale`"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -94,7 +94,7 @@ impl LogCommand for Autoscale {
         let scaling = Scaling {
             at: change.now(),
             quantity: self.quantity,
-            reason: head(&self.reason, MESSAGE_MAX_BYTES),
+            reason: truncate(&self.reason, MESSAGE_MAX_BYTES),
             limit: self.limit.clone(),
         };
         if let Some(application) = change.application(self.application) {
@@ -164,7 +164,7 @@ impl State {
         })
     }
 
-    /// The command for a decision, within the range, the workspace's limits, and the `room` for more instances on the
+    /// The command for a decision, within the range, the workspace's limits, and the `headroom` for more instances on the
     /// nodes. None if it would change nothing.
     #[must_use]
     pub fn autoscale(
@@ -172,19 +172,20 @@ impl State {
         scaled: &ScaledType,
         wanted: u32,
         reason: String,
-        room: u32,
+        headroom: u32,
     ) -> Option<Autoscale> {
         let application = self.applications.get(&scaled.application)?;
         let mut version = application.current_version()?.clone();
-        let fitting = scaled.running.saturating_add(room).max(scaled.quantity);
-        let most = scaled.scale.nearest(wanted.min(fitting));
+        let capacity = scaled.running.saturating_add(headroom).max(scaled.quantity);
+        let highest = scaled.scale.clamp_quantity(wanted.min(capacity));
         let mut is_allowed = |quantity: &u32| {
             version.quantities.insert(scaled.name.clone(), *quantity);
             self.check_quota(application, &version, VersionPlacement::Current)
                 .is_ok()
         };
-        let quantity = (scaled.quantity.min(most)..=most).rfind(|quantity| is_allowed(quantity))?;
-        let limit = (quantity < wanted).then_some(if quantity < most {
+        let quantity =
+            (scaled.quantity.min(highest)..=highest).rfind(|quantity| is_allowed(quantity))?;
+        let limit = (quantity < wanted).then_some(if quantity < highest {
             "its workspace allows no more"
         } else if quantity < scaled.scale.max {
             "the nodes have no room for more"
@@ -206,7 +207,7 @@ impl State {
     }
 
     /// Explains the quantity of a type that scales, and the instances that sleep.
-    pub(super) fn demand_in_words(
+    pub(super) fn describe_demand(
         &self,
         application: &Application,
         version: &Version,

@@ -17,9 +17,9 @@ use crate::state::State;
 
 impl State {
     /// Refuses a request that would exceed the number of instances per cell.
-    pub(crate) fn check_instances(&self, more: u32) -> Result<(), Rejection> {
-        let more = usize::try_from(more).unwrap_or(usize::MAX);
-        if self.instances.len().saturating_add(more) > INSTANCES_MAX {
+    pub(crate) fn check_instances(&self, added: u32) -> Result<(), Rejection> {
+        let added = usize::try_from(added).unwrap_or(usize::MAX);
+        if self.instances.len().saturating_add(added) > INSTANCES_MAX {
             return Err(reject(
                 RejectionCode::LimitExceeded,
                 format!(
@@ -46,8 +46,10 @@ impl State {
         wanted: usize,
     ) -> Result<(), Rejection> {
         let others = usize::try_from(self.cron_index.crons).unwrap_or(usize::MAX);
-        let own = existing.map_or(0, |application| application.crons.len());
-        let total = others.saturating_sub(own).saturating_add(wanted.max(own));
+        let current = existing.map_or(0, |application| application.crons.len());
+        let total = others
+            .saturating_sub(current)
+            .saturating_add(wanted.max(current));
         if wanted > 0 && total > CRONS_MAX {
             return Err(reject(
                 RejectionCode::LimitExceeded,
@@ -60,14 +62,14 @@ impl State {
 
 /// Refuses a user's request about an application that is busy, or that the platform manages.
 pub(crate) fn check_idle(application: &Application) -> Result<(), Rejection> {
-    application.check_own()?;
+    application.check_not_managed()?;
     check_busy(application)
 }
 
 pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
     // A new version could add a directory that the move does not know. Moves of protocol version 3 allowed that.
     if application
-        .departure()
+        .outgoing_move()
         .is_some_and(|order| !application.is_held || order.stage.is_some())
     {
         let reason = format!(
@@ -105,23 +107,27 @@ pub(crate) fn check_prepared(
 pub(crate) fn check_not_current(
     application: &Application,
     version: &Version,
-    what: &str,
+    action: &str,
 ) -> Result<(), Rejection> {
     if application.current == Some(version.number) {
         return Err(version_state(
             application,
             version,
-            &format!("is current and cannot be {what}: promote another release first"),
+            &format!("is current and cannot be {action}: promote another release first"),
         ));
     }
     Ok(())
 }
 
-pub(crate) fn version_state(application: &Application, version: &Version, what: &str) -> Rejection {
+pub(crate) fn version_state(
+    application: &Application,
+    version: &Version,
+    problem: &str,
+) -> Rejection {
     reject(
         RejectionCode::VersionState,
         format!(
-            "release {} of `{}` {what}",
+            "release {} of `{}` {problem}",
             version.number, application.name
         ),
     )
@@ -187,11 +193,11 @@ pub(crate) fn check_quantity(name: &InstanceTypeName, quantity: u32) -> Result<(
 
 /// Without a key, requests of crons are not signed. With a malformed one, the error would go unnoticed.
 pub(crate) fn check_cron_key(key: Option<&Secret>) -> Result<(), Rejection> {
-    let is_sound = |key: &Secret| {
+    let is_valid = |key: &Secret| {
         let digits = key.reveal();
         digits.len() == CRON_KEY_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
     };
-    if key.is_none_or(is_sound) {
+    if key.is_none_or(is_valid) {
         return Ok(());
     }
     Err(reject(
@@ -225,13 +231,13 @@ pub(crate) fn wanted_instances(version: &Version) -> u32 {
 }
 
 /// Refuses another version if the application has the maximum and none of them can be dropped.
-pub(crate) fn check_room(application: &Application) -> Result<(), Rejection> {
-    let has_room = application.versions.len() < VERSIONS_PER_APPLICATION_MAX
+pub(crate) fn check_version_limit(application: &Application) -> Result<(), Rejection> {
+    let has_space = application.versions.len() < VERSIONS_PER_APPLICATION_MAX
         || application
             .versions
             .values()
             .any(|version| is_removable(application, version));
-    if has_room {
+    if has_space {
         return Ok(());
     }
     Err(reject(

@@ -79,7 +79,7 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
     let Some(owner) = owner else {
         return Ok(());
     };
-    let why = match name.strip_prefix(tcp::ROUTE_PREFIX) {
+    let reason = match name.strip_prefix(tcp::ROUTE_PREFIX) {
         Some(port) => {
             format!("the TCP port {port} belongs to another application: choose another port")
         }
@@ -87,12 +87,12 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
             "the hostname `{name}` belongs to another application: choose another hostname, or remove it there first"
         ),
     };
-    Err(reject(RejectionCode::HostnameTaken, why).because_of(owner))
+    Err(reject(RejectionCode::HostnameTaken, reason).because_of(owner))
 }
 
 /// Refuses names that the cluster itself uses, or generates for other applications.
 fn check_unreserved(state: &State, application: &Application, name: &str) -> Result<(), Rejection> {
-    let refuse = |why: String| Err(reject(RejectionCode::HostnameTaken, why));
+    let refuse = |reason: String| Err(reject(RejectionCode::HostnameTaken, reason));
     let has_rule = state.protocol >= ProtocolVersion::THIRD;
     for hostname in state.cluster_hostnames() {
         let api = format!("{API_LABEL}.{hostname}");
@@ -102,7 +102,8 @@ fn check_unreserved(state: &State, application: &Application, name: &str) -> Res
             ));
         }
         // The answer is the same whether or not the application exists, so that it does not reveal this.
-        if has_rule && looks_generated(name, hostname) && !is_own(state, application, name) {
+        if has_rule && looks_generated(name, hostname) && !has_own_suffix(state, application, name)
+        {
             return refuse(format!(
                 "`{name}` is reserved: hostnames of the form `TYPE.APP.WORKSPACE.{hostname}` belong to the application that they name"
             ));
@@ -121,20 +122,20 @@ pub(crate) fn conflicts_with_cluster(name: &str, hostname: &str) -> bool {
 }
 
 fn looks_generated(name: &str, hostname: &str) -> bool {
-    let above = name
+    let prefix = name
         .strip_suffix(hostname)
         .and_then(|one| one.strip_suffix('.'));
-    above.is_some_and(|above| above.split('.').count() >= GENERATED_LABELS)
+    prefix.is_some_and(|prefix| prefix.split('.').count() >= GENERATED_LABELS)
 }
 
 /// True if a name has the suffix of an application's generated hostnames.
-pub(crate) fn is_own(state: &State, application: &Application, name: &str) -> bool {
+pub(crate) fn has_own_suffix(state: &State, application: &Application, name: &str) -> bool {
     let Some(workspace) = state.workspaces.get(&application.workspace) else {
         return false;
     };
     state.cluster_hostnames().any(|hostname| {
-        let own = format!("{}.{}.{hostname}", application.name, workspace.stub);
-        is_under(name, &own.to_ascii_lowercase())
+        let suffix = format!("{}.{}.{hostname}", application.name, workspace.stub);
+        is_under(name, &suffix.to_ascii_lowercase())
     })
 }
 
@@ -143,8 +144,8 @@ fn overlap(one: &str, other: &str) -> bool {
 }
 
 fn is_under(name: &str, parent: &str) -> bool {
-    let above = name.strip_suffix(parent);
-    above.is_some_and(|above| above.is_empty() || above.ends_with('.'))
+    let prefix = name.strip_suffix(parent);
+    prefix.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
 /// Refuses a wildcard that covers names generated for other applications.
@@ -161,7 +162,7 @@ fn check_wildcard(
     let Some(hostname) = state.cluster_hostnames().find(|one| overlap(base, one)) else {
         return Ok(());
     };
-    if is_own(state, application, base) {
+    if has_own_suffix(state, application, base) {
         return Ok(());
     }
     Err(reject(
@@ -186,10 +187,10 @@ pub(super) fn check_parents(
         let owner = state.claims.get(&format!("*.{parent}"));
         let owner = owner.and_then(|owner| state.applications.get(owner));
         if let Some(owner) = owner.filter(|owner| owner.workspace != application.workspace) {
-            let why = format!(
+            let reason = format!(
                 "`{name}` is covered by `*.{parent}`, which belongs to an application of another workspace: choose another hostname"
             );
-            return Err(reject(RejectionCode::HostnameTaken, why).because_of(owner.id));
+            return Err(reject(RejectionCode::HostnameTaken, reason).because_of(owner.id));
         }
         rest = parent;
     }
@@ -212,9 +213,9 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        let kept = self.state.claims_of(application);
+        let remaining = self.state.claims_of(application);
         self.state
             .claims
-            .retain(|name, owner| *owner != id || kept.contains(name));
+            .retain(|name, owner| *owner != id || remaining.contains(name));
     }
 }

@@ -6,10 +6,10 @@
 use common::id::{ApplicationId, HostPattern};
 use serde::{Deserialize, Serialize};
 
-use crate::applications::claims::{conflicts_with_cluster, is_own};
+use crate::applications::claims::{conflicts_with_cluster, has_own_suffix};
 use crate::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
-use crate::limits::FORMER_HOSTNAMES_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::limits::OLD_HOSTNAMES_MAX;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
 use crate::transition::Transition;
@@ -28,32 +28,32 @@ impl LogCommand for SetHostname {
         Some(HOSTNAMES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("set the cluster's hostname to `{}`", self.hostname);
-        Some(AuditNote::cluster(text))
+        Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let new = self.hostname.as_str();
         if self.hostname.is_wildcard() || new.len() > CLUSTER_HOSTNAME_MAX_BYTES {
-            let why = format!(
+            let reason = format!(
                 "`{new}` cannot be the cluster's hostname: use one such as apps.example.com, with at most {CLUSTER_HOSTNAME_MAX_BYTES} bytes"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
-        let former = change.state.cluster_hostnames().filter(|one| *one != new);
-        let former: Vec<String> = former.map(str::to_owned).collect();
-        if former.len() > FORMER_HOSTNAMES_MAX {
-            let why = format!(
-                "the cluster has {FORMER_HOSTNAMES_MAX} former hostnames, which is the limit: remove one with `pm cluster hostname --forget`"
+        let previous = change.state.cluster_hostnames().filter(|one| *one != new);
+        let previous: Vec<String> = previous.map(str::to_owned).collect();
+        if previous.len() > OLD_HOSTNAMES_MAX {
+            let reason = format!(
+                "the cluster has {OLD_HOSTNAMES_MAX} former hostnames, which is the limit: remove one with `pm cluster hostname --forget`"
             );
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         check_chosen_names(change.state, new)?;
         let old = change.state.cluster().map(|(_, old)| old.to_owned());
         if let Some(cluster) = &mut change.state.cluster {
             new.clone_into(&mut cluster.hostname);
-            cluster.former_hostnames = former;
+            cluster.former_hostnames = previous;
         }
         change.rename_applications(old.as_ref());
         Ok(Outcome::Done)
@@ -72,21 +72,25 @@ impl LogCommand for ForgetHostname {
         Some(HOSTNAMES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the cluster's former hostname `{}`", self.hostname);
-        Some(AuditNote::cluster(text))
+        Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let name = self.hostname.as_str();
-        if !change.state.former_hostnames().any(|former| former == name) {
-            let why = format!(
+        if !change
+            .state
+            .old_hostnames()
+            .any(|previous| previous == name)
+        {
+            let reason = format!(
                 "`{name}` is not a former hostname of the cluster: `pm cluster hostname` lists them"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         if let Some(cluster) = &mut change.state.cluster {
-            cluster.former_hostnames.retain(|former| former != name);
+            cluster.former_hostnames.retain(|previous| previous != name);
         }
         change.rename_applications(None);
         Ok(Outcome::Done)
@@ -102,14 +106,14 @@ fn check_chosen_names(state: &State, hostname: &str) -> Result<(), Rejection> {
             .flat_map(|one| &one.hostnames)
             .chain(application.domains.keys());
         let is_reserved = |name: &str| {
-            conflicts_with_cluster(name, hostname) && !is_own(state, application, name)
+            conflicts_with_cluster(name, hostname) && !has_own_suffix(state, application, name)
         };
         if let Some(name) = chosen.find(|name| is_reserved(name.as_str())) {
-            let why = format!(
+            let reason = format!(
                 "`{}` uses `{name}`, which would be reserved under `{hostname}`: choose another hostname",
                 application.name
             );
-            return Err(reject(RejectionCode::HostnameTaken, why));
+            return Err(reject(RejectionCode::HostnameTaken, reason));
         }
     }
     Ok(())
@@ -125,12 +129,12 @@ impl Transition<'_> {
         });
         self.state.claims = claims.collect();
         let all: Vec<ApplicationId> = self.state.applications.keys().copied().collect();
-        let former: Vec<String> = self.state.former_hostnames().map(str::to_owned).collect();
+        let previous: Vec<String> = self.state.old_hostnames().map(str::to_owned).collect();
         for id in all {
             let application = self.application(id).into_iter();
             for version in application.flat_map(|one| one.versions.values_mut()) {
                 let known = version.former_hostname.take().or_else(|| old.cloned());
-                version.former_hostname = known.filter(|known| former.contains(known));
+                version.former_hostname = known.filter(|known| previous.contains(known));
             }
         }
         // The table also has the API's hostnames.
@@ -140,14 +144,14 @@ impl Transition<'_> {
 
 impl State {
     /// The cluster's earlier hostnames, whose names still work.
-    pub fn former_hostnames(&self) -> impl Iterator<Item = &str> {
-        let former = self.cluster.iter().flat_map(|one| &one.former_hostnames);
-        former.map(String::as_str)
+    pub fn old_hostnames(&self) -> impl Iterator<Item = &str> {
+        let previous = self.cluster.iter().flat_map(|one| &one.former_hostnames);
+        previous.map(String::as_str)
     }
 
     /// The cluster's hostname, then the former ones.
     pub(crate) fn cluster_hostnames(&self) -> impl Iterator<Item = &str> {
         let current = self.cluster().map(|(_, hostname)| hostname);
-        current.into_iter().chain(self.former_hostnames())
+        current.into_iter().chain(self.old_hostnames())
     }
 }

@@ -24,7 +24,7 @@ impl Version {
 
     /// Restricts instances to the node with this key if the version has directories. Without a key, they may run
     /// anywhere.
-    pub(crate) fn follow_data(&mut self, node: Option<&str>) {
+    pub(crate) fn pin_to_data_node(&mut self, node: Option<&str>) {
         if self.directories().next().is_none() {
             return;
         }
@@ -64,10 +64,10 @@ impl State {
         self.check_writers(application, version, record.node.id)?;
         application.data_node = node;
         let key = Some(record.node.description.key.as_str());
-        version.follow_data(key);
+        version.pin_to_data_node(key);
         if before != node {
             for version in application.versions.values_mut() {
-                version.follow_data(key);
+                version.pin_to_data_node(key);
             }
         }
         let types = version.spec.instance_types.iter();
@@ -75,17 +75,17 @@ impl State {
         stranded.next().map_or(Ok(()), |spec| {
             Err(reject(
                 RejectionCode::NotOffered,
-                self.stranded(record, spec.name.as_str()),
+                self.describe_stranded(record, spec.name.as_str()),
             ))
         })
     }
 
     /// Explains that a type cannot run on the node that has its files.
-    pub(crate) fn stranded(&self, node: &NodeRecord, instance_type: &str) -> String {
+    pub(crate) fn describe_stranded(&self, node: &NodeRecord, instance_type: &str) -> String {
         let id = node.node.id;
         format!(
             "the application's files are on {}, which cannot run instance type `{instance_type}` now: `pm node show {id}` shows its state and what it offers",
-            self.node_in_words(id)
+            self.describe_node(id)
         )
     }
 
@@ -100,7 +100,7 @@ impl State {
         let mut version = versions
             .rfind(|version| version.directories().next().is_some())?
             .clone();
-        version.follow_data(None);
+        version.pin_to_data_node(None);
         self.node_for_files(&version.spec)
     }
 
@@ -119,7 +119,7 @@ impl State {
 impl Transition<'_> {
     /// Looks for a node for applications that no other node could run when their own was removed, because a node has a
     /// new offer. Applications that have lost data wait.
-    pub(crate) fn find_place_for_lost_files(&mut self) {
+    pub(crate) fn place_lost_files(&mut self) {
         let applications = self.state.applications.values();
         let waiting = applications.filter(|application| application.lost.is_empty());
         let lost = waiting.filter_map(|application| {
@@ -133,7 +133,7 @@ impl Transition<'_> {
     }
 
     /// Handles the removal of a node that has files.
-    pub(crate) fn lose_files(&mut self, id: NodeId) {
+    pub(crate) fn mark_files_lost(&mut self, id: NodeId) {
         let applications = self.state.applications.values();
         let bound = applications.filter(|application| application.data_node == Some(id));
         let bound: Vec<ApplicationId> = bound.map(|application| application.id).collect();
@@ -147,14 +147,14 @@ impl Transition<'_> {
         let application = self.state.applications.get(&id);
         let has_data = application.is_some_and(Application::may_have_written);
         if has_data && self.state.protocol >= ProtocolVersion::THIRD {
-            self.lose_directories(id, node);
+            self.mark_directories_lost(id, node);
         } else {
-            self.choose_files_anew(id, node);
+            self.reassign_files(id, node);
         }
     }
 
     /// Chooses another node for the files of an application, if one can run it.
-    pub(super) fn choose_files_anew(&mut self, id: ApplicationId, lost: NodeId) {
+    pub(super) fn reassign_files(&mut self, id: ApplicationId, lost: NodeId) {
         let application = self.state.applications.get(&id);
         let node = application
             .and_then(|one| self.state.new_node_for(one))
@@ -169,7 +169,7 @@ impl Transition<'_> {
         if let Some(application) = self.application(id) {
             application.data_node = node;
             for version in application.versions.values_mut() {
-                version.follow_data(Some(&key));
+                version.pin_to_data_node(Some(&key));
             }
         }
     }

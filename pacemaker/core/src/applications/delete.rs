@@ -17,8 +17,8 @@ use common::job::{JobKind, StepName};
 use serde::{Deserialize, Serialize};
 
 use super::checks::check_idle;
-use crate::limits::DELETED_APPLICATIONS_TOLD;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::limits::DELETED_APPLICATIONS_MAX;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, VersionGoal, VersionTarget};
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -38,9 +38,9 @@ impl LogCommand for DeleteApplication {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let before = state.current_in_words(self.application);
-        Some(AuditNote::application(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let before = state.describe_current(self.application);
+        Some(AuditMessage::application(
             self.application,
             format!("deleted{before}"),
         ))
@@ -63,10 +63,10 @@ impl LogCommand for DeleteWithoutBackup {
         Some(Feature::TEMPORARY_BACKUPS)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let mut note = self.0.audit(state)?;
-        note.text.push_str(", without a final backup");
-        Some(note)
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let mut entry = self.0.audit(state)?;
+        entry.text.push_str(", without a final backup");
+        Some(entry)
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -91,7 +91,7 @@ impl DeleteApplication {
     ) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         if application.versions.is_empty() {
-            return Err(version_state_of_none(application));
+            return Err(no_versions(application));
         }
         // A job belongs to a version, so this one shows the version that users know.
         let newest = VersionNumber(application.last_version);
@@ -109,7 +109,7 @@ impl DeleteApplication {
 }
 
 /// An application that only has settings, services or a repository disappears with the last of them.
-fn version_state_of_none(application: &Application) -> Rejection {
+fn no_versions(application: &Application) -> Rejection {
     reject(
         RejectionCode::VersionState,
         format!(
@@ -126,8 +126,8 @@ impl Transition<'_> {
             return;
         };
         // They are deleted with the others.
-        let going = std::mem::take(&mut application.going);
-        application.services.extend(going);
+        let removing = std::mem::take(&mut application.going);
+        application.services.extend(removing);
         application.current = None;
         application.previous = None;
         application.exclusive_owner = None;
@@ -138,7 +138,7 @@ impl Transition<'_> {
         for number in versions {
             self.leave_nodes(id, number);
         }
-        self.leave_crons(id, "the application is being deleted");
+        self.retire_crons(id, "the application is being deleted");
         self.end_runs(id);
     }
 
@@ -180,8 +180,8 @@ impl Transition<'_> {
         for node in nodes {
             if let Some(node) = self.node(node) {
                 node.deleted_applications.push(id);
-                let told = node.deleted_applications.len();
-                let surplus = told.saturating_sub(DELETED_APPLICATIONS_TOLD);
+                let count = node.deleted_applications.len();
+                let surplus = count.saturating_sub(DELETED_APPLICATIONS_MAX);
                 node.deleted_applications.drain(..surplus);
                 node.assignment_generation = index;
             }

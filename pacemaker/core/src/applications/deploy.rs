@@ -16,14 +16,16 @@ use common::revision::Revision;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 
-use super::checks::{check_cron_key, check_idle, check_room, check_spec, crons_of, instances_of};
+use super::checks::{
+    check_cron_key, check_idle, check_spec, check_version_limit, crons_of, instances_of,
+};
 use super::claims::check_claims;
-use super::features::needs_of_version;
+use super::features::version_feature;
 use super::packages::no_package;
 use crate::cluster::VersionPlacement;
 use crate::jobs::steps_of_deployment;
 use crate::limits::{APPLICATIONS_MAX, VERSIONS_PER_APPLICATION_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -130,17 +132,17 @@ impl LogCommand for Deploy {
                 .is_some()
                 .then_some(Feature::third("the origin of a source")),
             settings_of.map(|_| Feature::third("publishing with settings")),
-            needs_of_version(spec),
+            version_feature(spec),
         ])
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let place = state.place_of_deployment(&self.workspace, &self.spec.application)?;
-        let before = match place {
-            Scope::Application(application) => state.current_in_words(application),
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let scope = state.deployment_scope(&self.workspace, &self.spec.application)?;
+        let before = match scope {
+            Scope::Application(application) => state.describe_current(application),
             Scope::Cluster | Scope::Workspace(_) => String::new(),
         };
-        Some(AuditNote::new(place, format!("deployed{before}")))
+        Some(AuditMessage::new(scope, format!("deployed{before}")))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -177,7 +179,7 @@ impl LogCommand for Deploy {
         if let Some(application) = existing {
             check_idle(application)?;
             application.check_names(&self.spec.services)?;
-            check_room(application)?;
+            check_version_limit(application)?;
         } else if state.applications.len() >= APPLICATIONS_MAX {
             return Err(reject(
                 RejectionCode::LimitExceeded,
@@ -197,12 +199,14 @@ impl LogCommand for Deploy {
         change.state.check_data(&application, &version)?;
         application.check_keep(&version)?;
         change.state.bind_to_files(&mut application, &mut version)?;
-        let place = if self.promote {
+        let placement = if self.promote {
             VersionPlacement::Current
         } else {
             VersionPlacement::Beside
         };
-        change.state.check_quota(&application, &version, place)?;
+        change
+            .state
+            .check_quota(&application, &version, placement)?;
         let claimed = check_claims(change.state, &application, &version)?;
         let mut steps = steps_of_deployment(&self.spec, self.promote, change.state.protocol);
         steps.retain(|step| self.package.is_none() || *step != StepName::Prepare);
@@ -227,7 +231,7 @@ impl Deploy {
             application.cron_key.clone_from(&self.cron_key);
         }
         if let Some(origin) = &self.origin {
-            application.note_origin(origin);
+            application.record_origin(origin);
         }
         application.last_version = application.last_version.saturating_add(1);
         let unbuilt = self.spec.prepare.is_none().then(|| source.clone());
@@ -237,7 +241,7 @@ impl Deploy {
             .settings_of
             .and_then(|source| change.state.settings_to_copy(source, &self.workspace))
         {
-            copy.put_into(&mut settings);
+            copy.apply_to(&mut settings);
         }
         let version = Version {
             id: VersionId(change.state.counters.version.saturating_add(1)),

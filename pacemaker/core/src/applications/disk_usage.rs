@@ -84,13 +84,13 @@ impl State {
     }
 
     fn owner_of(&self, owners: &Owners<'_>, part: &DiskPart) -> Option<(ApplicationId, Column)> {
-        let of_instance = |id| self.instances.get(id).map(|one| one.application);
+        let instance_owner = |id| self.instances.get(id).map(|one| one.application);
         Some(match part {
             DiskPart::Data(id) => (*id, |row| &mut row.data),
             DiskPart::Cache(id) => (*id, |row| &mut row.cache),
             DiskPart::OldLogs(id) => (*id, |row| &mut row.logs),
-            DiskPart::Log(id) => (of_instance(id)?, |row| &mut row.logs),
-            DiskPart::Files(id) => (of_instance(id)?, |row| &mut row.versions),
+            DiskPart::Log(id) => (instance_owner(id)?, |row| &mut row.logs),
+            DiskPart::Files(id) => (instance_owner(id)?, |row| &mut row.versions),
             DiskPart::Tree(id) => (*owners.versions.get(id)?, |row| &mut row.versions),
             DiskPart::Package(digest) => *owners.packages.get(digest)?,
         })

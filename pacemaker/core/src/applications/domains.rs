@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::claims::{check_name, check_parents};
 use crate::limits::HOSTNAMES_PER_VERSION_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -45,8 +45,8 @@ impl LogCommand for AddDomain {
         )
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("added the domain `{}`", self.name),
         ))
@@ -62,11 +62,11 @@ impl LogCommand for AddDomain {
         if let Some(target) = &self.redirect_to {
             check_redirect(application, name, target)?;
         }
-        let instance_type = answering(application, name, self.instance_type.as_ref())?;
+        let instance_type = serving_type(application, name, self.instance_type.as_ref())?;
         if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX {
-            let why =
+            let reason =
                 format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         if let Some(application) = change.application(id) {
             application.domains.insert(name.clone(), instance_type);
@@ -90,8 +90,8 @@ impl LogCommand for RemoveDomain {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("removed the domain `{}`", self.name),
         ))
@@ -104,7 +104,7 @@ impl LogCommand for RemoveDomain {
             let mut versions = application.versions.values();
             let is_in_manifest = versions.any(|version| in_manifest(version, name));
             let owner = &application.name;
-            let why = match is_in_manifest {
+            let reason = match is_in_manifest {
                 true => format!(
                     "`{name}` comes from the manifest of `{owner}`: remove it there, and deploy"
                 ),
@@ -112,7 +112,7 @@ impl LogCommand for RemoveDomain {
                     format!("`{owner}` has no domain `{name}`: `pm domain list {owner}` shows them")
                 }
             };
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         if let Some(application) = change.application(id) {
             application.domains.remove(name);
@@ -132,7 +132,7 @@ impl Application {
     }
 
     /// The domains that no instance type of a version answers, and the type that was chosen for each.
-    pub(crate) fn unanswered_domains(
+    pub(crate) fn unserved_domains(
         &self,
         version: &Version,
     ) -> impl Iterator<Item = (&HostPattern, &InstanceTypeName)> {
@@ -148,8 +148,8 @@ fn find<'change>(
     id: ApplicationId,
 ) -> Result<&'change Application, Rejection> {
     change.state.applications.get(&id).ok_or_else(|| {
-        let why = format!("there is no application {id}");
-        reject(RejectionCode::ApplicationNotFound, why)
+        let reason = format!("there is no application {id}");
+        reject(RejectionCode::ApplicationNotFound, reason)
     })
 }
 
@@ -161,14 +161,14 @@ fn check_redirect(
 ) -> Result<(), Rejection> {
     let mut chain =
         std::iter::successors(Some(target), |one| application.rules.redirects.get(*one));
-    let why = if target.as_str().starts_with('*') {
+    let reason = if target.as_str().starts_with('*') {
         format!("`{target}` is a wildcard: redirect to a single hostname")
     } else if chain.any(|one| one == name) {
         format!("a redirect to `{target}` would lead back to `{name}`")
     } else {
         return Ok(());
     };
-    Err(reject(RejectionCode::Invalid, why))
+    Err(reject(RejectionCode::Invalid, reason))
 }
 
 /// Refuses names that the cluster generates for the application itself.
@@ -181,19 +181,19 @@ fn check_chosen(
     let is_generated = versions.any(|version| {
         let mut types = version.spec.instance_types.iter();
         types.any(|one| {
-            let of_version = state.version_hostname(application, version, one);
-            let mut own = state
+            let version_names = state.version_hostname(application, version, one);
+            let mut generated = state
                 .type_hostnames(application, &one.name)
-                .chain(of_version);
-            own.any(|own| own == name.as_str())
+                .chain(version_names);
+            generated.any(|generated| generated == name.as_str())
         })
     });
     if is_generated {
-        let why = format!(
+        let reason = format!(
             "the cluster already routes `{name}` to `{}`",
             application.name
         );
-        return Err(reject(RejectionCode::Invalid, why));
+        return Err(reject(RejectionCode::Invalid, reason));
     }
     Ok(())
 }
@@ -204,8 +204,8 @@ pub(super) fn answers<'version>(
     wanted: &InstanceTypeName,
 ) -> Option<&'version InstanceTypeName> {
     let routed = routed(version);
-    let named = routed.iter().find(|name| **name == wanted);
-    named.copied().or_else(|| usual(&routed))
+    let matching = routed.iter().find(|name| **name == wanted);
+    matching.copied().or_else(|| default_type(&routed))
 }
 
 fn routed(version: &Version) -> Vec<&InstanceTypeName> {
@@ -217,7 +217,9 @@ fn routed(version: &Version) -> Vec<&InstanceTypeName> {
 }
 
 /// The default instance type for a domain: the only one that can answer, or `web`.
-fn usual<'version>(routed: &[&'version InstanceTypeName]) -> Option<&'version InstanceTypeName> {
+fn default_type<'version>(
+    routed: &[&'version InstanceTypeName],
+) -> Option<&'version InstanceTypeName> {
     match routed {
         [only] => Some(only),
         _ => routed.iter().find(|name| name.as_str() == "web").copied(),
@@ -231,7 +233,7 @@ pub(super) fn in_manifest(version: &Version, name: &HostPattern) -> bool {
 }
 
 /// Returns the instance type that will answer. If the manifest has the name, its type wins.
-fn answering(
+fn serving_type(
     application: &Application,
     name: &HostPattern,
     wanted: Option<&InstanceTypeName>,
@@ -241,24 +243,24 @@ fn answering(
     let routed = version.map(routed).unwrap_or_default();
     let types = version.map(|version| &version.spec.instance_types);
     let mut types = types.into_iter().flatten();
-    let named = types.find(|one| one.hostnames.contains(name));
-    let named = named.map(|one| &one.name);
-    if let (Some(wanted), Some(named)) = (wanted, named)
-        && wanted != named
+    let declared = types.find(|one| one.hostnames.contains(name));
+    let declared = declared.map(|one| &one.name);
+    if let (Some(wanted), Some(declared)) = (wanted, declared)
+        && wanted != declared
     {
-        let why = format!(
-            "the manifest of `{}` routes `{name}` to `{named}`: change it there, and deploy",
+        let reason = format!(
+            "the manifest of `{}` routes `{name}` to `{declared}`: change it there, and deploy",
             application.name
         );
-        return Err(reject(RejectionCode::Invalid, why));
+        return Err(reject(RejectionCode::Invalid, reason));
     }
-    let chosen = match wanted.or(named) {
+    let chosen = match wanted.or(declared) {
         Some(wanted) => routed.iter().find(|name| **name == wanted).copied(),
-        None => usual(&routed),
+        None => default_type(&routed),
     };
     chosen.cloned().ok_or_else(|| {
         let names: Vec<&str> = routed.iter().map(|name| name.as_str()).collect();
-        let why = match names.is_empty() {
+        let reason = match names.is_empty() {
             true => format!("no instance type of `{}` takes requests", application.name),
             false => format!(
                 "choose the instance type that answers: `{}` has {}",
@@ -266,6 +268,6 @@ fn answering(
                 names.join(", ")
             ),
         };
-        reject(RejectionCode::InstanceTypeNotFound, why)
+        reject(RejectionCode::InstanceTypeNotFound, reason)
     })
 }

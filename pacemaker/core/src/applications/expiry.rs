@@ -9,7 +9,7 @@ use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::applications::delete::DeleteApplication;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -30,14 +30,14 @@ impl LogCommand for Expire {
         Some(Feature::third("the expiry of applications"))
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let is_announced = state.applications.get(&self.application)?.expires.is_some();
         let text = if is_announced {
             "deleted, because it has expired"
         } else {
             "announced its expiry"
         };
-        Some(AuditNote::application(self.application, text.to_owned()))
+        Some(AuditMessage::application(self.application, text.to_owned()))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -72,25 +72,25 @@ impl State {
 
     /// The length of an application's notice, if it must begin now or is over.
     fn due_notice(&self, application: &Application, now: Timestamp) -> Option<Span> {
-        let life = self.workspaces.get(&application.workspace)?.policy.expiry?;
-        let notice = Span(life.0 / 4).min(NOTICE_MAX);
+        let lifetime = self.workspaces.get(&application.workspace)?.policy.expiry?;
+        let notice = Span(lifetime.0 / 4).min(NOTICE_MAX);
         let released = application.versions.values().next_back()?.created;
         let due = application
             .expires
-            .unwrap_or_else(|| released.after(life).before(notice));
+            .unwrap_or_else(|| released.after(lifetime).before(notice));
         let is_saved = |service: &ServiceSpec| {
             !service.has_data() || self.can_back_up(application.id, &service.name)
         };
-        let may_go = || {
+        let may_delete = || {
             application.serves.is_none()
                 && application.job.is_none()
                 && application.services.iter().all(is_saved)
         };
-        (now >= due && may_go()).then_some(notice)
+        (now >= due && may_delete()).then_some(notice)
     }
 
     /// The notice for an application that is about to be deleted.
-    pub(crate) fn expiry_in_words(&self, application: &Application) -> Option<String> {
+    pub(crate) fn describe_expiry(&self, application: &Application) -> Option<String> {
         let (time, typed) = (application.expires?, self.typed(application.id));
         Some(format!(
             "it will be deleted at {time}, because its workspace lets applications expire: `pm restart {typed}` renews it, and `pm app publish {typed} --to WORKSPACE` takes it to another one"

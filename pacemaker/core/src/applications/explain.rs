@@ -9,7 +9,7 @@ use common::id::ApplicationId;
 use common::instance::InstanceState;
 
 use crate::instances::DesiredInstance;
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::instances::{Instance, ObservedState};
 use crate::state::State;
@@ -20,23 +20,26 @@ impl State {
     pub fn explain_application(
         &self,
         application: ApplicationId,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Option<Explanation> {
         let application = self.applications.get(&application)?;
         let workspace = self.workspaces.get(&application.workspace)?;
         let services = application.services.iter();
         let lost = services.filter_map(|service| {
-            let why = self.loss_of(application, &service.name)?;
-            Some(format!("the data of `{}` is missing: {why}", service.name))
+            let cause = self.loss_of(application, &service.name)?;
+            Some(format!(
+                "the data of `{}` is missing: {cause}",
+                service.name
+            ))
         });
         let mut lines: Vec<String> = lost.collect();
-        lines.extend(self.expiry_in_words(application));
-        lines.extend(self.routing_in_words(application));
-        lines.extend(self.closed_ports_in_words(application, sightings));
-        lines.extend(self.standbys_in_words(application));
+        lines.extend(self.describe_expiry(application));
+        lines.extend(self.describe_routing(application));
+        lines.extend(self.describe_closed_ports(application, reports));
+        lines.extend(self.describe_standbys(application));
         if let Some(job) = self.running_job(application) {
             lines.push(self.job_sentence(job));
-            lines.extend(self.waits_of_job(job, sightings));
+            lines.extend(self.waits_of_job(job, reports));
         } else {
             lines.extend(self.last_failure(application));
         }
@@ -53,10 +56,10 @@ impl State {
                 ));
             }
             if version.goal != VersionGoal::Absent || !version.instances.is_empty() {
-                lines.extend(self.version_lines(application, version, sightings));
+                lines.extend(self.version_lines(application, version, reports));
             }
         }
-        lines.extend(self.crons_in_words(application));
+        lines.extend(self.describe_crons(application));
         lines.extend(self.advice(application));
         Some(Explanation {
             subject: format!(
@@ -94,7 +97,7 @@ impl State {
         &self,
         application: &Application,
         version: &Version,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Vec<String> {
         let number = version.number;
         let role = if application.current == Some(number) {
@@ -113,13 +116,13 @@ impl State {
         };
         let mut lines = vec![format!("release {number} {role}; {goal}")];
         for spec in &version.spec.instance_types {
-            lines.extend(self.type_lines(application, version, spec, sightings));
+            lines.extend(self.type_lines(application, version, spec, reports));
         }
         lines
     }
 
     /// Explains why the instances of a type do not run although their version does.
-    fn rest_in_words(
+    fn describe_idle(
         &self,
         application: &Application,
         version: &Version,
@@ -134,7 +137,7 @@ impl State {
                 "`{name}` is exclusive: it runs only while its release is current"
             ));
         }
-        self.is_relieved(application, version, spec).then(|| {
+        self.is_idle_worker(application, version, spec).then(|| {
             format!("`{name}` is standalone: it does not run while its release is only kept warm or has a weight")
         })
     }
@@ -144,33 +147,33 @@ impl State {
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Vec<String> {
-        let desire = self.desire(application, version, spec);
-        let mut lines = Vec::from_iter(self.rest_in_words(application, version, spec));
-        if desire.missing > 0 {
+        let desired = self.desired_type(application, version, spec);
+        let mut lines = Vec::from_iter(self.describe_idle(application, version, spec));
+        if desired.missing > 0 {
             lines.push(format!(
                 "{} of {} instances of `{}` have no node:",
-                desire.missing,
+                desired.missing,
                 version.quantity(&spec.name),
                 spec.name
             ));
-            lines.extend(self.nodes_in_words(application, version, spec));
+            lines.extend(self.describe_nodes(application, version, spec));
         }
-        lines.extend(self.drains_in_words(application, version, spec, desire.missing));
-        let mut restless: Vec<&Instance> = self
+        lines.extend(self.describe_drains(application, version, spec, desired.missing));
+        let mut unstable: Vec<&Instance> = self
             .instances_of(version)
             .filter(|instance| instance.instance_type == spec.name)
-            .filter(|instance| !is_at_rest(instance, desire.of(instance.id)))
+            .filter(|instance| !is_at_rest(instance, desired.of(instance.id)))
             .collect();
         // Instances with something to report come first.
-        let is_quiet = |seen: &ObservedState| seen.failure.is_none() && seen.unready.is_none();
-        restless.sort_by_key(|instance| is_quiet(&instance.seen));
-        for instance in restless.iter().take(EXPLAINED_MAX) {
+        let is_stable = |seen: &ObservedState| seen.failure.is_none() && seen.unready.is_none();
+        unstable.sort_by_key(|instance| is_stable(&instance.seen));
+        for instance in unstable.iter().take(EXPLAINED_MAX) {
             lines.push(self.instance_sentence(instance));
-            lines.extend(self.instance_lines(instance, sightings));
+            lines.extend(self.instance_lines(instance, reports));
         }
-        let others = restless.get(EXPLAINED_MAX..).unwrap_or_default();
+        let others = unstable.get(EXPLAINED_MAX..).unwrap_or_default();
         if let [next, ..] = others {
             lines.push(format!(
                 "and {} more instances of `{}`: `pm why instance:{}` explains the next one",
@@ -190,7 +193,7 @@ impl State {
             });
         }
         if application.current == Some(version.number) {
-            lines.extend(self.demand_in_words(application, version, spec));
+            lines.extend(self.describe_demand(application, version, spec));
         }
         lines
     }

@@ -4,13 +4,13 @@
 //! fields further down (of a cron or a health check) by hand.
 
 use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
-use common::manifest::service::free;
+use common::manifest::service::serverless;
 use common::rules::is_default;
 
 use crate::log_command::Feature;
 
 /// The newest protocol feature that a version uses.
-pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
+pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
     let VersionSpec {
         application: _,
         home,
@@ -26,39 +26,40 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
     let has_variables = services.iter().any(|service| !service.env.is_empty());
     let has_offer = services
         .iter()
-        .any(|service| free().all(|free| free != service.plugin.as_str()));
-    let of_version = [
+        .any(|service| serverless().all(|free| free != service.plugin.as_str()));
+    let version_needs = [
         (home.is_some(), "`application.home`"),
         (has_directory, "`paasmaker.service.filesystem`"),
         (has_offer, "services from offers"),
         (has_variables, "variables of services"),
         (release.is_some(), "`application.release`"),
     ];
-    let of_version = of_version.map(|(is_used, what)| is_used.then_some(Feature::second(what)));
-    let of_types = instance_types.iter().map(needs_of_instance_type);
-    let of_keep = (!keep.is_empty()).then_some(super::keep::KEEP);
-    let of_logs = logs.map(|_| Feature::third("`application.logs`"));
+    let version_needs =
+        version_needs.map(|(is_used, what)| is_used.then_some(Feature::second(what)));
+    let type_needs = instance_types.iter().map(type_feature);
+    let keep_needs = (!keep.is_empty()).then_some(super::keep::KEEP);
+    let log_needs = logs.map(|_| Feature::third("`application.logs`"));
     let is_clean = prepare.as_ref().is_some_and(|prepare| prepare.is_clean);
-    let of_build = (is_clean || spec.fetched_languages().next().is_some()).then_some(
+    let build_needs = (is_clean || spec.fetched_languages().next().is_some()).then_some(
         Feature::third("clean builds, and fetched versions of languages"),
     );
-    let of_release = release
+    let release_needs = release
         .as_ref()
         .and_then(|release| release.instance_type.as_ref())
         .map(|_| Feature::third("`instance` of release commands"));
-    let of_services = services.iter().map(|service| {
+    let service_needs = services.iter().map(|service| {
         (!service.extensions.is_empty() || service.standby)
             .then_some(Feature::third("`extensions` and `standby` of services"))
     });
-    Feature::newest(
-        of_types
-            .chain(of_services)
-            .chain(of_version)
-            .chain([of_keep, of_logs, of_build, of_release]),
-    )
+    Feature::newest(type_needs.chain(service_needs).chain(version_needs).chain([
+        keep_needs,
+        log_needs,
+        build_needs,
+        release_needs,
+    ]))
 }
 
-fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {
+fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
     let InstanceTypeSpec {
         name: _,
         quantity: _,
@@ -99,7 +100,7 @@ fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {
         (*leased, Feature::third("leases for `exclusive: true`")),
         (!timeouts.is_usual(), Feature::second("`timeouts`")),
         (!https.is_usual(), Feature::second("`https`")),
-        (!limits.are_none(), Feature::second("enforced `limits`")),
+        (!limits.is_empty(), Feature::second("enforced `limits`")),
         (has_command, Feature::second("crons with a `command`")),
     ];
     Feature::newest(features.map(|(is_used, feature)| is_used.then_some(feature)))

@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use super::check_idle;
 use crate::instances::{has_no_process, is_silent};
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// The protocol feature of kept paths.
@@ -43,17 +43,17 @@ impl LogCommand for KeepPaths {
         Some(KEEP)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.remove { "stopped" } else { "began" };
-        let text = format!("{verb} keeping {}", self.in_words());
-        Some(AuditNote::application(self.application, text))
+        let text = format!("{verb} keeping {}", self.describe());
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Without a current version, the next deployment keeps the paths.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         check_idle(application)?;
-        let kept = self.paths_after(application)?;
+        let paths = self.paths_after(application)?;
         let current = application.current_version();
         let outcome = match current.filter(|one| !self.remove && !one.keeps_all(&self.paths)) {
             Some(version) => {
@@ -63,36 +63,36 @@ impl LogCommand for KeepPaths {
             None => Outcome::Done,
         };
         if let Some(application) = change.application(self.application) {
-            application.keep = kept;
+            application.keep = paths;
         }
         Ok(outcome)
     }
 }
 
 impl KeepPaths {
-    fn in_words(&self) -> String {
-        head(&keep::in_words(&self.paths), MESSAGE_MAX_BYTES)
+    fn describe(&self) -> String {
+        truncate(&keep::describe(&self.paths), MESSAGE_MAX_BYTES)
     }
 
     /// The paths that the application keeps by command afterwards.
     fn paths_after(&self, application: &Application) -> Result<Vec<KeptPath>, Rejection> {
-        let mut kept = application.keep.clone();
+        let mut paths = application.keep.clone();
         for path in &self.paths {
-            let count = kept.len();
-            kept.retain(|known| known.path() != path.path());
+            let count = paths.len();
+            paths.retain(|known| known.path() != path.path());
             if !self.remove {
-                kept.push(path.clone());
-            } else if kept.len() == count {
-                let why = format!(
+                paths.push(path.clone());
+            } else if paths.len() == count {
+                let reason = format!(
                     "`{path}` was not added with `pm keep`: if it is in the manifest, remove it there (`pm init` writes one), and deploy"
                 );
-                return Err(reject(RejectionCode::Invalid, why));
+                return Err(reject(RejectionCode::Invalid, reason));
             }
         }
-        if kept.len() > keep::PATHS_MAX {
+        if paths.len() > keep::PATHS_MAX {
             return Err(refusal(&KeepError::TooMany));
         }
-        Ok(kept)
+        Ok(paths)
     }
 
     /// Begins a release of the current version that keeps the paths. `application` is a copy.
@@ -102,13 +102,13 @@ impl KeepPaths {
         mut application: Application,
         mut version: Version,
     ) -> Result<Outcome, Rejection> {
-        let kept = version.spec.keep_also(&self.paths);
-        kept.map_err(|error| refusal(&error))?;
+        let result = version.spec.add_kept_paths(&self.paths);
+        result.map_err(|error| refusal(&error))?;
         application.check_names(&version.spec.services)?;
         change.state.check_data(&application, &version)?;
         change.state.bind_to_files(&mut application, &mut version)?;
-        let words = format!("keeps {}", self.in_words());
-        let outcome = change.tell_anew(self.application, version, words)?;
+        let summary = format!("keeps {}", self.describe());
+        let outcome = change.begin_renewal(self.application, version, summary)?;
         change.bind(self.application, application.data_node);
         Ok(outcome)
     }
@@ -124,9 +124,9 @@ impl Version {
     }
 
     /// Makes a deployed version keep more paths. Returns false, and changes nothing, if they conflict with it.
-    fn keep_also(&mut self, paths: &[KeptPath]) -> bool {
+    fn add_kept_paths(&mut self, paths: &[KeptPath]) -> bool {
         let mut spec = self.spec.clone();
-        if spec.keep_also(paths).is_err() {
+        if spec.add_kept_paths(paths).is_err() {
             return false;
         }
         // Otherwise, its services are created before it starts.
@@ -144,7 +144,7 @@ impl Version {
 
 impl Application {
     /// The kept paths of a version's processes.
-    pub(crate) fn keep_of(&self, version: &Version) -> Option<AssignedKeep> {
+    pub(crate) fn assigned_keep(&self, version: &Version) -> Option<AssignedKeep> {
         let paths = &version.spec.keep;
         let mut directories = version.directories();
         let service = directories.find(|one| one.name.as_str() == keep::SERVICE)?;
@@ -168,10 +168,10 @@ impl Application {
         let Some(current) = current.filter(|one| !one.keeps_all(&version.spec.keep)) else {
             return Ok(());
         };
-        let kept = current.spec.clone().keep_also(&version.spec.keep);
-        kept.map_err(|error| {
-            let why = format!("could not carry over the files of the current release: {error}");
-            reject(RejectionCode::Invalid, why)
+        let result = current.spec.clone().add_kept_paths(&version.spec.keep);
+        result.map_err(|error| {
+            let reason = format!("could not carry over the files of the current release: {error}");
+            reject(RejectionCode::Invalid, reason)
         })
     }
 }
@@ -204,13 +204,13 @@ impl State {
         let Some(other) = nodes.first().filter(|_| !nodes.contains(&node)) else {
             return Ok(());
         };
-        let why = format!(
+        let reason = format!(
             "the kept paths would be on {}, so the files that `{}` has written on {} would be lost: copy them with `pm app exec`, scale the application to 0, and try again",
-            self.node_in_words(node),
+            self.describe_node(node),
             application.name,
-            self.node_in_words(*other),
+            self.describe_node(*other),
         );
-        Err(reject(RejectionCode::Invalid, why))
+        Err(reject(RejectionCode::Invalid, reason))
     }
 
     /// The nodes on which the current version runs, that of the oldest instance of the first type first.
@@ -244,7 +244,7 @@ impl Transition<'_> {
         if let Some(application) = self.application(id).filter(|_| key.is_some()) {
             application.data_node = node;
             for version in application.versions.values_mut() {
-                version.follow_data(key.as_deref());
+                version.pin_to_data_node(key.as_deref());
             }
         }
     }
@@ -254,12 +254,12 @@ impl Transition<'_> {
         let Some(application) = self.application(target.application) else {
             return;
         };
-        let coming = application.versions.get(&target.version);
-        let coming = coming.filter(|version| version.is_untried);
-        let Some((coming, current)) = coming.zip(application.current_version()) else {
+        let incoming = application.versions.get(&target.version);
+        let incoming = incoming.filter(|version| version.is_untried);
+        let Some((incoming, current)) = incoming.zip(application.current_version()) else {
             return;
         };
-        let paths = coming.spec.keep.iter();
+        let paths = incoming.spec.keep.iter();
         let paths = paths.filter(|path| !path.is_in(&current.spec.keep));
         let paths: Vec<KeptPath> = paths.cloned().collect();
         if paths.is_empty() {
@@ -271,7 +271,7 @@ impl Transition<'_> {
             paths,
         };
         for version in application.versions.values_mut() {
-            if !version.keeps_all(&carry_over.paths) && version.keep_also(&carry_over.paths) {
+            if !version.keeps_all(&carry_over.paths) && version.add_kept_paths(&carry_over.paths) {
                 carry_over.stopping.extend(&version.instances);
             }
         }
@@ -293,7 +293,7 @@ impl Transition<'_> {
 
     /// Lets versions run again whose instances have stopped. Those that are not on the node with the files are
     /// replaced.
-    pub(crate) fn note_stopped_writers(&mut self, id: ApplicationId) {
+    pub(crate) fn record_stopped_writers(&mut self, id: ApplicationId) {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };

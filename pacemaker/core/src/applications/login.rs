@@ -19,10 +19,10 @@ impl State {
     #[must_use]
     pub fn login_at(&self, id: ApplicationId, hostname: &str, holder: &Holder) -> Option<u64> {
         let original = self
-            .previewed(self.applications.get(&id)?)
+            .preview_source(self.applications.get(&id)?)
             .map(|one| one.id);
         let may_see = |id| self.allows(&holder.rights, UserRole::Viewer, Scope::Application(id));
-        let asks = |route: &Route| {
+        let needs_login = |route: &Route| {
             route
                 .rules
                 .restrictions
@@ -31,7 +31,7 @@ impl State {
                 .any(|one| one.application == id && one.login.is_some())
         };
         let may_enter = (may_see(id) || original.is_some_and(may_see))
-            && self.routes().lookup(hostname)?.any(&asks);
+            && self.routes().lookup(hostname)?.any(&needs_login);
         may_enter.then_some(self.people.revocations)
     }
 
@@ -44,7 +44,7 @@ impl State {
         if application.current.is_some() || !is_default(&application.rules.access) {
             return;
         }
-        let previewed = self.previewed(application);
+        let previewed = self.preview_source(application);
         if let Some(original) = original
             .and_then(|id| self.applications.get(&id))
             .or(previewed)
@@ -56,7 +56,7 @@ impl State {
     }
 
     /// The application that this one is a preview of.
-    fn previewed(&self, application: &Application) -> Option<&Application> {
+    fn preview_source(&self, application: &Application) -> Option<&Application> {
         let tag = self
             .workspaces
             .get(&application.workspace)?

@@ -12,8 +12,8 @@ use common::id::{ApplicationId, NodeId, ServiceName, VersionNumber};
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::nodes::{data_in_words, workspace_flag};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::nodes::{describe_data, workspace_flag};
 use crate::records::applications::{Application, LostDirectory, Version};
 use crate::records::backups::Backup;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -35,8 +35,8 @@ impl LogCommand for StartEmpty {
         Some(Feature::LOST_DATA)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("gave up the lost data of `{}`", self.service),
         ))
@@ -49,16 +49,16 @@ impl LogCommand for StartEmpty {
         } = self;
         let known = change.state.find_application(*application)?;
         if change.state.is_restoring(known, service) {
-            let why =
+            let reason =
                 format!("a backup of `{service}` is being restored: wait until it has finished");
-            return Err(reject(RejectionCode::Busy, why));
+            return Err(reject(RejectionCode::Busy, reason));
         }
         if change.state.loss_of(known, service).is_none() {
-            let why = format!("`{service}` was not lost: it still has its data");
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = format!("`{service}` was not lost: it still has its data");
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         change.place_lost_data(*application, service)?;
-        change.end_loss(*application, service);
+        change.clear_loss(*application, service);
         Ok(Outcome::Done)
     }
 }
@@ -66,7 +66,7 @@ impl LogCommand for StartEmpty {
 impl Application {
     /// True if a version must not run because one of its directories is lost. Managed servers run anyway, so that a
     /// backup can be restored.
-    pub(crate) fn lacks_data(&self, version: &Version) -> bool {
+    pub(crate) fn is_missing_data(&self, version: &Version) -> bool {
         let mut directories = version.directories();
         self.serves.is_none() && directories.any(|one| self.lost.contains_key(&one.name))
     }
@@ -86,7 +86,9 @@ impl State {
     /// The services whose data was lost with a removed node and is still missing.
     #[must_use]
     pub fn lost_with(&self, node: NodeId) -> Vec<StoredData> {
-        let lost = self.lost().filter(|(_, _, lost_with)| *lost_with == node);
+        let lost = self
+            .lost_directories()
+            .filter(|(_, _, lost_with)| *lost_with == node);
         lost.filter_map(|(owner, name, _)| self.stored_data(owner, name))
             .collect()
     }
@@ -96,13 +98,13 @@ impl State {
     pub fn problems_of_data(&self) -> Vec<String> {
         let describe = |(owner, name, node): (&Application, &ServiceName, NodeId)| {
             let data = self.stored_data(owner, name)?;
-            let why = self.loss_in_words(&data, node);
+            let reason = self.describe_loss(&data, node);
             Some(format!(
-                "The data of {} is missing: {why}.",
-                data_in_words(&data)
+                "The data of {} is missing: {reason}.",
+                describe_data(&data)
             ))
         };
-        self.lost().filter_map(describe).collect()
+        self.lost_directories().filter_map(describe).collect()
     }
 
     /// Why the data of a service is missing, and what to do. None if it is available.
@@ -113,24 +115,24 @@ impl State {
     ) -> Option<String> {
         let (owner, directory, node) = self.lost_directory(application, service)?;
         let data = self.stored_data(owner, directory)?;
-        Some(self.loss_in_words(&data, node))
+        Some(self.describe_loss(&data, node))
     }
 
     /// True if the current version uses lost data.
-    pub(crate) fn lacks_data(&self, application: &Application) -> bool {
+    pub(crate) fn is_missing_data(&self, application: &Application) -> bool {
         let current = application.current_version();
         current.is_some_and(|version| self.check_data(application, version).is_err())
     }
 
     /// Why the server of a service must not be used: its data is missing, and no backup is being restored.
-    pub(crate) fn barrier_to(
+    pub(crate) fn unusable_reason(
         &self,
         application: ApplicationId,
         service: &ServiceName,
     ) -> Option<String> {
         let application = self.applications.get(&application)?;
-        let why = self.loss_of(application, service)?;
-        (!self.is_restoring(application, service)).then_some(why)
+        let reason = self.loss_of(application, service)?;
+        (!self.is_restoring(application, service)).then_some(reason)
     }
 
     /// Refuses a request that needs the data of a service if it is lost.
@@ -139,9 +141,9 @@ impl State {
         application: &Application,
         service: &ServiceName,
     ) -> Result<(), Rejection> {
-        self.loss_of(application, service).map_or(Ok(()), |why| {
-            let why = format!("the data of `{service}` is missing: {why}");
-            Err(reject(RejectionCode::DataLost, why))
+        self.loss_of(application, service).map_or(Ok(()), |reason| {
+            let reason = format!("the data of `{service}` is missing: {reason}");
+            Err(reject(RejectionCode::DataLost, reason))
         })
     }
 
@@ -172,11 +174,11 @@ impl State {
         let lost = self
             .lost_directory(application, service)
             .map(|(owner, ..)| owner);
-        let homeless = lost.filter(|owner| {
+        let unplaced = lost.filter(|owner| {
             owner.data_node.is_some_and(|node| !self.is_node(node))
                 && self.new_node_for(owner).is_none()
         });
-        homeless.map_or(Ok(()), |Application { name, .. }| {
+        unplaced.map_or(Ok(()), |Application { name, .. }| {
             let reason =
                 format!("no node can run `{name}`: `pm why {name}` says what each one lacks");
             Err(reject(RejectionCode::NotOffered, reason))
@@ -185,15 +187,17 @@ impl State {
 
     /// Refuses to readmit a removed node while a backup replaces its data.
     pub(crate) fn check_not_restoring(&self, node: NodeId) -> Result<(), Rejection> {
-        let lost = self.lost().filter(|(_, _, lost_with)| *lost_with == node);
-        let mut services = lost.filter_map(|(owner, name, _)| self.as_service(owner, name));
+        let lost = self
+            .lost_directories()
+            .filter(|(_, _, lost_with)| *lost_with == node);
+        let mut services = lost.filter_map(|(owner, name, _)| self.owning_service(owner, name));
         let restoring = services.find(|(application, name)| self.is_restoring(application, name));
         restoring.map_or(Ok(()), |(application, service)| {
             let application = &application.name;
-            let why = format!(
+            let reason = format!(
                 "a backup of `{service}` of `{application}` is being restored: wait until it has finished"
             );
-            Err(reject(RejectionCode::Busy, why))
+            Err(reject(RejectionCode::Busy, reason))
         })
     }
 
@@ -204,7 +208,7 @@ impl State {
     }
 
     /// Every lost directory, with its application and the node that had it.
-    fn lost(&self) -> impl Iterator<Item = (&Application, &ServiceName, NodeId)> {
+    fn lost_directories(&self) -> impl Iterator<Item = (&Application, &ServiceName, NodeId)> {
         let owners = self.applications.values();
         owners.flat_map(|owner| {
             let lost = owner.lost.iter();
@@ -225,7 +229,7 @@ impl State {
         Some((owner, name, lost.node))
     }
 
-    fn loss_in_words(&self, data: &StoredData, node: NodeId) -> String {
+    fn describe_loss(&self, data: &StoredData, node: NodeId) -> String {
         let owner = self
             .owner_of_data(data)
             .filter(|owner| self.is_restoring(owner, &data.service));
@@ -260,7 +264,7 @@ impl State {
 
 impl Transition<'_> {
     /// Records that the directories of an application were lost with a node.
-    pub(super) fn lose_directories(&mut self, id: ApplicationId, node: NodeId) {
+    pub(super) fn mark_directories_lost(&mut self, id: ApplicationId, node: NodeId) {
         let Some(application) = self.application(id) else {
             return;
         };
@@ -271,7 +275,7 @@ impl Transition<'_> {
             let lost = LostDirectory { node, number };
             application.lost.entry(name).or_insert(lost);
         }
-        self.tell_owner(id);
+        self.touch_owner(id);
     }
 
     /// Chooses another node for lost data, unless that has already happened.
@@ -287,10 +291,10 @@ impl Transition<'_> {
         };
         let id = owner.id;
         self.state.check_new_node(known, service)?;
-        let Some(gone) = owner.data_node.filter(|node| !self.state.is_node(*node)) else {
+        let Some(removed_node) = owner.data_node.filter(|node| !self.state.is_node(*node)) else {
             return Ok(());
         };
-        self.choose_files_anew(id, gone);
+        self.reassign_files(id, removed_node);
         // The number is a time in seconds, so that no node has an older directory of this name.
         let number = u32::try_from(self.now().0 / 1000).unwrap_or(u32::MAX);
         if let Some(owner) = self.application(id) {
@@ -315,7 +319,7 @@ impl Transition<'_> {
     }
 
     /// Ends the loss of data that was restored or given up, so that what uses it may run.
-    pub(crate) fn end_loss(&mut self, application: ApplicationId, service: &ServiceName) {
+    pub(crate) fn clear_loss(&mut self, application: ApplicationId, service: &ServiceName) {
         let known = self.state.applications.get(&application);
         let lost = known.and_then(|known| self.state.lost_directory(known, service));
         let Some((id, name)) = lost.map(|(owner, name, _)| (owner.id, name.clone())) else {
@@ -335,12 +339,12 @@ impl Transition<'_> {
         if needs_release && let Some(known) = self.application(application) {
             known.needs_release = true;
         }
-        self.tell_owner(id);
+        self.touch_owner(id);
     }
 
     /// Makes the data of a readmitted node available again. Applications whose data was partly restored elsewhere stay
     /// there.
-    pub(crate) fn return_data(&mut self, node: NodeId) {
+    pub(crate) fn reinstate_data(&mut self, node: NodeId) {
         let applications = self.state.applications.values();
         let complete = applications.filter(|one| {
             let mut lost = one.directory_names().map(|name| one.lost.get(name));
@@ -356,15 +360,15 @@ impl Transition<'_> {
                 }
                 application.data_node = Some(node);
                 for version in application.versions.values_mut() {
-                    version.follow_data(key.as_deref());
+                    version.pin_to_data_node(key.as_deref());
                 }
             }
-            self.tell_owner(id);
+            self.touch_owner(id);
         }
     }
 
     /// Marks the application that uses a managed server as changed, so that its routes and jobs are updated.
-    fn tell_owner(&mut self, server: ApplicationId) {
+    fn touch_owner(&mut self, server: ApplicationId) {
         let server = self.state.applications.get(&server);
         let serves = server.and_then(|server| server.serves.as_ref());
         if let Some(owner) = serves.map(|serves| serves.application) {

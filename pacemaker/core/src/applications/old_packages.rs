@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::deploy::{is_last_user, is_removable};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -36,7 +36,7 @@ impl LogCommand for DropVersions {
         Some(Feature::third("deleting old packages from a crowded disk"))
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
         let mut versions = self
             .versions
@@ -49,7 +49,7 @@ impl LogCommand for DropVersions {
         };
         let numbers: Vec<String> = self.versions.iter().map(ToString::to_string).collect();
         let text = format!("{verb} release {} to free disk space", numbers.join(", "));
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -99,10 +99,8 @@ impl State {
         if bytes == 0 || self.protocol < ProtocolVersion::THIRD {
             return Vec::new();
         }
-        let needless = self.needless_packages(now);
-        let sizes = needless
-            .iter()
-            .filter_map(|digest| self.packages.get(digest));
+        let unused = self.unused_packages(now);
+        let sizes = unused.iter().filter_map(|digest| self.packages.get(digest));
         let mut freed = sizes.fold(0, |sum: u64, record| sum.saturating_add(record.size));
         let mut old: Vec<_> = self.applications.values().flat_map(old_packages).collect();
         old.sort_by_key(|(used, _, _)| *used);
@@ -134,9 +132,9 @@ fn old_packages(application: &Application) -> Vec<(Timestamp, u64, DropVersions)
         .rev()
         .enumerate()
         .filter_map(|(age, versions)| {
-            let is_way_back = working < PACKAGES_KEPT && versions.iter().any(has_worked);
-            working = working.saturating_add(usize::from(is_way_back));
-            let is_old = age >= PACKAGES_KEPT && !is_way_back;
+            let is_fallback = working < PACKAGES_KEPT && versions.iter().any(has_worked);
+            working = working.saturating_add(usize::from(is_fallback));
+            let is_old = age >= PACKAGES_KEPT && !is_fallback;
             (is_old && versions.iter().all(|one| is_dispensable(application, one)))
                 .then_some(versions)
         });

@@ -8,7 +8,7 @@ use common::api::nodes::StoredData;
 use common::id::{NodeId, ServiceName};
 use common::protocol::ProtocolVersion;
 
-use crate::nodes::{data_in_words, workspace_flag};
+use crate::nodes::{describe_data, workspace_flag};
 use crate::records::applications::Application;
 use crate::records::outcome::{Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -42,8 +42,8 @@ impl State {
         });
         let directories = owners.flat_map(|owner| {
             let names = owner.directory_names();
-            let there = names.filter(|name| !owner.lost.contains_key(*name));
-            there.filter_map(|name| self.stored_data(owner, name))
+            let intact = names.filter(|name| !owner.lost.contains_key(*name));
+            intact.filter_map(|name| self.stored_data(owner, name))
         });
         directories.collect()
     }
@@ -57,29 +57,29 @@ impl State {
         if data.is_empty() {
             return Ok(());
         }
-        let named = data.iter().take(NAMED_MAX).map(|one| {
+        let listed = data.iter().take(NAMED_MAX).map(|one| {
             let backup = one.backup.as_ref().map_or_else(
                 || "no backup".to_owned(),
                 |backup| format!("last backup {}", backup.at),
             );
-            format!("{} ({backup})", data_in_words(one))
+            format!("{} ({backup})", describe_data(one))
         });
-        let mut named: Vec<String> = named.collect();
-        let more = data.len().saturating_sub(NAMED_MAX);
-        if more > 0 {
-            named.push(format!("{more} more services"));
+        let mut listed: Vec<String> = listed.collect();
+        let omitted = data.len().saturating_sub(NAMED_MAX);
+        if omitted > 0 {
+            listed.push(format!("{omitted} more services"));
         }
         let advice = if self.is_silent(node) {
             "start the machine again if you can"
         } else {
             "move the data to another machine (`pm service move`)"
         };
-        let why = format!(
+        let reason = format!(
             "{} has the only copy of {}: {advice}, or give the data up with `pm node remove {node} --lose-data`",
-            self.node_in_words(node),
-            named.join(", ")
+            self.describe_node(node),
+            listed.join(", ")
         );
-        Err(reject(RejectionCode::OnlyCopy, why))
+        Err(reject(RejectionCode::OnlyCopy, reason))
     }
 
     /// The command that moves the data of an application to another node.
@@ -119,7 +119,7 @@ impl State {
         owner: &Application,
         directory: &ServiceName,
     ) -> Option<StoredData> {
-        let (application, service) = self.as_service(owner, directory)?;
+        let (application, service) = self.owning_service(owner, directory)?;
         let backups = application.backups.get(service);
         let node = owner
             .lost
@@ -147,7 +147,7 @@ impl State {
 
     /// The service that a directory belongs to. The directory of a managed server belongs to a database of another
     /// application.
-    pub(crate) fn as_service<'a>(
+    pub(crate) fn owning_service<'a>(
         &'a self,
         owner: &'a Application,
         directory: &'a ServiceName,

@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{PACKAGE_GRACE, PACKAGES_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::users::Scope;
@@ -34,7 +34,7 @@ impl LogCommand for CommitPackage {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -90,7 +90,7 @@ impl LogCommand for ForgetPackages {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -98,7 +98,7 @@ impl LogCommand for ForgetPackages {
     /// needed by now.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        for digest in change.state.needless_packages(now) {
+        for digest in change.state.unused_packages(now) {
             if self.digests.contains(&digest) {
                 change.state.packages.remove(&digest);
             }
@@ -120,7 +120,7 @@ impl State {
     /// True if a user may deploy a package: they have uploaded it, or may read an application that has it.
     #[must_use]
     pub fn may_use_package(&self, holder: &Holder, digest: &Digest) -> bool {
-        let may_read = |place| self.allows(&holder.rights, UserRole::Developer, place);
+        let may_read = |scope| self.allows(&holder.rights, UserRole::Developer, scope);
         // Before that protocol version, uploaders were not recorded.
         if self.protocol < ProtocolVersion::THIRD || may_read(Scope::Cluster) {
             return true;
@@ -179,7 +179,7 @@ impl State {
     /// The packages that may be deleted: nothing needs them, and they were used before, or were committed longer ago
     /// than [`PACKAGE_GRACE`].
     #[must_use]
-    pub fn needless_packages(&self, now: Timestamp) -> BTreeSet<Digest> {
+    pub fn unused_packages(&self, now: Timestamp) -> BTreeSet<Digest> {
         let referenced = self.referenced_packages();
         self.packages
             .iter()

@@ -16,12 +16,12 @@ use crate::limits::{
     APPLICATIONS_MAX, FETCHES_KEPT, MESSAGE_MAX_BYTES, NAME_MAX_CHARACTERS, PREVIEWS_MAX,
     REPOSITORY_TEXT_MAX_CHARACTERS,
 };
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
 use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// Connects an application to a repository, or disconnects it.
@@ -52,7 +52,7 @@ pub struct WantFetch {
 
 /// Records the result of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteFetch {
+pub struct RecordFetch {
     /// The application.
     pub application: ApplicationId,
     /// [`BRANCH`], or the number of a pull request.
@@ -95,15 +95,15 @@ impl LogCommand for ConnectRepository {
         })
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = match &self.repository {
             Some(repository) => format!(
                 "connected the repository {}",
-                head(&repository.url, NAME_MAX_CHARACTERS)
+                truncate(&repository.url, NAME_MAX_CHARACTERS)
             ),
             None => "disconnected its repository".to_owned(),
         };
-        AuditNote::named(state, &self.workspace, &self.application, text)
+        AuditMessage::named(state, &self.workspace, &self.application, text)
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -123,10 +123,10 @@ impl LogCommand for ConnectRepository {
             ];
             let mut texts = texts.into_iter().flatten();
             if texts.any(|text| text.chars().count() > REPOSITORY_TEXT_MAX_CHARACTERS) {
-                let why = format!(
+                let reason = format!(
                     "the URL, the branch and the paths can each have at most {REPOSITORY_TEXT_MAX_CHARACTERS} characters"
                 );
-                return Err(reject(RejectionCode::LimitExceeded, why));
+                return Err(reject(RejectionCode::LimitExceeded, reason));
             }
         }
         let workspace = workspace.id;
@@ -139,10 +139,10 @@ impl LogCommand for ConnectRepository {
             (None, None) => {}
             (None, repository) => {
                 if state.applications.len() >= APPLICATIONS_MAX {
-                    let why = format!(
+                    let reason = format!(
                         "the cluster has {APPLICATIONS_MAX} applications, which is the limit"
                     );
-                    return Err(reject(RejectionCode::LimitExceeded, why));
+                    return Err(reject(RejectionCode::LimitExceeded, reason));
                 }
                 let mut application =
                     Application::new(&state.counters, workspace, self.application.clone());
@@ -170,15 +170,15 @@ impl LogCommand for WantFetch {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             "fetched its repository",
         ))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let asked = change.index();
+        let requested = change.index();
         let name = change
             .state
             .find_application(self.application)?
@@ -198,7 +198,7 @@ impl LogCommand for WantFetch {
             ));
         }
         let wanted = PendingFetch {
-            asked,
+            asked: requested,
             branch: self.branch.clone(),
             is_closed: self.is_closed,
             forge: self.forge,
@@ -208,12 +208,12 @@ impl LogCommand for WantFetch {
     }
 }
 
-impl LogCommand for NoteFetch {
+impl LogCommand for RecordFetch {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -226,9 +226,9 @@ impl LogCommand for NoteFetch {
             ));
         };
         let wanted = repository.wanted.get(&self.pull_request);
-        let is_over = wanted.filter(|wanted| wanted.asked == self.asked);
-        let is_closed = is_over.is_some_and(|wanted| wanted.is_closed);
-        if is_over.is_some() {
+        let completed = wanted.filter(|wanted| wanted.asked == self.asked);
+        let is_closed = completed.is_some_and(|wanted| wanted.is_closed);
+        if completed.is_some() {
             repository.wanted.remove(&self.pull_request);
         }
         if is_closed && self.failure.is_none() {
@@ -242,7 +242,7 @@ impl LogCommand for NoteFetch {
             pull_request: self.pull_request,
             ended,
             fetched: self.fetched.clone(),
-            failure: failure.map(|failure| head(failure, MESSAGE_MAX_BYTES)),
+            failure: failure.map(|failure| truncate(failure, MESSAGE_MAX_BYTES)),
         });
         let surplus = repository.fetches.len().saturating_sub(FETCHES_KEPT);
         repository.fetches.drain(..surplus);
@@ -260,7 +260,7 @@ fn no_repository(name: &ApplicationName) -> Rejection {
 impl Application {
     /// True if nothing would be left of the application without its repository.
     fn has_only_repository(&self) -> bool {
-        self.is_blank() && self.settings().are_none()
+        self.is_blank() && self.settings().is_empty()
     }
 }
 

@@ -11,10 +11,10 @@ use common::job::{JobKind, StepName};
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
-use super::checks::{check_idle, check_room, crons_of, wanted_instances};
+use super::checks::{check_idle, check_version_limit, crons_of, wanted_instances};
 use super::claims::check_claims;
 use crate::jobs::switching_steps;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -33,9 +33,9 @@ impl LogCommand for Restart {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let before = state.current_in_words(self.application);
-        Some(AuditNote::application(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let before = state.describe_current(self.application);
+        Some(AuditMessage::application(
             self.application,
             format!("restarted{before}"),
         ))
@@ -59,7 +59,7 @@ impl LogCommand for Restart {
             retreat: None,
             ..version.clone()
         };
-        change.repeat(
+        change.redeploy(
             self.application,
             &version,
             JobKind::Promote,
@@ -70,7 +70,7 @@ impl LogCommand for Restart {
 
 impl Transition<'_> {
     /// Adds a version that repeats another with the changes in `version`, and begins a job that starts it.
-    pub(crate) fn repeat(
+    pub(crate) fn redeploy(
         &mut self,
         id: ApplicationId,
         version: &Version,
@@ -79,7 +79,7 @@ impl Transition<'_> {
     ) -> Result<Outcome, Rejection> {
         let application = self.state.find_application(id)?;
         check_idle(application)?;
-        check_room(application)?;
+        check_version_limit(application)?;
         check_offered(
             self.state,
             &self.state.with_workspace(application, &version.spec),
@@ -87,13 +87,13 @@ impl Transition<'_> {
         self.state.check_instances(wanted_instances(version))?;
         let crons = crons_of(&version.spec);
         self.state.check_crons(Some(application), crons)?;
-        let (application, version) = self.repetition(application, version);
+        let (application, version) = self.copy_version(application, version);
         let claimed = check_claims(self.state, &application, &version)?;
         let target = self.add_version(application, version, claimed);
         Ok(self.begin_job(kind, target, steps))
     }
 
-    fn repetition(&self, application: &Application, version: &Version) -> (Application, Version) {
+    fn copy_version(&self, application: &Application, version: &Version) -> (Application, Version) {
         let mut application = application.clone();
         application.last_version = application.last_version.saturating_add(1);
         let version = Version {

@@ -27,7 +27,7 @@ use common::rules::{BackendProtocol, tcp};
 use super::domains::{answers, in_manifest};
 use crate::records::applications::{Application, SwitchPhase, Version};
 use crate::records::instances::{Exposure, Instance};
-use crate::records::rules::Trial;
+use crate::records::rules::Canary;
 use crate::state::State;
 
 impl State {
@@ -81,13 +81,13 @@ impl State {
         let mut routes = BTreeMap::new();
         let mut shared: BTreeMap<VersionNumber, Vec<(String, Route)>> = BTreeMap::new();
         // While a release is being promoted, it serves anyway.
-        let trial = application
-            .running_trial()
-            .map(|(trial, _)| trial)
-            .filter(|trial| serving(application).all(|one| one.number != trial.version));
+        let canary = application
+            .running_canary()
+            .map(|(canary, _)| canary)
+            .filter(|canary| serving_versions(application).all(|one| one.number != canary.version));
         for version in application.versions.values() {
-            let is_shared = serving(application).any(|one| one.number == version.number)
-                || trial.is_some_and(|trial| trial.version == version.number);
+            let is_shared = serving_versions(application).any(|one| one.number == version.number)
+                || canary.is_some_and(|canary| canary.version == version.number);
             for instance_type in
                 routed_types(version).filter(|_| is_shared || !version.instances.is_empty())
             {
@@ -104,7 +104,7 @@ impl State {
             }
         }
         let mut merged = BTreeMap::new();
-        for (name, route) in serving(application)
+        for (name, route) in serving_versions(application)
             .filter_map(|one| shared.remove(&one.number))
             .flatten()
         {
@@ -114,9 +114,9 @@ impl State {
                 .or_insert(route);
         }
         routes.extend(merged);
-        if let Some(Trial {
+        if let Some(Canary {
             version, percent, ..
-        }) = trial
+        }) = canary
         {
             for (name, route) in shared.remove(&version).unwrap_or_default() {
                 if let Some(current) = routes
@@ -181,7 +181,7 @@ impl State {
             hold: (application.is_resuming
                 || (application.handover || application.is_held) && instance_type.exclusive)
                 && backends.is_empty(),
-            lacks_data: backends.is_empty() && self.lacks_data(application),
+            lacks_data: backends.is_empty() && self.is_missing_data(application),
             timeouts: instance_type.timeouts,
             https: instance_type.https,
             backends,
@@ -243,7 +243,7 @@ impl State {
     }
 
     fn backend(&self, instance: &Instance, instance_type: &InstanceTypeSpec) -> Option<Backend> {
-        let address = self.brief(instance.node)?.address;
+        let address = self.node_summary(instance.node)?.address;
         Some(Backend {
             instance: instance.id,
             version: instance.version,
@@ -304,10 +304,10 @@ impl State {
         let domains = domains.filter(|(name, of)| {
             answers(version, of) == Some(&instance_type.name) && !in_manifest(version, name)
         });
-        let given = domains.map(|(name, _)| name.to_string());
+        let domain_names = domains.map(|(name, _)| name.to_string());
         self.type_hostnames(application, &instance_type.name)
             .chain(instance_type.hostnames.iter().map(ToString::to_string))
-            .chain(given)
+            .chain(domain_names)
             .collect()
     }
 
@@ -341,11 +341,11 @@ impl State {
             .flat_map(|instance_type| {
                 if application.current == Some(version.number) {
                     let mut names = self.current_hostnames(application, version, instance_type);
-                    for former in self
+                    for old_name in self
                         .type_hostnames(application, &instance_type.name)
                         .skip(1)
                     {
-                        names.retain(|name| *name != former);
+                        names.retain(|name| *name != old_name);
                     }
                     names
                 } else {
@@ -378,7 +378,7 @@ fn routed_types(version: &Version) -> impl Iterator<Item = &InstanceTypeSpec> {
 }
 
 /// The versions that the application's shared names lead to, the latest target last.
-fn serving(application: &Application) -> impl Iterator<Item = &Version> {
+fn serving_versions(application: &Application) -> impl Iterator<Item = &Version> {
     let numbers: [Option<VersionNumber>; 2] = match application.switch {
         Some(switch) => match switch.phase {
             SwitchPhase::Both | SwitchPhase::Handover => [switch.from, Some(switch.to)],
@@ -394,7 +394,7 @@ fn serving(application: &Application) -> impl Iterator<Item = &Version> {
 
 /// Merges the routes of two versions under one name. The later version determines the type.
 fn merge(earlier: &mut Route, later: &Route) {
-    if !rules::forward_alike(&earlier.rules, &later.rules) {
+    if !rules::same_forwarding(&earlier.rules, &later.rules) {
         // One route cannot lead to both, so the later version takes over as soon as it can.
         if !later.backends.is_empty() || earlier.backends.is_empty() {
             earlier.clone_from(later);

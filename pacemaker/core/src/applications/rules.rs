@@ -8,8 +8,8 @@ use common::time::Span;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAINTENANCE_HOLD_MAX, NAME_MAX_CHARACTERS, PASSWORDS_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::node_reports::Sightings;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::node_reports::NodeReports;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::rules::ApplicationRules;
@@ -33,7 +33,7 @@ impl LogCommand for ChangeRule {
         Some(Feature::RULES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.change {
             RuleChange::Networks { networks } if networks.is_empty() => "allowed all addresses",
             RuleChange::Networks { .. } => "changed the allowed addresses",
@@ -50,12 +50,12 @@ impl LogCommand for ChangeRule {
             RuleChange::MaintenanceOff {} => "turned maintenance off",
             RuleChange::ErrorPage { .. } => "changed the error pages",
         };
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        application.check_own()?;
+        application.check_not_managed()?;
         let mut rules = application.rules.clone();
         rules.change(self.change.clone())?;
         rules.check()?;
@@ -77,11 +77,11 @@ impl ApplicationRules {
                 self.access.passwords.insert(user, password);
             }
             RuleChange::Password { user, .. } => {
-                let why = "this user has no password: `pm route access show` lists the users";
+                let reason = "this user has no password: `pm route access show` lists the users";
                 self.access
                     .passwords
                     .remove(&user)
-                    .ok_or_else(|| reject(RejectionCode::Invalid, why))?;
+                    .ok_or_else(|| reject(RejectionCode::Invalid, reason))?;
             }
             RuleChange::Login { is_on } => self.access.login = is_on,
             RuleChange::MaintenanceOn {
@@ -134,7 +134,7 @@ impl ApplicationRules {
                     .bytes()
                     .all(|one| one.is_ascii_graphic() && one != b':')
         };
-        let why = if self
+        let reason = if self
             .access
             .networks
             .len()
@@ -163,7 +163,7 @@ impl ApplicationRules {
         } else {
             return Ok(());
         };
-        Err(reject(RejectionCode::Invalid, why))
+        Err(reject(RejectionCode::Invalid, reason))
     }
 }
 
@@ -191,13 +191,13 @@ impl State {
 
     /// True if every live router uses the present routes of an application.
     #[must_use]
-    pub fn are_routes_applied(&self, id: ApplicationId, sightings: &Sightings) -> bool {
+    pub fn are_routes_applied(&self, id: ApplicationId, reports: &NodeReports) -> bool {
         let changed = self.route_changes.get(&id);
-        changed.is_none_or(|changed| self.waits_for_routers(*changed, sightings).is_empty())
+        changed.is_none_or(|changed| self.waits_for_routers(*changed, reports).is_empty())
     }
 
     /// The TCP ports, and the reasons why visitors may not get the current release.
-    pub(super) fn routing_in_words(&self, application: &Application) -> Vec<String> {
+    pub(super) fn describe_routing(&self, application: &Application) -> Vec<String> {
         let maintenance = application.rules.maintenance.iter().map(|_| {
             format!(
                 "maintenance is on: `pm route maintenance off {}` ends it",
@@ -215,26 +215,26 @@ impl State {
         });
         ports
             .chain(maintenance)
-            .chain(self.trial_in_words(application))
-            .chain(self.dead_paths_in_words(application))
+            .chain(self.describe_canary(application))
+            .chain(self.describe_dead_paths(application))
             .collect()
     }
 
     /// The TCP ports of an application on which a router cannot listen.
-    pub(super) fn closed_ports_in_words(
+    pub(super) fn describe_closed_ports(
         &self,
         application: &Application,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Vec<String> {
         let mut lines = Vec::new();
         for service in application.current_types().flat_map(|one| &one.rules.tcp) {
-            let routers = sightings
+            let routers = reports
                 .routers
                 .iter()
                 .filter(|(_, one)| one.report.closed_ports.contains(&service.port));
             lines.extend(routers.map(|(node, _)| format!(
                 "the router of {} cannot listen on port {}: another program has it, or it needs root",
-                self.node_in_words(*node), service.port
+                self.describe_node(*node), service.port
             )));
         }
         lines

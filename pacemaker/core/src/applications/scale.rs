@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::checks::check_quantity;
 use crate::cluster::VersionPlacement;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
 use crate::transition::Transition;
@@ -44,7 +44,7 @@ impl LogCommand for Scale {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application);
         let version = application.and_then(|application| application.current_version());
         let changes = self.quantities.iter().map(|(name, wanted)| {
@@ -52,7 +52,7 @@ impl LogCommand for Scale {
             format!("`{name}` from {before} to {wanted}")
         });
         let changes: Vec<String> = changes.collect();
-        Some(AuditNote::application(
+        Some(AuditMessage::application(
             self.application,
             format!("scaled {}", changes.join(", ")),
         ))
@@ -60,7 +60,7 @@ impl LogCommand for Scale {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        application.check_own()?;
+        application.check_not_managed()?;
         let Some(version) = application.current_version() else {
             return Err(reject(
                 RejectionCode::VersionState,
@@ -89,12 +89,12 @@ impl LogCommand for Scale {
             }
             check_quantity(name, *quantity)?;
         }
-        let more = self
+        let added = self
             .quantities
             .iter()
             .map(|(name, quantity)| quantity.saturating_sub(version.quantity(name)))
             .fold(0_u32, u32::saturating_add);
-        change.state.check_instances(more)?;
+        change.state.check_instances(added)?;
         let mut scaled = version.clone();
         scaled.quantities.extend(self.quantities.clone());
         change
@@ -103,7 +103,7 @@ impl LogCommand for Scale {
         if let Some(version) = change.version(self.application, number) {
             version.quantities.extend(self.quantities.clone());
         }
-        change.scale_trial(self.application, &self.quantities);
+        change.scale_canary(self.application, &self.quantities);
         Ok(Outcome::Done)
     }
 }

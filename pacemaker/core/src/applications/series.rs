@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::api::statistics::SeriesOf;
+use common::api::statistics::SeriesGrouping;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::statistics::Subject;
 
@@ -13,22 +13,22 @@ impl State {
     #[must_use]
     pub fn subjects(
         &self,
-        series: SeriesOf,
+        series: SeriesGrouping,
         application: Option<ApplicationId>,
     ) -> BTreeSet<Subject> {
-        let is_asked = |id| application.is_none_or(|only| only == id);
-        if series == SeriesOf::Application {
+        let is_selected = |id| application.is_none_or(|only| only == id);
+        if series == SeriesGrouping::Application {
             let all = self.applications.keys().copied();
-            let whole = |application| Subject {
+            let app_subject = |application| Subject {
                 application,
                 instance_type: None,
                 version: None,
                 instance: None,
             };
-            return all.filter(|id| is_asked(*id)).map(whole).collect();
+            return all.filter(|id| is_selected(*id)).map(app_subject).collect();
         }
         let instances = self.instances.values();
-        let instances = instances.filter(|instance| is_asked(instance.application));
+        let instances = instances.filter(|instance| is_selected(instance.application));
         let subjects = instances.map(|instance| {
             let subject = Subject {
                 application: instance.application,

@@ -2,7 +2,7 @@
 
 use common::id::{ApplicationId, VersionNumber};
 
-use crate::instances::{Level, is_type_settled, stands};
+use crate::instances::{Level, has_reached, is_type_settled};
 use crate::records::applications::{Switch, SwitchPhase};
 use crate::transition::Transition;
 
@@ -21,7 +21,7 @@ impl Transition<'_> {
         }
     }
 
-    pub(crate) fn enter(&mut self, id: ApplicationId, phase: SwitchPhase) {
+    pub(crate) fn enter_phase(&mut self, id: ApplicationId, phase: SwitchPhase) {
         let (generation, since) = (self.index(), self.now());
         if let Some(application) = self.application(id)
             && let Some(switch) = &mut application.switch
@@ -34,7 +34,7 @@ impl Transition<'_> {
 
     /// Begins the handover of exclusive types: those of the old version must stop now.
     pub(crate) fn begin_handover(&mut self, id: ApplicationId) {
-        self.enter(id, SwitchPhase::Handover);
+        self.enter_phase(id, SwitchPhase::Handover);
         if let Some(application) = self.application(id)
             && let Some(switch) = application.switch
         {
@@ -52,12 +52,12 @@ impl Transition<'_> {
             return;
         };
         if switch.phase != SwitchPhase::Handover
-            || !stands(self.state, application, switch.to, Level::Healthy)
+            || !has_reached(self.state, application, switch.to, Level::Healthy)
         {
             return;
         }
         let is_restart = application.is_restart(switch);
-        self.enter(id, SwitchPhase::OnlyNew);
+        self.enter_phase(id, SwitchPhase::OnlyNew);
         if let Some(application) = self.application(id) {
             // A rollback after a restart should not return to the processes from before it.
             if !is_restart {
@@ -71,7 +71,7 @@ impl Transition<'_> {
                 application.warm = None;
             }
         }
-        self.end_trial(id);
+        self.end_canary(id);
         self.adopt_crons(id);
     }
 

@@ -10,7 +10,7 @@ use super::checks::{
 };
 use crate::cluster::VersionPlacement;
 use crate::jobs::{STARTING_STEPS, switching_steps, with_release, with_services};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -25,11 +25,11 @@ pub struct Rollback {
 
 impl Rollback {
     /// The command that it stands for while a release has a weight, because that is the latest change.
-    fn of_weight(self, state: &State) -> Option<StopVersion> {
-        let trial = state.applications.get(&self.application)?.rules.trial?;
+    fn as_canary_stop(self, state: &State) -> Option<StopVersion> {
+        let canary = state.applications.get(&self.application)?.rules.trial?;
         Some(StopVersion(VersionTarget {
             application: self.application,
-            version: trial.version,
+            version: canary.version,
         }))
     }
 }
@@ -39,12 +39,12 @@ impl LogCommand for Rollback {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        if let Some(stop) = self.of_weight(state) {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        if let Some(stop) = self.as_canary_stop(state) {
             return stop.audit(state);
         }
-        let before = state.current_in_words(self.application);
-        Some(AuditNote::application(
+        let before = state.describe_current(self.application);
+        Some(AuditMessage::application(
             self.application,
             format!("rolled back{before}"),
         ))
@@ -53,7 +53,7 @@ impl LogCommand for Rollback {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         check_idle(application)?;
-        if let Some(stop) = self.of_weight(change.state) {
+        if let Some(stop) = self.as_canary_stop(change.state) {
             return stop.apply(change);
         }
         // Skips a version that kept crashing, so that the platform rolled it back.
@@ -95,8 +95,8 @@ impl LogCommand for StartVersion {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.0.application,
             format!("started release {}", self.0.version),
         ))
@@ -107,14 +107,14 @@ impl LogCommand for StartVersion {
         check_prepared(application, version)?;
         if version.state == VersionState::Running {
             let mut types = version.spec.instance_types.iter();
-            let what = if application.is_standing_by(version.number)
-                && types.any(|spec| change.state.is_relieved(application, version, spec))
+            let problem = if application.is_standing_by(version.number)
+                && types.any(|spec| change.state.is_idle_worker(application, version, spec))
             {
                 "is kept warm, without its standalone types: stop it first, then start it"
             } else {
                 "is already running"
             };
-            return Err(version_state(application, version, what));
+            return Err(version_state(application, version, problem));
         }
         change.state.check_instances(wanted_instances(version))?;
         change
@@ -134,8 +134,8 @@ impl LogCommand for StopVersion {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.0.application,
             format!("stopped release {}", self.0.version),
         ))
@@ -161,13 +161,13 @@ impl LogCommand for PromoteVersion {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let VersionTarget {
             application,
             version,
         } = self.0;
-        let before = state.current_in_words(application);
-        Some(AuditNote::application(
+        let before = state.describe_current(application);
+        Some(AuditMessage::application(
             application,
             format!("made release {version} current{before}"),
         ))
@@ -187,8 +187,8 @@ impl LogCommand for DeregisterVersion {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.0.application,
             format!("deregistered release {}", self.0.version),
         ))
@@ -266,14 +266,24 @@ impl Transition<'_> {
     }
 
     /// Sets the goal of a version's instances.
-    pub(crate) fn want(&mut self, id: ApplicationId, number: VersionNumber, goal: VersionGoal) {
+    pub(crate) fn set_version_goal(
+        &mut self,
+        id: ApplicationId,
+        number: VersionNumber,
+        goal: VersionGoal,
+    ) {
         if let Some(version) = self.version(id, number) {
             version.goal = goal;
         }
     }
 
     /// Records the state that a version has reached.
-    pub(crate) fn reach(&mut self, id: ApplicationId, number: VersionNumber, state: VersionState) {
+    pub(crate) fn set_version_state(
+        &mut self,
+        id: ApplicationId,
+        number: VersionNumber,
+        state: VersionState,
+    ) {
         let mut writes_files = false;
         if let Some(version) = self.version(id, number) {
             version.state = state;
@@ -287,7 +297,7 @@ impl Transition<'_> {
 
 impl State {
     /// The current version as the end of a sentence in the audit log.
-    pub(super) fn current_in_words(&self, application: ApplicationId) -> String {
+    pub(super) fn describe_current(&self, application: ApplicationId) -> String {
         let application = self.applications.get(&application);
         let current = application.and_then(|application| application.current);
         current.map_or_else(String::new, |current| {

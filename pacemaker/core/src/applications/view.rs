@@ -73,7 +73,7 @@ impl State {
                 version: trial.version,
                 percent: trial.percent,
             }),
-            routing: self.routing_in_words(application),
+            routing: self.describe_routing(application),
             versions: application
                 .versions
                 .values()

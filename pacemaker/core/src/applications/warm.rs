@@ -26,13 +26,13 @@ impl Transition<'_> {
         if let Some(from) = switch.from
             && application.is_restart(switch)
         {
-            self.want(id, from, VersionGoal::Registered);
-            self.reach(id, from, VersionState::Ready);
+            self.set_version_goal(id, from, VersionGoal::Registered);
+            self.set_version_state(id, from, VersionState::Ready);
             self.deregister_old_versions(id);
             return;
         }
         if warm.is_some_and(|warm| Some(warm.version) != switch.from) {
-            self.cool(id);
+            self.stop_warm(id);
         }
         if let Some(application) = self.application(id) {
             application.warm = switch.from.map(|version| Warm { version, until });
@@ -54,21 +54,21 @@ impl Transition<'_> {
         if application.warm != Some(expected) || self.state.is_busy_with(application, version) {
             return Err(stale(format!("release {version} is not warm until then")));
         }
-        self.cool(id);
+        self.stop_warm(id);
         self.deregister_old_versions(id);
         Ok(())
     }
 
     /// Stops the warm version.
-    pub(crate) fn cool(&mut self, id: ApplicationId) {
+    pub(crate) fn stop_warm(&mut self, id: ApplicationId) {
         let Some(warm) = self
             .application(id)
             .and_then(|application| application.warm.take())
         else {
             return;
         };
-        self.want(id, warm.version, VersionGoal::Registered);
-        self.reach(id, warm.version, VersionState::Ready);
+        self.set_version_goal(id, warm.version, VersionGoal::Registered);
+        self.set_version_state(id, warm.version, VersionState::Ready);
     }
 
     pub(crate) fn forget_warm(&mut self, id: ApplicationId, version: VersionNumber) {

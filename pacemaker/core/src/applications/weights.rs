@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::checks::{check_prepared, version_state, wanted_instances};
 use crate::cluster::VersionPlacement;
 use crate::jobs::{STARTING_STEPS, with_release, with_services};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, stale};
-use crate::records::rules::{FailedTrial, Trial};
+use crate::records::rules::{Canary, FailedCanary};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -38,18 +38,18 @@ impl LogCommand for WeighVersion {
         Some(Feature::RULES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!(
             "gave release {} a weight of {}%",
             self.target.version, self.percent
         );
-        Some(AuditNote::application(self.target.application, text))
+        Some(AuditMessage::application(self.target.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (application, version) = change.idle_target(self.target)?;
         check_prepared(application, version)?;
-        let refuse = |what: &str| Err(version_state(application, version, what));
+        let refuse = |problem: &str| Err(version_state(application, version, problem));
         let Some(baseline) = application
             .current
             .filter(|current| *current != version.number)
@@ -64,7 +64,7 @@ impl LogCommand for WeighVersion {
         if let Some(other) = application
             .rules
             .trial
-            .filter(|trial| trial.version != version.number)
+            .filter(|canary| canary.version != version.number)
         {
             return refuse(&format!(
                 "cannot have a weight while r{} has one: promote that, or roll it back",
@@ -93,15 +93,15 @@ impl LogCommand for WeighVersion {
             change.state.protocol,
             &with_release(version, &STARTING_STEPS),
         );
-        let trial = Trial {
+        let canary = Canary {
             version: version.number,
             baseline,
             percent: self.percent,
             since: change.now(),
         };
-        change.forget_warm(self.target.application, trial.version);
+        change.forget_warm(self.target.application, canary.version);
         if let Some(application) = change.application(self.target.application) {
-            application.rules.trial = Some(trial);
+            application.rules.trial = Some(canary);
             application.rules.failed_trial = None;
         }
         Ok(change.begin_job(JobKind::Start, self.target, &steps))
@@ -110,22 +110,22 @@ impl LogCommand for WeighVersion {
 
 /// Stops a release with a weight, because it is worse than the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailTrial {
+pub struct FailCanary {
     /// The application.
     pub application: ApplicationId,
     /// Fence: the trial that was measured.
-    pub trial: Trial,
+    pub trial: Canary,
     /// The figures, in words.
     pub reason: String,
 }
 
-impl LogCommand for FailTrial {
+impl LogCommand for FailCanary {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::RULES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!(
                 "rolled back release {}, which had a weight",
@@ -141,12 +141,12 @@ impl LogCommand for FailTrial {
         {
             return Err(stale("the weight has changed since it was measured"));
         }
-        let failed = FailedTrial {
+        let failed = FailedCanary {
             trial: self.trial,
             reason: self.reason.clone(),
             at: change.now(),
         };
-        change.end_trial(self.application);
+        change.end_canary(self.application);
         if let Some(application) = change.application(self.application) {
             application.rules.failed_trial = Some(failed);
         }
@@ -157,7 +157,7 @@ impl LogCommand for FailTrial {
 impl Transition<'_> {
     /// Scales the release with a weight like the current one, so that it can take over. Beyond a limit, nothing
     /// changes.
-    pub(super) fn scale_trial(
+    pub(super) fn scale_canary(
         &mut self,
         id: ApplicationId,
         quantities: &BTreeMap<InstanceTypeName, u32>,
@@ -187,14 +187,14 @@ impl Transition<'_> {
     }
 
     /// Removes the weight of a release, and stops the release unless it is current.
-    pub(crate) fn end_trial(&mut self, id: ApplicationId) {
+    pub(crate) fn end_canary(&mut self, id: ApplicationId) {
         let Some(application) = self.application(id) else {
             return;
         };
         application.rules.failed_trial = None;
-        if let Some(trial) = application.rules.trial.take()
-            && application.current != Some(trial.version)
-            && let Some(version) = application.versions.get_mut(&trial.version)
+        if let Some(canary) = application.rules.trial.take()
+            && application.current != Some(canary.version)
+            && let Some(version) = application.versions.get_mut(&canary.version)
             && version.goal == VersionGoal::Running
         {
             version.goal = VersionGoal::Registered;
@@ -205,40 +205,48 @@ impl Transition<'_> {
 
 impl Application {
     /// The release with a weight, once it is ready for visitors.
-    pub(super) fn running_trial(&self) -> Option<(Trial, &Version)> {
-        let trial = self.rules.trial?;
-        let version = self.versions.get(&trial.version)?;
+    pub(super) fn running_canary(&self) -> Option<(Canary, &Version)> {
+        let canary = self.rules.trial?;
+        let version = self.versions.get(&canary.version)?;
         let is_migrated = version.spec.release.is_none() || version.is_released;
-        (version.state == VersionState::Running && is_migrated).then_some((trial, version))
+        (version.state == VersionState::Running && is_migrated).then_some((canary, version))
     }
 }
 
 impl State {
     /// The trial of an application that gets visitors, and its failure if the release keeps crashing.
     #[must_use]
-    pub fn trial(&self, id: ApplicationId) -> Option<(Trial, Option<String>)> {
+    pub fn canary(&self, id: ApplicationId) -> Option<(Canary, Option<String>)> {
         let application = self.applications.get(&id)?;
-        let (trial, version) = application.running_trial()?;
+        let (canary, version) = application.running_canary()?;
         let crashes = self
-            .crashes(version)
-            .filter(|_| self.has_stayed_up(application, trial.baseline));
-        Some((trial, crashes.map(|why| format!("it kept crashing: {why}"))))
+            .crash_reason(version)
+            .filter(|_| self.has_stayed_up(application, canary.baseline));
+        Some((
+            canary,
+            crashes.map(|reason| format!("it kept crashing: {reason}")),
+        ))
     }
 
     /// The weight of a release, or why it lost it.
-    pub(crate) fn trial_in_words(&self, application: &Application) -> Option<String> {
-        if let Some(FailedTrial { trial, reason, .. }) = &application.rules.failed_trial {
+    pub(crate) fn describe_canary(&self, application: &Application) -> Option<String> {
+        if let Some(FailedCanary {
+            trial: canary,
+            reason,
+            ..
+        }) = &application.rules.failed_trial
+        {
             return Some(format!(
                 "release {} had {}% of the visitors, and was rolled back: {reason}",
-                trial.version, trial.percent
+                canary.version, canary.percent
             ));
         }
         let (
-            Trial {
+            Canary {
                 version, percent, ..
             },
             _,
-        ) = application.running_trial()?;
+        ) = application.running_canary()?;
         let typed = self.typed(application.id);
         Some(format!(
             "release {version} gets {percent}% of the visitors: `pm release promote {typed} r{version}` gives it all, `pm rollback {typed}` none"

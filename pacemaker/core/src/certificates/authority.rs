@@ -3,7 +3,7 @@
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::certificates::{Account, Authority};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -22,7 +22,7 @@ pub struct SetAuthority {
 
 /// Records the account that an authority created for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteAccount {
+pub struct RecordAccount {
     /// The directory URL of the authority.
     pub directory: String,
     /// The new account.
@@ -34,8 +34,8 @@ impl LogCommand for SetAuthority {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(match &self.authority {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(match &self.authority {
             Some(Authority::Acme(acme)) => {
                 format!("set the certificate authority to {}", acme.directory)
             }
@@ -52,8 +52,8 @@ impl LogCommand for SetAuthority {
             if let Some(email) = &acme.email {
                 check_text("an e-mail address", email)?;
             }
-            if let Some(customer) = &acme.customer {
-                check_text("the id of a key", &customer.key_id)?;
+            if let Some(external) = &acme.customer {
+                check_text("the id of a key", &external.key_id)?;
             }
         }
         let index = change.index();
@@ -63,8 +63,8 @@ impl LogCommand for SetAuthority {
         if name(&before) != name(&self.authority) {
             certificates.first_signed.clear();
         }
-        if let Some(Authority::Own(own)) = before {
-            certificates.former_own = Some(own);
+        if let Some(Authority::Own(own_ca)) = before {
+            certificates.former_own = Some(own_ca);
         }
         certificates.known.retain(|_, known| self.at < known.until);
         certificates.generation = index;
@@ -74,12 +74,12 @@ impl LogCommand for SetAuthority {
     }
 }
 
-impl LogCommand for NoteAccount {
+impl LogCommand for RecordAccount {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 

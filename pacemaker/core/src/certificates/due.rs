@@ -11,7 +11,7 @@ use crate::state::State;
 
 /// How long before an administrator's certificate expires the authority replaces it. By then, the administrator has
 /// had enough time to add a new one.
-const RESCUE: Span = Span::seconds(3 * 24 * 3600);
+const TAKEOVER_BEFORE: Span = Span::seconds(3 * 24 * 3600);
 
 /// How long before its expiry a certificate is replaced by another in the routers, because clocks differ.
 const REPLACED_BEFORE: Span = Span::seconds(3600);
@@ -22,7 +22,7 @@ const GENERATED_PER_WEEK: usize = 25;
 const WEEK: Span = Span::seconds(7 * 24 * 3600);
 
 /// The longest pause after a refusal. If one seems longer, the clock that recorded it was ahead.
-const PAUSE_MAX: Span = Span::seconds(24 * 3600);
+const DELAY_MAX: Span = Span::seconds(24 * 3600);
 
 /// A hostname that needs a certificate now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub struct DueCertificate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct WaitingHostname {
     pub(super) name: String,
-    pub(super) why: &'static str,
+    pub(super) reason: &'static str,
     /// When its turn comes, if known.
     pub(super) until: Option<Timestamp>,
 }
@@ -81,32 +81,32 @@ impl State {
     /// The certificates to request now, those of chosen hostnames first.
     #[must_use]
     pub fn due_certificates(&self, now: Timestamp) -> Vec<DueCertificate> {
-        self.by_turn(now).0
+        self.due_and_deferred(now).0
     }
 
     /// The certificates to request now, and those that must wait until the authority may sign more.
-    fn by_turn(&self, now: Timestamp) -> (Vec<DueCertificate>, Vec<DueCertificate>) {
+    fn due_and_deferred(&self, now: Timestamp) -> (Vec<DueCertificate>, Vec<DueCertificate>) {
         let certificates = &self.certificates;
         let known = certificates.by_name();
         let names = self.certified_hostnames().into_iter();
         let due = names.filter_map(|name| self.due(name, &known, now));
         let (mut due, generated): (Vec<_>, Vec<_>) = due.partition(|one| !one.is_generated);
-        let mut left = match &certificates.authority {
+        let mut remaining = match &certificates.authority {
             None | Some(Authority::Own(_)) => usize::MAX,
             Some(Authority::Acme(_)) => {
-                let lately = certificates.first_signed.values();
-                let lately = lately.filter(|at| is_of_last_week(**at, now)).count();
-                GENERATED_PER_WEEK.saturating_sub(lately)
+                let recent = certificates.first_signed.values();
+                let recent = recent.filter(|at| is_within_week(**at, now)).count();
+                GENERATED_PER_WEEK.saturating_sub(recent)
             }
         };
-        let (next, later): (Vec<_>, Vec<_>) = generated.into_iter().partition(|one| {
-            let is_first = known.of(&one.name).is_none_or(|best| best.is_former);
-            let may_be = !is_first || left > 0;
-            left = left.saturating_sub(usize::from(is_first));
-            may_be
+        let (next, deferred): (Vec<_>, Vec<_>) = generated.into_iter().partition(|one| {
+            let is_first = known.of(&one.name).is_none_or(|best| best.has_old_signer);
+            let is_allowed = !is_first || remaining > 0;
+            remaining = remaining.saturating_sub(usize::from(is_first));
+            is_allowed
         });
         due.extend(next);
-        (due, later)
+        (due, deferred)
     }
 
     /// Hostnames without a certificate for which the authority is not asked yet, with the reason.
@@ -117,21 +117,25 @@ impl State {
         };
         let known = certificates.by_name();
         let names = self.certified_hostnames().into_iter();
-        let without = names.filter(|name| known.of(name).is_none());
-        let unsigned = without.filter_map(|name| {
-            let why = authority.never_signs(&name)?;
+        let uncovered = names.filter(|name| known.of(name).is_none());
+        let unsigned = uncovered.filter_map(|name| {
+            let reason = authority.refusal_reason(&name)?;
             let until = None;
-            Some(WaitingHostname { name, why, until })
+            Some(WaitingHostname {
+                name,
+                reason,
+                until,
+            })
         });
         let signed = certificates.first_signed.values();
-        let signed = signed.filter(|at| is_of_last_week(**at, now));
+        let signed = signed.filter(|at| is_within_week(**at, now));
         let until = signed.min().map(|first| first.after(WEEK));
-        let later = self.by_turn(now).1.into_iter().map(|one| WaitingHostname {
+        let deferred = self.due_and_deferred(now).1.into_iter().map(|one| WaitingHostname {
             name: one.name,
-            why: "the authority signs only a few new certificates per week for generated hostnames, and others came first",
+            reason: "the authority signs only a few new certificates per week for generated hostnames, and others came first",
             until,
         });
-        unsigned.chain(later).collect()
+        unsigned.chain(deferred).collect()
     }
 
     /// The certificate to request now for one hostname, if any.
@@ -155,7 +159,7 @@ impl State {
     /// Certificates that routers should drop: those that are due for renewal but not needed by any hostname, and those
     /// that expire soon and have a replacement for all of their names. Each has one of its names, and its expiry.
     #[must_use]
-    pub fn outlived_certificates(&self, now: Timestamp) -> Vec<(String, Timestamp)> {
+    pub fn obsolete_certificates(&self, now: Timestamp) -> Vec<(String, Timestamp)> {
         let by_name = self.certificates.by_name();
         let is_replaced = |one: &KnownCertificate| {
             let lasts = |name| {
@@ -167,7 +171,7 @@ impl State {
         };
         let is_unwanted = |one: &KnownCertificate| {
             one.origin == Origin::Authority
-                && now >= renewal(one)
+                && now >= renewal_time(one)
                 && !one.names.iter().any(|name| self.is_certified(name))
         };
         let known = self.certificates.known.values();
@@ -181,17 +185,17 @@ impl State {
         let authority = self.certificates.authority.as_ref()?;
         let failure = self.certificates.failures.get(&name);
         let paused =
-            failure.filter(|failure| now < failure.again && failure.again.since(now) <= PAUSE_MAX);
-        let is_later = paused.is_some_and(|failure| !failure.is_unreachable);
+            failure.filter(|failure| now < failure.again && failure.again.since(now) <= DELAY_MAX);
+        let is_deferred = paused.is_some_and(|failure| !failure.is_unreachable);
         let best = known.of(&name);
-        let is_served =
-            best.is_some_and(|best| !best.is_former && !authority.is_to_renew(best.known, now));
+        let is_served = best
+            .is_some_and(|best| !best.has_old_signer && !authority.needs_renewal(best.known, now));
         // First certificates are scarce, and nobody has a link to such a name.
         let is_unused = best.is_none()
             && matches!(authority, Authority::Acme(_))
             && self.is_generated_from(&name, 1);
         let is_due =
-            authority.never_signs(&name).is_none() && !is_later && !is_served && !is_unused;
+            authority.refusal_reason(&name).is_none() && !is_deferred && !is_served && !is_unused;
         is_due.then(|| DueCertificate {
             failures: failure.map_or(0, |failure| failure.count),
             is_generated: self.is_generated(&name),
@@ -219,7 +223,7 @@ impl State {
         types.any(|one| {
             self.type_hostnames(owner, &one.name)
                 .skip(first)
-                .any(|own| own == name)
+                .any(|uploaded| uploaded == name)
         })
     }
 
@@ -238,13 +242,13 @@ impl State {
 }
 
 /// True for a time within the last week. If a time is in the future, the clock that recorded it was ahead.
-pub(super) fn is_of_last_week(at: Timestamp, now: Timestamp) -> bool {
+pub(super) fn is_within_week(at: Timestamp, now: Timestamp) -> bool {
     at <= now && now.since(at) < WEEK
 }
 
 impl Authority {
     /// Why this authority can never sign a certificate for a name.
-    fn never_signs(&self, name: &str) -> Option<&'static str> {
+    fn refusal_reason(&self, name: &str) -> Option<&'static str> {
         match self {
             Self::Own(_) => None,
             Self::Acme(_) if name.contains('_') => {
@@ -258,29 +262,29 @@ impl Authority {
     }
 
     /// True if a certificate is due for renewal.
-    fn is_to_renew(&self, known: &KnownCertificate, now: Timestamp) -> bool {
+    fn needs_renewal(&self, known: &KnownCertificate, now: Timestamp) -> bool {
         // The cluster's clock was ahead when it signed this. Other authorities have their own clocks.
         let is_ahead = match self {
             Self::Own(_) => known.origin == Origin::Authority && now < known.from,
             Self::Acme(_) => false,
         };
-        is_ahead || known.is_due_early || now >= renewal(known)
+        is_ahead || known.is_due_early || now >= renewal_time(known)
     }
 }
 
 /// When a certificate is due for renewal: after two thirds of its life, or up to a twentieth of it earlier, so that
 /// certificates of the same day do not all expire together.
-fn renewal(known: &KnownCertificate) -> Timestamp {
-    let life = known.until.since(known.from);
+fn renewal_time(known: &KnownCertificate) -> Timestamp {
+    let lifetime = known.until.since(known.from);
     let before = match known.origin {
-        Origin::Administrator => RESCUE.min(life),
+        Origin::Administrator => TAKEOVER_BEFORE.min(lifetime),
         Origin::Authority => {
             let name = known.names.first().map(String::as_str).unwrap_or_default();
             let number = name.bytes().fold(0_u64, |number, byte| {
                 number.wrapping_mul(31).wrapping_add(u64::from(byte))
             });
-            let early = life.0 / 20;
-            Span((life.0 / 3).saturating_add(number.checked_rem(early).unwrap_or(0)))
+            let early = lifetime.0 / 20;
+            Span((lifetime.0 / 3).saturating_add(number.checked_rem(early).unwrap_or(0)))
         }
     };
     Timestamp(known.until.0.saturating_sub(before.0))
@@ -306,17 +310,17 @@ mod tests {
             is_due_early: false,
         };
         let days: BTreeSet<u64> = (0..100)
-            .map(|number| renewal(&known(&format!("app{number}.example.com"))).0 / DAY)
+            .map(|number| renewal_time(&known(&format!("app{number}.example.com"))).0 / DAY)
             .collect();
 
         assert!(
             days.iter().all(|day| (55..=60).contains(day)) && days.len() > 3,
             "{days:?}"
         );
-        let own = KnownCertificate {
+        let uploaded = KnownCertificate {
             origin: Origin::Administrator,
             ..known("one.example.com")
         };
-        assert_eq!(renewal(&own).0 / DAY, 87);
+        assert_eq!(renewal_time(&uploaded).0 / DAY, 87);
     }
 }

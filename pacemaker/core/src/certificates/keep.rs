@@ -3,13 +3,13 @@
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::due::is_of_last_week;
+use super::due::is_within_week;
 use crate::limits::{CERTIFICATES_MAX, MESSAGE_MAX_BYTES};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::certificates::{CertificateFailure, KnownCertificate, Origin};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// Adds a certificate that an administrator provided or an authority signed.
@@ -43,7 +43,7 @@ pub struct RenewEarly {
 
 /// Records that a hostname could not get a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteCertificateFailure {
+pub struct RecordCertificateFailure {
     /// The hostname, or the authority itself if it refused the cluster an account.
     pub name: String,
     /// The reason, for people.
@@ -63,11 +63,11 @@ impl LogCommand for KeepCertificate {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         // Certificates from the authority are renewed automatically, and have no author.
         let names = self.certificate.names.iter();
         let names: Vec<&str> = names.map(String::as_str).collect();
-        Some(AuditNote::cluster(format!(
+        Some(AuditMessage::cluster(format!(
             "added a certificate for {}",
             names.join(", ")
         )))
@@ -77,27 +77,27 @@ impl LogCommand for KeepCertificate {
         let new = &self.certificate;
         let (index, now) = (change.index(), self.at);
         if new.names.is_empty() || new.until <= now {
-            let why = "the certificate has no hostname, or has expired";
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = "the certificate has no hostname, or has expired";
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         let first = change.state.names_signed_first(new);
         let certificates = &mut change.state.certificates;
         // An administrator's certificate stays until an administrator replaces it.
-        let gives_way = |old: &KnownCertificate| {
+        let is_replaceable = |old: &KnownCertificate| {
             old.origin == Origin::Authority || new.origin == Origin::Administrator
         };
         let stays = |old: &KnownCertificate| {
-            let keeps = |name: &String| !gives_way(old) || !new.covers(name);
+            let keeps = |name: &String| !is_replaceable(old) || !new.covers(name);
             now < old.until && old.names.iter().any(keeps)
         };
         if certificates.known.values().filter(|old| stays(old)).count() >= CERTIFICATES_MAX {
-            let why =
+            let reason =
                 format!("the cluster has {CERTIFICATES_MAX} certificates, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         certificates.known.retain(|_, old| stays(old));
         for old in certificates.known.values_mut() {
-            if gives_way(old) {
+            if is_replaceable(old) {
                 old.names.retain(|name| !new.covers(name));
             }
         }
@@ -105,7 +105,7 @@ impl LogCommand for KeepCertificate {
         certificates.known.insert(certificates.last, new.clone());
         certificates.failures.retain(|name, _| !new.covers(name));
         let signed = &mut certificates.first_signed;
-        signed.retain(|_, at| is_of_last_week(*at, now));
+        signed.retain(|_, at| is_within_week(*at, now));
         signed.extend(first.into_iter().map(|name| (name, now)));
         certificates.generation = index;
         Ok(Outcome::Done)
@@ -117,8 +117,8 @@ impl LogCommand for RemoveCertificate {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "removed the certificate of `{}`",
             self.name
         )))
@@ -133,11 +133,11 @@ impl LogCommand for RemoveCertificate {
             .known
             .retain(|_, one| !one.names.contains(&self.name) || is_later(one));
         if certificates.known.len() == before {
-            let why = format!(
+            let reason = format!(
                 "there is no certificate for `{}`: `pm domain cert list` shows them",
                 self.name
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         certificates.generation = index;
         Ok(Outcome::Done)
@@ -149,7 +149,7 @@ impl LogCommand for RenewEarly {
         Some(Feature::third("early renewals of certificates"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -164,12 +164,12 @@ impl LogCommand for RenewEarly {
     }
 }
 
-impl LogCommand for NoteCertificateFailure {
+impl LogCommand for RecordCertificateFailure {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -182,7 +182,7 @@ impl LogCommand for NoteCertificateFailure {
         }
         let before = failures.get(&self.name).map_or(0, |before| before.count);
         let failure = CertificateFailure {
-            why: head(&self.why, MESSAGE_MAX_BYTES),
+            why: truncate(&self.why, MESSAGE_MAX_BYTES),
             count: before.saturating_add(u32::from(self.is_refusal)),
             again: self.again,
             is_unreachable: self.is_unreachable,
@@ -192,7 +192,7 @@ impl LogCommand for NoteCertificateFailure {
     }
 }
 
-impl NoteCertificateFailure {
+impl RecordCertificateFailure {
     /// True if the failure is about the cluster's account at the authority.
     fn is_of_authority(&self, change: &Transition<'_>) -> bool {
         let authority = change.state.certificates.authority.as_ref();

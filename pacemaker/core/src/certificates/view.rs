@@ -57,7 +57,7 @@ impl State {
         let waiting = waiting.filter(|one| !certificates.failures.contains_key(&one.name));
         let waiting = waiting.map(|one| MissingCertificate {
             name: one.name,
-            why: one.why.to_owned(),
+            why: one.reason.to_owned(),
             again: one.until,
         });
         failed.chain(waiting).collect()
@@ -69,10 +69,10 @@ impl State {
         let wanted = self.certified_hostnames();
         let is_needed = |known: &KnownCertificate| wanted.iter().any(|name| known.covers(name));
         let used = self.certificates.in_use();
-        let ending = used
+        let expiring = used
             .iter()
-            .filter(|(_, known)| known.is_late(now) && is_needed(known));
-        let sentences = ending.map(|(names, known)| {
+            .filter(|(_, known)| known.is_overdue(now) && is_needed(known));
+        let sentences = expiring.map(|(names, known)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             let mut failures = names
                 .iter()
@@ -105,14 +105,14 @@ impl State {
         let routed = types.filter(|instance_type| instance_type.is_public());
         let views = routed.flat_map(|one| {
             let names = self.current_hostnames(application, version, one);
-            names.into_iter().enumerate().map(|(place, name)| {
+            names.into_iter().enumerate().map(|(location, name)| {
                 let mut written = one.hostnames.iter();
                 let is_written = written.any(|other| other.as_str() == name);
                 let certificate = known.of(&name);
                 let failure = self.certificates.failures.get(&name);
                 DomainView {
                     instance_type: one.name.clone(),
-                    source: match (is_written, place < self.cluster_hostnames().count()) {
+                    source: match (is_written, location < self.cluster_hostnames().count()) {
                         (true, _) => DomainSource::Manifest,
                         (false, true) => DomainSource::Cluster,
                         (false, false) => DomainSource::Added,
@@ -125,8 +125,8 @@ impl State {
                 }
             })
         });
-        let unanswered = application.unanswered_domains(version);
-        let unanswered = unanswered.map(|(name, wanted)| DomainView {
+        let unserved = application.unserved_domains(version);
+        let unserved = unserved.map(|(name, wanted)| DomainView {
             name: name.to_string(),
             instance_type: wanted.clone(),
             source: DomainSource::Added,
@@ -138,20 +138,20 @@ impl State {
             is_unanswered: true,
             redirect_to: application.redirect_of(name.as_str()),
         });
-        Some(views.chain(unanswered).collect())
+        Some(views.chain(unserved).collect())
     }
 }
 
 /// How long before the expiry of a certificate people are reminded to replace it.
-const TOLD_BEFORE: Span = Span::seconds(14 * 24 * 3600);
+const WARN_BEFORE: Span = Span::seconds(14 * 24 * 3600);
 
 impl KnownCertificate {
     /// True if a newer certificate is overdue: the authority's are replaced after two thirds of their life.
-    fn is_late(&self, now: Timestamp) -> bool {
-        let life = self.until.since(self.from);
+    fn is_overdue(&self, now: Timestamp) -> bool {
+        let lifetime = self.until.since(self.from);
         let before = match self.origin {
-            Origin::Administrator => TOLD_BEFORE,
-            Origin::Authority => Span(life.0 / 6),
+            Origin::Administrator => WARN_BEFORE,
+            Origin::Authority => Span(lifetime.0 / 6),
         };
         now.after(before) >= self.until
     }

@@ -4,7 +4,7 @@ use common::id::HostPattern;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::DNS_ZONES_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::certificates::DnsZone;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -24,9 +24,9 @@ impl LogCommand for SetDnsZone {
         Some(Feature::third("DNS providers"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let name = &self.name;
-        Some(AuditNote::cluster(match &self.zone {
+        Some(AuditMessage::cluster(match &self.zone {
             Some(zone) => format!(
                 "set the DNS provider of `{name}` to {}",
                 zone.provider.name()
@@ -38,19 +38,22 @@ impl LogCommand for SetDnsZone {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (name, certificates) = (self.name.as_str(), &mut change.state.certificates);
         let Some(zone) = &self.zone else {
-            let why = format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
+            let reason =
+                format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
             let removed = certificates.zones.remove(name).map(|_| Outcome::Done);
-            return removed.ok_or_else(|| reject(RejectionCode::Invalid, why));
+            return removed.ok_or_else(|| reject(RejectionCode::Invalid, reason));
         };
         if certificates.zones.len() >= DNS_ZONES_MAX && !certificates.zones.contains_key(name) {
-            let why = format!("the cluster has {DNS_ZONES_MAX} DNS zones, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            let reason = format!("the cluster has {DNS_ZONES_MAX} DNS zones, which is the limit");
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         certificates.zones.insert(name.to_owned(), zone.clone());
         // Wildcards in the zone need not wait for the end of their pauses.
         let suffix = format!(".{name}");
-        let is_helped = |failed: &str| failed.starts_with("*.") && failed.ends_with(&suffix);
-        certificates.failures.retain(|failed, _| !is_helped(failed));
+        let is_covered = |failed: &str| failed.starts_with("*.") && failed.ends_with(&suffix);
+        certificates
+            .failures
+            .retain(|failed, _| !is_covered(failed));
         Ok(Outcome::Done)
     }
 }

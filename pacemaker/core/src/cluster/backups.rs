@@ -7,12 +7,12 @@ use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CLUSTER_BACKUPS_KEPT, MESSAGE_MAX_BYTES};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::{ClusterBackup, ClusterBackups, LockedKey};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 const CLUSTER_BACKUPS: Feature = Feature::third("backups of the cluster");
@@ -33,17 +33,17 @@ impl LogCommand for OrderClusterBackup {
         Some(CLUSTER_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let every = self.every.map(|every| format!(", and one every {every}"));
         let passphrase = self.key.as_ref().map_or("", |_| ", with a new passphrase");
-        Some(AuditNote::cluster(format!(
+        Some(AuditMessage::cluster(format!(
             "ordered a backup of the cluster{}{passphrase}",
             every.unwrap_or_default()
         )))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let refuse = |why: &str| Err(reject(RejectionCode::Invalid, why));
+        let refuse = |reason: &str| Err(reject(RejectionCode::Invalid, reason));
         let order = change.index().0;
         if change.state.buckets.current.is_none() {
             return refuse(
@@ -73,8 +73,8 @@ impl LogCommand for EndClusterBackups {
         Some(CLUSTER_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(
             "ended the scheduled backups of the cluster",
         ))
     }
@@ -87,19 +87,19 @@ impl LogCommand for EndClusterBackups {
 
 /// Records the result of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteClusterBackup {
+pub struct RecordClusterBackup {
     /// The order that was open when the attempt began.
     pub order: Option<u64>,
     /// The backup, or why there is none.
     pub result: Result<ClusterBackup, String>,
 }
 
-impl LogCommand for NoteClusterBackup {
+impl LogCommand for RecordClusterBackup {
     fn needs(&self) -> Option<Feature> {
         Some(CLUSTER_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -115,11 +115,11 @@ impl LogCommand for NoteClusterBackup {
         backups.order = backups.order.filter(|order| Some(*order) != self.order);
         match &self.result {
             Ok(backup) if is_new => {
-                let why = format!(
+                let reason = format!(
                     "it lacks {} packages that no pacemaker could provide",
                     backup.missing
                 );
-                backups.failure = (backup.missing > 0).then_some((now, why));
+                backups.failure = (backup.missing > 0).then_some((now, reason));
                 backups.kept.push(backup.clone());
                 if backups.kept.len() > CLUSTER_BACKUPS_KEPT {
                     // The last complete one stays.
@@ -129,7 +129,7 @@ impl LogCommand for NoteClusterBackup {
             }
             // The note was repeated, or the bucket is no longer known.
             Ok(_) => {}
-            Err(why) => backups.failure = Some((now, head(why, MESSAGE_MAX_BYTES))),
+            Err(reason) => backups.failure = Some((now, truncate(reason, MESSAGE_MAX_BYTES))),
         }
         Ok(Outcome::Done)
     }
@@ -137,15 +137,15 @@ impl LogCommand for NoteClusterBackup {
 
 /// Adds the download of a backup to the audit log, because it contains the key to all secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteClusterDownload {}
+pub struct RecordClusterDownload {}
 
-impl LogCommand for NoteClusterDownload {
+impl LogCommand for RecordClusterDownload {
     fn needs(&self) -> Option<Feature> {
         Some(CLUSTER_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::access("downloaded a backup of the cluster"))
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::access("downloaded a backup of the cluster"))
     }
 
     fn apply(&self, _change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -187,7 +187,7 @@ impl State {
             every: backups.every,
             has_passphrase: backups.key.is_some(),
             is_ordered: backups.order.is_some(),
-            failure: backups.failure.as_ref().map(|(_, why)| why.clone()),
+            failure: backups.failure.as_ref().map(|(_, reason)| reason.clone()),
             backups: views.collect(),
         }
     }
@@ -195,9 +195,9 @@ impl State {
     /// The failure of the last scheduled backup, as a sentence.
     pub(crate) fn problem_of_cluster_backups(&self) -> Option<String> {
         let backups = &self.cluster_backups;
-        let (_, why) = backups.every.and(backups.failure.as_ref())?;
+        let (_, reason) = backups.every.and(backups.failure.as_ref())?;
         Some(format!(
-            "The last backup of the cluster failed: {why}. `pm cluster backup --bucket` tries again."
+            "The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."
         ))
     }
 }

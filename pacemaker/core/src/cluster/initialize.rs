@@ -7,7 +7,7 @@ use common::node::NodeDescription;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::{JoinTokenRecord, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -39,7 +39,7 @@ impl LogCommand for InitializeCluster {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use common::api::workspaces::WorkspaceChange;
 use common::application::{SLEEP_MIN, VersionSpec};
-use common::credentials::usual_variables;
+use common::credentials::default_variables;
 use common::id::WorkspaceStub;
-use common::secret::names_a_secret;
+use common::secret::is_secret_name;
 use common::settings::{SETTINGS_MAX, VALUES_MAX_BYTES};
 use common::workspace::{EXPIRY_MIN, PREVIEW_OF, Workspace};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -34,7 +34,7 @@ impl LogCommand for ChangeWorkspace {
         Some(Feature::third("variables and policies of workspaces"))
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let WorkspaceChange {
             tags,
             variables,
@@ -46,8 +46,8 @@ impl LogCommand for ChangeWorkspace {
             .chain(variables)
             .chain(policy.as_ref().map(|_| "the policy".to_owned()))
             .collect();
-        Some(AuditNote::new(
-            state.place_of_workspace(&self.workspace)?,
+        Some(AuditMessage::new(
+            state.workspace_scope(&self.workspace)?,
             format!("changed {}", all.join(", ")),
         ))
     }
@@ -60,10 +60,10 @@ impl LogCommand for ChangeWorkspace {
         workspace.policy = self.change.policy.clone().unwrap_or(workspace.policy);
         check(&workspace)?;
         if self.change.tags.contains_key(PREVIEW_OF) {
-            let why = format!(
+            let reason = format!(
                 "the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         if workspace.policy.expiry != before.policy.expiry {
             change.withdraw_expiries(workspace.id);
@@ -96,7 +96,7 @@ fn check(
         .values()
         .map(String::len)
         .fold(0, usize::saturating_add);
-    let why = if let Some(name) = variables.keys().find(|name| names_a_secret(name.as_str())) {
+    let reason = if let Some(name) = variables.keys().find(|name| is_secret_name(name.as_str())) {
         format!(
             "`{name}` seems to be a secret, but all viewers of a workspace see its variables: set it with `pm env set`"
         )
@@ -113,7 +113,7 @@ fn check(
     } else {
         return Ok(());
     };
-    Err(reject(RejectionCode::Invalid, why))
+    Err(reject(RejectionCode::Invalid, reason))
 }
 
 impl State {
@@ -142,7 +142,7 @@ impl State {
         let is_of_service = |name: &str| {
             kinds
                 .iter()
-                .any(|kind| usual_variables(kind.as_str()).any(|usual| usual == name))
+                .any(|kind| default_variables(kind.as_str()).any(|usual| usual == name))
         };
         let variables = || {
             let all = variables
@@ -176,12 +176,12 @@ impl State {
     pub(crate) fn check_domains_allowed(&self, application: &Application) -> Result<(), Rejection> {
         let workspace = self.workspaces.get(&application.workspace);
         workspace.filter(|one| one.policy.forbids_domains).map_or(Ok(()), |workspace| {
-            let why = format!(
+            let reason = format!(
                 "workspace `{}` allows no custom domains: `pm app publish {} --to WORKSPACE` takes the application to another one",
                 workspace.stub,
                 self.typed(application.id)
             );
-            Err(reject(RejectionCode::Invalid, why))
+            Err(reject(RejectionCode::Invalid, reason))
         })
     }
 }

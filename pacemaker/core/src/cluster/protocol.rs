@@ -4,7 +4,7 @@ use common::id::ApplicationId;
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -23,7 +23,7 @@ impl LogCommand for AdoptProtocol {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 

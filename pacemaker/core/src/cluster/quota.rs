@@ -11,7 +11,7 @@ use common::size::ByteSize;
 use common::workspace::WorkspaceLimits;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -31,16 +31,16 @@ impl LogCommand for LimitWorkspace {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let place = state.place_of_workspace(&self.workspace)?;
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let scope = state.workspace_scope(&self.workspace)?;
         let before = state.workspace_by_stub(&self.workspace);
         let before = before.map(|workspace| workspace.limits).unwrap_or_default();
         let text = format!(
             "changed its limits from {} to {}",
-            limits_in_words(before),
-            limits_in_words(self.limits)
+            describe_limits(before),
+            describe_limits(self.limits)
         );
-        Some(AuditNote::new(place, text))
+        Some(AuditMessage::new(scope, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -111,10 +111,10 @@ impl State {
         })
     }
 
-    fn usage(&self, workspace: WorkspaceId, without: Option<ApplicationId>) -> Usage {
+    fn usage(&self, workspace: WorkspaceId, excluded: Option<ApplicationId>) -> Usage {
         let applications = self.applications.values();
         let counted = applications.filter(|application| {
-            application.workspace == workspace && Some(application.id) != without
+            application.workspace == workspace && Some(application.id) != excluded
         });
         counted.fold(Usage::default(), |sum, application| {
             sum.plus(self.usage_of(application))
@@ -122,14 +122,14 @@ impl State {
     }
 
     fn usage_of(&self, application: &Application) -> Usage {
-        let (main, beside) = self.shares_of(application, None);
-        let mut usage = main.plus(beside);
-        usage.services = services_of(application, self.coming(application));
+        let (main, extra) = self.split_usage(application, None);
+        let mut usage = main.plus(extra);
+        usage.services = services_of(application, self.incoming_version(application));
         usage
     }
 
     /// The version that a job is starting, and whether it will replace the current one.
-    fn coming<'a>(&self, application: &'a Application) -> Option<(&'a Version, bool)> {
+    fn incoming_version<'a>(&self, application: &'a Application) -> Option<(&'a Version, bool)> {
         let job = &self.jobs.get(&application.job?)?.job;
         let version = application.versions.get(&job.version_number)?;
         let mut steps = job.steps.iter();
@@ -142,29 +142,29 @@ impl State {
     }
 
     /// The usage of the current version, or of its successor if that is larger, and the usage of other running
-    /// versions. Leaves out the version `without`.
-    fn shares_of(
+    /// versions. Leaves out the version `excluded`.
+    fn split_usage(
         &self,
         application: &Application,
-        without: Option<VersionNumber>,
+        excluded: Option<VersionNumber>,
     ) -> (Usage, Usage) {
-        let coming = self.coming(application);
+        let incoming = self.incoming_version(application);
         let mut main = Usage::default();
-        let mut beside = Usage::default();
+        let mut extra = Usage::default();
         let versions = application.versions.values();
-        for version in versions.filter(|version| Some(version.number) != without) {
+        for version in versions.filter(|version| Some(version.number) != excluded) {
             let usage = Usage::of(version);
-            let is_coming = coming.filter(|(coming, _)| coming.number == version.number);
-            let takes_over = is_coming.is_some_and(|(_, takes_over)| takes_over);
+            let is_incoming = incoming.filter(|(incoming, _)| incoming.number == version.number);
+            let takes_over = is_incoming.is_some_and(|(_, takes_over)| takes_over);
             let runs =
                 version.goal == VersionGoal::Running && !application.is_standing_by(version.number);
             if application.current == Some(version.number) || takes_over {
                 main = main.larger(usage);
-            } else if is_coming.is_some() || runs {
-                beside = beside.plus(usage);
+            } else if is_incoming.is_some() || runs {
+                extra = extra.plus(usage);
             }
         }
-        (main, beside)
+        (main, extra)
     }
 
     /// Refuses a version that asks for more than its workspace may have. `version` already has its future scale.
@@ -172,27 +172,27 @@ impl State {
         &self,
         application: &Application,
         version: &Version,
-        place: VersionPlacement,
+        placement: VersionPlacement,
     ) -> Result<(), Rejection> {
         let Some(workspace) = self.workspaces.get(&application.workspace) else {
             return Ok(());
         };
         let limits = workspace.limits;
-        if limits.are_none() {
+        if limits.is_empty() {
             return Ok(());
         }
         let name = &application.name;
-        let kept = self.applications.get(&application.id);
-        let before = kept.map_or_else(Usage::default, |kept| self.usage_of(kept));
-        let (main, beside) = self.shares_of(application, Some(version.number));
-        let mut asked = Usage::of(version).plus(beside);
-        if place == VersionPlacement::Beside {
-            asked = asked.plus(main);
+        let stored = self.applications.get(&application.id);
+        let before = stored.map_or_else(Usage::default, |stored| self.usage_of(stored));
+        let (main, extra) = self.split_usage(application, Some(version.number));
+        let mut requested = Usage::of(version).plus(extra);
+        if placement == VersionPlacement::Beside {
+            requested = requested.plus(main);
         }
-        asked.services = services_of(application, Some((version, true)));
+        requested.services = services_of(application, Some((version, true)));
         let mut types = version.spec.instance_types.iter();
         if limits.memory.is_some()
-            && asked.instances > before.instances
+            && requested.instances > before.instances
             && let Some(spec) = types.find(|spec| spec.limits.memory.is_none())
         {
             return Err(reject(
@@ -205,19 +205,21 @@ impl State {
         }
         let others = self.usage(application.workspace, Some(application.id));
         let of = |usage: Usage| [usage.instances, usage.memory, usage.services];
-        let most = [limits.instances, limits.memory, limits.services];
-        let amounts = of(others).into_iter().zip(of(before)).zip(of(asked));
-        for ((what, most), ((others, before), asked)) in OF_WHAT.into_iter().zip(most).zip(amounts)
+        let limit = [limits.instances, limits.memory, limits.services];
+        let amounts = of(others).into_iter().zip(of(before)).zip(of(requested));
+        for ((resource, limit), ((others, before), requested)) in
+            RESOURCES.into_iter().zip(limit).zip(amounts)
         {
             // Existing usage that does not grow is allowed.
-            let is_too_much = |most: &u64| asked > before && others.saturating_add(asked) > *most;
-            let Some(most) = most.filter(is_too_much) else {
+            let is_exceeded =
+                |limit: &u64| requested > before && others.saturating_add(requested) > *limit;
+            let Some(limit) = limit.filter(is_exceeded) else {
                 continue;
             };
             return Err(reject(
                 RejectionCode::LimitExceeded,
                 format!(
-                    "workspace `{}` may have {most} {what}: `{name}` asks for {asked}, and its other applications have {others}. Ask for less, or ask an administrator to run `pm workspace limit`",
+                    "workspace `{}` may have {limit} {resource}: `{name}` asks for {requested}, and its other applications have {others}. Ask for less, or ask an administrator to run `pm workspace limit`",
                     workspace.stub
                 ),
             ));
@@ -227,7 +229,7 @@ impl State {
 }
 
 /// The limited resources, in the order of the fields.
-const OF_WHAT: [&str; 3] = ["instances", "bytes of memory", "services"];
+const RESOURCES: [&str; 3] = ["instances", "bytes of memory", "services"];
 
 /// Where a version will run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,19 +241,19 @@ pub(crate) enum VersionPlacement {
 }
 
 /// The number of services that exist for any version, or that the current and the coming version ask for.
-fn services_of(application: &Application, coming: Option<(&Version, bool)>) -> u64 {
-    let made = application.services.iter();
+fn services_of(application: &Application, incoming: Option<(&Version, bool)>) -> u64 {
+    let existing = application.services.iter();
     let versions = application.current_version().into_iter();
-    let versions = versions.chain(coming.map(|(version, _)| version));
-    let asked = versions.flat_map(|version| &version.spec.services);
-    let names: BTreeSet<&str> = made
-        .chain(asked)
+    let versions = versions.chain(incoming.map(|(version, _)| version));
+    let requested = versions.flat_map(|version| &version.spec.services);
+    let names: BTreeSet<&str> = existing
+        .chain(requested)
         .map(|service| service.name.as_str())
         .collect();
     u64::try_from(names.len()).unwrap_or(u64::MAX)
 }
 
-fn limits_in_words(limits: WorkspaceLimits) -> String {
+fn describe_limits(limits: WorkspaceLimits) -> String {
     let all = [
         limits.instances.map(|count| format!("{count} instances")),
         limits

@@ -17,21 +17,21 @@ use crate::transition::Transition;
 
 /// More nodes, workspaces and applications than anyone creates within a minute. One is added for each minute that has
 /// passed. The numbers stay small because people read them.
-const FEW: u64 = 100;
+const SMALL_GAP: u64 = 100;
 /// More instances, jobs and runs of crons than a large cluster creates in its last moments. One is added for each
 /// millisecond that has passed.
-const MANY: u64 = 1_000_000;
+const LARGE_GAP: u64 = 1_000_000;
 const MINUTE: u64 = 60_000;
 
 impl State {
     /// Makes this copy the newest of all, as of `index`, which must be after every log entry that any program can have
-    /// seen. `passed` is the time since the last change in this copy. The same copy may be used for several
+    /// seen. `elapsed` is the time since the last change in this copy. The same copy may be used for several
     /// recoveries, and must be newer each time.
     ///
     /// This copy replaces what hearts and routers have: instances that it does not contain are stopped, and routes
     /// that it does not contain are removed. Earlier acknowledgments are void.
-    pub fn supersede(&mut self, index: Generation, passed: Span) {
-        self.counters.leap(passed);
+    pub fn supersede(&mut self, index: Generation, elapsed: Span) {
+        self.counters.skip_ahead(elapsed);
         self.applied = index;
         for node in self.nodes.values_mut() {
             node.assignment_generation = index;
@@ -81,7 +81,7 @@ impl State {
 }
 
 impl Counters {
-    fn leap(&mut self, passed: Span) {
+    fn skip_ahead(&mut self, elapsed: Span) {
         let Self {
             workspace,
             node,
@@ -91,11 +91,15 @@ impl Counters {
             job,
             cron_run,
         } = self;
-        for few in [workspace, node, application] {
-            *few = few.saturating_add(FEW).saturating_add(passed.0 / MINUTE);
+        for counter in [workspace, node, application] {
+            *counter = counter
+                .saturating_add(SMALL_GAP)
+                .saturating_add(elapsed.0 / MINUTE);
         }
-        for many in [version, instance, job, cron_run] {
-            *many = many.saturating_add(MANY).saturating_add(passed.0);
+        for busy_counter in [version, instance, job, cron_run] {
+            *busy_counter = busy_counter
+                .saturating_add(LARGE_GAP)
+                .saturating_add(elapsed.0);
         }
     }
 }

@@ -7,7 +7,7 @@ use common::id::{ApplicationId, WorkspaceId};
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::usage::UsageRecord;
 use crate::records::users::Scope;
@@ -21,7 +21,7 @@ pub const HOUR: Span = Span::seconds(3600);
 const MONTHS_KEPT: usize = 13;
 
 /// The period that a cluster records retroactively if it has no records yet.
-const FIRST_LOOK_BACK: Span = Span::seconds(2 * 3600);
+const INITIAL_LOOKBACK: Span = Span::seconds(2 * 3600);
 
 /// The usage of applications in some period.
 pub type Amounts = BTreeMap<ApplicationId, Consumption>;
@@ -46,7 +46,7 @@ impl LogCommand for RecordUsage {
         Some(Feature::third("records of usage"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -78,7 +78,7 @@ impl State {
             let start = versions
                 .map(|version| version.created)
                 .min()?
-                .max(now.before(FIRST_LOOK_BACK));
+                .max(now.before(INITIAL_LOOKBACK));
             Some(start.before(Span(start.0.checked_rem(HOUR.0)?)))
         };
         self.usage.until.or_else(first)

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::limits::WORKSPACES_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
 use crate::text::{check_tags, check_text};
@@ -30,8 +30,8 @@ impl LogCommand for CreateWorkspace {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "created the workspace `{}`",
             self.stub
         )))
@@ -78,8 +78,8 @@ impl LogCommand for DeleteWorkspace {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "deleted the workspace `{}`",
             self.workspace
         )))

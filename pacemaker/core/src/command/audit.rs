@@ -5,7 +5,7 @@ use common::protocol::ProtocolVersion;
 
 use crate::command::Command;
 use crate::limits::CHANGES_MAX;
-use crate::log_command::AuditNote;
+use crate::log_command::AuditMessage;
 use crate::records::outcome::{ApplyContext, Outcome};
 use crate::records::users::{Author, Change, Scope};
 use crate::state::State;
@@ -25,18 +25,18 @@ impl State {
         by: &Author,
         ctx: &ApplyContext,
     ) -> Option<DraftChange> {
-        let AuditNote {
-            place,
+        let AuditMessage {
+            scope,
             text,
             is_private,
             creates,
         } = command.rules().audit(self)?;
-        let (workspace, application) = self.place_in_words(place);
+        let (workspace, application) = self.scope_names(scope);
         let change = Change {
             index: ctx.index,
             at: ctx.now,
             by: by.clone(),
-            place,
+            place: scope,
             within: None,
             is_private,
             workspace,
@@ -47,7 +47,12 @@ impl State {
     }
 
     /// Adds the entry of a command that has been applied.
-    pub(crate) fn note_change(&mut self, draft: DraftChange, command: &Command, outcome: &Outcome) {
+    pub(crate) fn record_change(
+        &mut self,
+        draft: DraftChange,
+        command: &Command,
+        outcome: &Outcome,
+    ) {
         let DraftChange {
             mut change,
             creates,
@@ -70,8 +75,8 @@ impl State {
             && let Some((stub, name)) = creates
         {
             // It did not exist before this.
-            let place = self.place_of_deployment(&stub, &name);
-            change.place = place.unwrap_or(change.place);
+            let scope = self.deployment_scope(&stub, &name);
+            change.place = scope.unwrap_or(change.place);
             change.application = Some(name.to_string());
         }
         let workspace = change.workspace.as_ref();

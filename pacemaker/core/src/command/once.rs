@@ -5,7 +5,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::users::Author;
 use crate::state::State;
@@ -37,13 +37,13 @@ impl LogCommand for Once {
             // The author is left out until every program supports it.
             by: _,
         } = self;
-        let named = fingerprint
+        let feature = fingerprint
             .is_some()
             .then_some(Feature::second("fingerprints of requests"));
-        Feature::newest([named, command.needs()])
+        Feature::newest([feature, command.needs()])
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::calls::cron_spec;
 use crate::limits::ADDED_CRONS_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -30,26 +30,26 @@ impl LogCommand for AddCron {
         Some(ADDED_CRONS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let spec = &self.spec;
         // A query may contain a key.
         let path = spec.uri.split('?').next();
         let action = spec.command.as_deref().or(path).unwrap_or_default();
         let text = format!("added the cron `{}`, which runs `{action}`", spec.name);
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        application.check_own()?;
+        application.check_not_managed()?;
         let version = current(application)?;
         let key = CronKey {
             instance_type: self.choose_type(version)?,
             name: self.spec.name.clone(),
         };
         if cron_spec(application, version, &key).is_some() {
-            let why = format!("the cron `{key}` already exists: choose another name");
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = format!("the cron `{key}` already exists: choose another name");
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         if application.added_crons.len() >= ADDED_CRONS_MAX {
             return Err(reject(
@@ -76,20 +76,20 @@ impl AddCron {
         let can_run = |spec: &&InstanceTypeSpec| self.spec.command.is_some() || !spec.standalone;
         let types = version.spec.instance_types.iter().filter(can_run);
         let names: Vec<&InstanceTypeName> = types.map(|spec| &spec.name).collect();
-        let named = |wanted: &str| names.iter().find(|name| name.as_str() == wanted);
+        let by_name = |wanted: &str| names.iter().find(|name| name.as_str() == wanted);
         let chosen = match &self.instance_type {
-            Some(wanted) => named(wanted.as_str()),
-            None => named("web").or_else(|| names.first()),
+            Some(wanted) => by_name(wanted.as_str()),
+            None => by_name("web").or_else(|| names.first()),
         };
         chosen.map(|name| (*name).clone()).ok_or_else(|| {
             let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
-            let why = if names.is_empty() {
+            let reason = if names.is_empty() {
                 "no instance type receives requests: use a command".to_owned()
             } else {
                 let names = names.join("`, `");
                 format!("only these instance types can run the cron: `{names}`")
             };
-            reject(RejectionCode::InstanceTypeNotFound, why)
+            reject(RejectionCode::InstanceTypeNotFound, reason)
         })
     }
 }
@@ -108,9 +108,9 @@ impl LogCommand for RemoveCron {
         Some(ADDED_CRONS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the cron `{}`", self.cron);
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -120,7 +120,7 @@ impl LogCommand for RemoveCron {
         if let Some(application) = change.application(self.application) {
             application.added_crons.remove(&key);
         }
-        change.leave_cron(self.application, &key, "the cron was removed");
+        change.retire_cron(self.application, &key, "the cron was removed");
         change.redefine_cron(self.application, &key);
         Ok(Outcome::Done)
     }
@@ -132,8 +132,8 @@ impl RemoveCron {
         if let Some(key) = self.cron.parse().ok().filter(|key| added.contains_key(key)) {
             return Ok(key);
         }
-        let mut named = added.keys().filter(|key| key.name.as_str() == self.cron);
-        match (named.next(), named.next()) {
+        let mut matching = added.keys().filter(|key| key.name.as_str() == self.cron);
+        match (matching.next(), matching.next()) {
             (Some(key), None) => Ok(key.clone()),
             (Some(one), Some(other)) => Err(reject(
                 RejectionCode::Invalid,
@@ -153,8 +153,8 @@ impl RemoveCron {
 fn current(application: &Application) -> Result<&Version, Rejection> {
     application.current_version().ok_or_else(|| {
         let name = &application.name;
-        let why = format!("`{name}` has no current release: deploy or promote one first");
-        reject(RejectionCode::VersionState, why)
+        let reason = format!("`{name}` has no current release: deploy or promote one first");
+        reject(RejectionCode::VersionState, reason)
     })
 }
 

@@ -83,7 +83,7 @@ impl State {
                     && instance.seen.state == InstanceState::Running
             })
             .filter_map(|instance| {
-                let address = self.brief(instance.node)?.address;
+                let address = self.node_summary(instance.node)?.address;
                 Some(CronTarget {
                     instance: instance.id,
                     node: instance.node,
@@ -122,11 +122,11 @@ impl State {
         let Some(application) = self.applications.get(&instance.application) else {
             return false;
         };
-        let is_left = self
-            .brief(instance.node)
+        let is_draining = self
+            .node_summary(instance.node)
             .is_none_or(|node| node.is_draining);
         application.current != Some(instance.version)
-            && !is_left
+            && !is_draining
             && !self.is_busy_with(application, instance.version)
     }
 
@@ -201,7 +201,7 @@ pub(crate) fn cron_specs<'a>(
     version: &'a Version,
 ) -> impl Iterator<Item = (CronKey, &'a CronSpec)> {
     let types = version.spec.instance_types.iter();
-    let of_manifest = types.flat_map(|instance_type| {
+    let declared = types.flat_map(|instance_type| {
         instance_type.crons.iter().map(|spec| {
             let key = CronKey {
                 instance_type: instance_type.name.clone(),
@@ -212,7 +212,7 @@ pub(crate) fn cron_specs<'a>(
     });
     let added = application.added_crons.iter();
     let added = added.filter(|(key, _)| version.instance_type(&key.instance_type).is_some());
-    of_manifest
+    declared
         .filter(|(key, _)| !application.added_crons.contains_key(key))
         .chain(added.map(|(key, spec)| (key.clone(), spec)))
 }

@@ -5,7 +5,7 @@ use common::id::{ApplicationId, RunId};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CRON_LIVE_MAX, CRON_LIVE_PER_CRON};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::crons::{CronRecord, RunPhase};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -29,8 +29,8 @@ impl LogCommand for StartCronRun {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("ran the cron `{}`", self.cron.name),
         ))
@@ -57,14 +57,14 @@ impl LogCommand for StartCronRun {
             return Err(unknown(application, cron));
         };
         if record.is_taken(now) && policy.overlap != Overlap::Allow {
-            let why = if record.live.is_empty() || policy.overlap == Overlap::Replace {
+            let reason = if record.live.is_empty() || policy.overlap == Overlap::Replace {
                 "a lost request of it may still be running"
             } else {
                 "it is already running, and its manifest says `overlap: forbid`"
             };
             return Err(reject(
                 RejectionCode::Busy,
-                format!("`{cron}` cannot run now: {why}. Wait until it has finished"),
+                format!("`{cron}` cannot run now: {reason}. Wait until it has finished"),
             ));
         }
         let live = change.state.cron_index.live;
@@ -103,8 +103,8 @@ impl LogCommand for SuspendCron {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("suspended the cron `{}`", self.cron.name),
         ))
@@ -147,8 +147,8 @@ impl LogCommand for ResumeCron {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("resumed the cron `{}`", self.cron.name),
         ))

@@ -8,18 +8,18 @@ use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::runs::{Ending, Replaceable, SlotOutcome};
+use super::runs::{AttemptEnd, Replaceable, SlotOutcome};
 use crate::limits::{
     CRON_CLOCK_SLACK, CRON_DECISIONS_MAX, CRON_GRACE, CRON_LIVE_MAX, CRON_LIVE_PER_CRON,
     CRON_MISSED_COUNTED,
 };
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::crons::{CronDecision, CronGrant, CronResult, RunPhase, SkipReason};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
 use crate::transition::Transition;
 
-const NO_ROOM: &str =
+const NO_CAPACITY: &str =
     "not run: as many requests were under way as may be, until its next time came";
 
 /// The leader's decisions about slots and runs of crons. Each is checked again, and stale ones do nothing.
@@ -38,7 +38,7 @@ impl LogCommand for DecideCrons {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -57,11 +57,11 @@ impl LogCommand for DecideCrons {
         for grant in &mut grants {
             // A slot in the same command may have replaced a claimed run.
             let runs = &change.state.cron_runs;
-            let is_under_way = |grant: &CronGrant| {
+            let is_running = |grant: &CronGrant| {
                 let run = runs.get(&grant.run);
                 run.is_some_and(|run| run.is_running(grant.attempt))
             };
-            *grant = grant.filter(is_under_way);
+            *grant = grant.filter(is_running);
         }
         Ok(Outcome::CronsDecided { grants })
     }
@@ -85,8 +85,8 @@ struct SlotRange {
 }
 
 impl Transition<'_> {
-    fn decide(&mut self, deciding: &DecideCrons, decision: &CronDecision) -> Option<CronGrant> {
-        let at = deciding.at;
+    fn decide(&mut self, command: &DecideCrons, decision: &CronDecision) -> Option<CronGrant> {
+        let at = command.at;
         match decision {
             CronDecision::Fire {
                 application,
@@ -101,7 +101,7 @@ impl Transition<'_> {
                     after: *after,
                     scheduled: *scheduled,
                 };
-                self.fire(deciding, slot, *version)
+                self.fire(command, slot, *version)
             }
             CronDecision::Skip {
                 application,
@@ -141,7 +141,7 @@ impl Transition<'_> {
                 let (last, count) = (*last, *count);
                 self.miss(at, slot, SlotRange { last, count }, phase)
             }
-            CronDecision::Claim { run } => self.claim(deciding, *run),
+            CronDecision::Claim { run } => self.claim(command, *run),
             CronDecision::Lose { run, attempt } => self.give_up(at, *run, *attempt),
             CronDecision::Rewind {
                 application,
@@ -156,7 +156,7 @@ impl Transition<'_> {
     /// Begins the run of a slot with its first attempt.
     fn fire(
         &mut self,
-        deciding: &DecideCrons,
+        command: &DecideCrons,
         slot: Slot<'_>,
         version: VersionNumber,
     ) -> Option<CronGrant> {
@@ -170,27 +170,29 @@ impl Transition<'_> {
         let live = self.state.cron_index.live.saturating_sub(replaced.live);
         let is_open = record.considered == slot.after
             && record.is_open(slot.scheduled)
-            && slot.scheduled <= deciding.at;
+            && slot.scheduled <= command.at;
         if application.current != Some(version)
             || record.suspended
             || !is_open
-            || record.is_taken(deciding.at)
-            || !self.state.has_cron_room(slot.application, replaced.running)
+            || record.is_taken(command.at)
+            || !self
+                .state
+                .has_cron_capacity(slot.application, replaced.running)
             || live >= CRON_LIVE_MAX
         {
             return None;
         }
         if policy.overlap == Overlap::Replace {
-            self.replace_runs(slot.application, slot.cron, deciding.at);
+            self.replace_runs(slot.application, slot.cron, command.at);
         }
         let mut run = self.new_run(slot.application, slot.cron, version, slot.scheduled);
         run.phase = RunPhase::Running;
         run.attempts = 1;
-        run.begun = Some(deciding.at);
-        run.started = Some(deciding.at);
+        run.begun = Some(command.at);
+        run.started = Some(command.at);
         run.retries = policy.retries;
         run.timeout = policy.timeout;
-        run.runner = Some(deciding.runner);
+        run.runner = Some(command.runner);
         let grant = CronGrant {
             run: run.id,
             attempt: run.attempts,
@@ -207,22 +209,22 @@ impl Transition<'_> {
         let too_many = format!(
             "not run: {CRON_LIVE_PER_CRON} runs of it were going on, the most that one cron may have"
         );
-        let words = match reason {
+        let message = match reason {
             SkipReason::TooMany => too_many.as_str(),
-            SkipReason::NoRoom => NO_ROOM,
+            SkipReason::NoRoom => NO_CAPACITY,
             SkipReason::Overlap => {
                 "not run: the run before it was still going on, or its lost request may have been"
             }
             SkipReason::NoCurrentVersion => "not run: no release was current",
         };
-        self.pass(at, slot, slot.scheduled)?;
-        self.note_slots(
+        self.mark_decided(at, slot, slot.scheduled)?;
+        self.record_slots(
             slot,
             slot.scheduled,
             1,
             SlotOutcome {
                 phase: RunPhase::Skipped(reason),
-                words,
+                message,
             },
         );
         None
@@ -236,8 +238,8 @@ impl Transition<'_> {
         SlotRange { last, count }: SlotRange,
         phase: RunPhase,
     ) -> Option<CronGrant> {
-        let words = if phase != RunPhase::Missed {
-            NO_ROOM
+        let message = if phase != RunPhase::Missed {
+            NO_CAPACITY
         } else if count >= CRON_MISSED_COUNTED {
             "not run: no pacemaker led the cluster in time; slots after the first 1,000 are not counted"
         } else {
@@ -246,13 +248,13 @@ impl Transition<'_> {
         if count == 0 {
             return None;
         }
-        self.pass(at, slot, last)?;
-        self.note_slots(slot, last, count, SlotOutcome { phase, words });
+        self.mark_decided(at, slot, last)?;
+        self.record_slots(slot, last, count, SlotOutcome { phase, message });
         None
     }
 
     /// Marks slots up to `last` as decided, unless one of them already was.
-    fn pass(&mut self, at: Timestamp, slot: Slot<'_>, last: Timestamp) -> Option<()> {
+    fn mark_decided(&mut self, at: Timestamp, slot: Slot<'_>, last: Timestamp) -> Option<()> {
         let record = self.cron(slot.application, slot.cron)?;
         record.policy?;
         let is_open = record.considered == slot.after
@@ -267,9 +269,9 @@ impl Transition<'_> {
     }
 
     /// Begins the next attempt of a run, with the definition in the current version.
-    fn claim(&mut self, deciding: &DecideCrons, id: RunId) -> Option<CronGrant> {
+    fn claim(&mut self, command: &DecideCrons, id: RunId) -> Option<CronGrant> {
         let run = self.state.cron_runs.get(&id)?;
-        if !self.state.may_claim_cron_run(run, deciding.at) {
+        if !self.state.may_claim_cron_run(run, command.at) {
             return None;
         }
         let application = self.state.applications.get(&run.application)?;
@@ -279,11 +281,11 @@ impl Transition<'_> {
         self.change_run(id, |run| {
             run.phase = RunPhase::Running;
             run.attempts = attempt;
-            run.begun.get_or_insert(deciding.at);
-            run.started = Some(deciding.at);
+            run.begun.get_or_insert(command.at);
+            run.started = Some(command.at);
             run.timeout = timeout;
             run.version = version;
-            run.runner = Some(deciding.runner);
+            run.runner = Some(command.runner);
             run.result = None;
             run.ended = None;
             run.duration = None;
@@ -303,11 +305,14 @@ impl Transition<'_> {
             return None;
         }
         let runner = run.runner.map(|runner| runner.to_string());
-        let words = format!(
+        let message = format!(
             "nobody knows what became of it: pacemaker {}, which made the request, is gone or did not tell in time",
             runner.unwrap_or_default()
         );
-        self.end_attempt(id, &Ending::without_answer(CronResult::Lost, at, &words));
+        self.end_attempt(
+            id,
+            &AttemptEnd::without_answer(CronResult::Lost, at, &message),
+        );
         None
     }
 
@@ -321,7 +326,7 @@ impl Transition<'_> {
         let shortages = &mut self.state.cron_shortages;
         shortages.forget_old(at);
         if application.is_none_or(|id| self.state.applications.contains_key(&id)) {
-            shortages.note(application, since.min(at), at);
+            shortages.record(application, since.min(at), at);
         }
         None
     }

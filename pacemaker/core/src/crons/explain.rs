@@ -12,29 +12,29 @@ const CRONS_SHOWN: usize = 10;
 
 impl State {
     /// One line for each cron that does not do what its manifest says.
-    pub(crate) fn crons_in_words(&self, application: &Application) -> Vec<String> {
+    pub(crate) fn describe_crons(&self, application: &Application) -> Vec<String> {
         let mut lines: Vec<String> = application
             .crons
             .iter()
             .filter(|(_, record)| record.policy.is_some())
             .filter_map(|(key, record)| {
-                let unread = || unread(application, key);
-                let trouble = self.trouble_of(record).or_else(unread)?;
-                Some(format!("cron `{key}` {trouble}"))
+                let unread = || unreadable(application, key);
+                let problem = self.cron_problem(record).or_else(unread)?;
+                Some(format!("cron `{key}` {problem}"))
             })
             .collect();
-        let more = lines.len().saturating_sub(CRONS_SHOWN);
+        let omitted = lines.len().saturating_sub(CRONS_SHOWN);
         lines.truncate(CRONS_SHOWN);
-        if more > 0 {
+        if omitted > 0 {
             lines.push(format!(
-                "and {more} more crons: see `pm cron list {}`",
+                "and {omitted} more crons: see `pm cron list {}`",
                 self.typed(application.id)
             ));
         }
         lines
     }
 
-    fn trouble_of(&self, record: &CronRecord) -> Option<String> {
+    fn cron_problem(&self, record: &CronRecord) -> Option<String> {
         if record.suspended {
             return Some("is suspended: `pm cron resume` resumes it".to_owned());
         }
@@ -69,15 +69,15 @@ impl State {
 }
 
 /// Describes a cron that is never due, because this program cannot read its schedule.
-fn unread(application: &Application, key: &CronKey) -> Option<String> {
+fn unreadable(application: &Application, key: &CronKey) -> Option<String> {
     let number = application.crons_version.or(application.current)?;
     let spec = cron_spec(application, application.versions.get(&number)?, key)?;
-    let what = match (spec.runspec.is_known(), spec.timezone.is_known()) {
+    let part = match (spec.runspec.is_known(), spec.timezone.is_known()) {
         (true, true) => return None,
         (false, _) => format!("expression `{}`", spec.runspec),
         (true, false) => format!("time zone `{}`", spec.timezone),
     };
     Some(format!(
-        "is never due: the cluster does not support its {what}; use another one, and deploy"
+        "is never due: the cluster does not support its {part}; use another one, and deploy"
     ))
 }

@@ -16,8 +16,8 @@ use crate::state::State;
 
 impl State {
     /// Describes every violated invariant of crons.
-    pub(crate) fn broken_crons(&self) -> Vec<String> {
-        let mut broken = Vec::new();
+    pub(crate) fn all_cron_violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         let mut index = CronIndex::default();
         let mut listed = BTreeSet::new();
         for application in self.applications.values() {
@@ -25,7 +25,7 @@ impl State {
                 && application.current.is_some()
                 && application.crons_version != application.current
             {
-                broken.push(format!(
+                violations.push(format!(
                     "application {} fires the crons of another release",
                     application.id
                 ));
@@ -34,19 +34,19 @@ impl State {
                 index.crons = index.crons.saturating_add(1);
                 listed.extend(record.runs.iter().copied());
                 let name = format!("cron `{key}` of application {}", application.id);
-                let found = self.broken_cron(application, key, record);
-                broken.extend(found.into_iter().map(|fault| format!("{name} {fault}")));
+                let found = self.cron_violations(application, key, record);
+                violations.extend(found.into_iter().map(|fault| format!("{name} {fault}")));
             }
         }
         for run in self.cron_runs.values() {
             index.insert(run);
-            broken.extend(broken_run(run));
+            violations.extend(run_violation(run));
         }
         if !listed.iter().eq(self.cron_runs.keys()) {
-            broken.push("the runs of crons differ from the lists of runs".to_owned());
+            violations.push("the runs of crons differ from the lists of runs".to_owned());
         }
         if index != self.cron_index {
-            broken.push(format!(
+            violations.push(format!(
                 "the index of crons is {:?} and should be {index:?}",
                 self.cron_index
             ));
@@ -57,87 +57,87 @@ impl State {
             && u64::try_from(index.deadlines.len()).is_ok_and(|count| count <= CRON_RUNNING_MAX)
             && newest.unwrap_or_default() <= RunId(self.counters.cron_run);
         if !is_bounded {
-            broken.push("crons exceed a limit".to_owned());
+            violations.push("crons exceed a limit".to_owned());
         }
-        broken
+        violations
     }
 
-    fn broken_cron(
+    fn cron_violations(
         &self,
         application: &Application,
         key: &CronKey,
         record: &CronRecord,
     ) -> Vec<String> {
-        let mut broken = Vec::new();
+        let mut violations = Vec::new();
         let runs: Vec<&CronRun> = record
             .runs
             .iter()
             .filter_map(|run| self.cron_runs.get(run))
             .collect();
-        let is_own = |run: &&CronRun| run.application == application.id && run.cron == *key;
-        if runs.len() != record.runs.len() || !runs.iter().all(is_own) {
-            broken.push("lists runs of another cron".to_owned());
+        let belongs = |run: &&CronRun| run.application == application.id && run.cron == *key;
+        if runs.len() != record.runs.len() || !runs.iter().all(belongs) {
+            violations.push("lists runs of another cron".to_owned());
         }
         let live = runs.iter().filter(|run| !run.phase.is_final());
         if !live.map(|run| run.id).eq(record.live.iter().copied()) {
-            broken.push("lists the wrong active runs".to_owned());
+            violations.push("lists the wrong active runs".to_owned());
         }
-        let kept = CRON_RUNS_KEPT.saturating_add(record.live.len());
-        if record.runs.len() > kept || record.fired.len() > CRON_FIRED_SPANS {
-            broken.push("keeps too many runs or spans".to_owned());
+        let max_runs = CRON_RUNS_KEPT.saturating_add(record.live.len());
+        if record.runs.len() > max_runs || record.fired.len() > CRON_FIRED_SPANS {
+            violations.push("keeps too many runs or spans".to_owned());
         }
         let times: Vec<Timestamp> = record
             .fired
             .iter()
             .flat_map(|span| [span.first, span.last])
             .collect();
-        let is_rising = record
+        let is_sorted = record
             .fired
             .windows(2)
             .all(|pair| matches!(pair, [one, next] if one.last < next.first));
-        if !times.is_sorted() || !is_rising {
-            broken.push(format!("fired {:?}, which is not ascending", record.fired));
+        if !times.is_sorted() || !is_sorted {
+            violations.push(format!("fired {:?}, which is not ascending", record.fired));
         }
         let mut slots = BTreeSet::new();
         for run in runs.iter().filter(|run| !run.is_manual && run.attempts > 0) {
             if !slots.insert(run.scheduled) {
-                broken.push(format!("fired {} twice", run.scheduled));
+                violations.push(format!("fired {} twice", run.scheduled));
             }
             if record.fired_until(run.scheduled).is_none() {
-                broken.push(format!("has no record that it fired {}", run.scheduled));
+                violations.push(format!("has no record that it fired {}", run.scheduled));
             }
         }
-        let is_alone = record
+        let no_overlap = record
             .policy
             .is_some_and(|policy| policy.overlap != Overlap::Allow);
-        let of_version = runs.iter().filter(|run| {
+        let version_runs = runs.iter().filter(|run| {
             run.phase == RunPhase::Running && Some(run.version) == application.crons_version
         });
-        if is_alone && of_version.count() > 1 {
-            broken.push("overlaps itself".to_owned());
+        if no_overlap && version_runs.count() > 1 {
+            violations.push("overlaps itself".to_owned());
         }
         let stopped = runs.iter().any(|run| {
             matches!(run.phase, RunPhase::Backoff { .. }) && !run.is_manual && record.suspended
         });
         if stopped {
-            broken.push("is suspended, but has a retry".to_owned());
+            violations.push("is suspended, but has a retry".to_owned());
         }
         let number = application.crons_version;
         let version = number.and_then(|number| application.versions.get(&number));
         let is_wanted =
             version.is_some_and(|version| cron_spec(application, version, key).is_some());
         if is_wanted != record.policy.is_some() {
-            broken.push("differs from its release".to_owned());
+            violations.push("differs from its release".to_owned());
         }
-        broken
+        violations
     }
 }
 
-fn broken_run(run: &CronRun) -> Option<String> {
-    let is_told = !run.phase.is_final() || !run.words.is_empty();
-    let is_begun = (run.attempts > 0) == run.begun.is_some();
+fn run_violation(run: &CronRun) -> Option<String> {
+    let has_message = !run.phase.is_final() || !run.words.is_empty();
+    let is_start_valid = (run.attempts > 0) == run.begun.is_some();
     let is_counted = run.count > 0 && run.last_scheduled >= run.scheduled;
     let has_runner = run.phase != RunPhase::Running || run.runner.is_some();
-    (!is_told || !is_begun || !is_counted || !has_runner)
+    (!has_message || !is_start_valid || !is_counted || !has_runner)
         .then(|| format!("run {} of a cron is inconsistent: {run:?}", run.id))
 }

@@ -20,11 +20,11 @@ use crate::state::State;
 const REQUESTS_MAX: usize = 64;
 /// The number of slots that one plan examines, including missed ones. This takes some milliseconds, in which nothing
 /// can be applied.
-const LOOKS_MAX: u32 = 4_096;
+const CHECKS_MAX: u32 = 4_096;
 /// How far the wall clock must go back before everything is examined again.
 const STEP_BACK: Span = Span::seconds(1);
 /// When to try again for lack of capacity, if no report has arrived.
-const WAIT_FOR_ROOM: Span = Span::seconds(1);
+const CAPACITY_WAIT: Span = Span::seconds(1);
 
 /// Plans decisions about slots and runs, and remembers when each application has something due.
 ///
@@ -33,14 +33,14 @@ const WAIT_FOR_ROOM: Span = Span::seconds(1);
 #[derive(Clone, Debug)]
 pub struct CronPlanner {
     /// The last change of the state that was noticed. None before the first plan.
-    noticed: Option<Generation>,
+    last_seen: Option<Generation>,
     /// The wall clock at the last plan.
     wall: Timestamp,
     /// The maximum of running requests in the whole cluster.
-    room: u64,
+    capacity: u64,
     alarms: BTreeMap<ApplicationId, Alarm>,
     /// The application that is next.
-    turn: ApplicationId,
+    cursor: ApplicationId,
     /// Attempts whose report is overdue, and when this leader first noticed.
     suspects: BTreeMap<RunId, (u32, Timestamp)>,
     /// Applications that recently lacked capacity for something that was due.
@@ -61,11 +61,11 @@ struct Alarm {
 impl Default for CronPlanner {
     fn default() -> Self {
         Self {
-            noticed: None,
+            last_seen: None,
             wall: Timestamp(0),
-            room: CRON_RUNNING_MAX,
+            capacity: CRON_RUNNING_MAX,
             alarms: BTreeMap::new(),
-            turn: ApplicationId(0),
+            cursor: ApplicationId(0),
             suspects: BTreeMap::new(),
             shortages: Shortages::default(),
             deadline: None,
@@ -79,12 +79,12 @@ struct CronPlanBuilder<'a> {
     wall: Timestamp,
     decisions: Vec<CronDecision>,
     /// The remaining capacity for running requests, including those that this plan begins.
-    room: u64,
-    begun: BTreeMap<ApplicationId, u64>,
-    begun_in_all: u64,
+    capacity: u64,
+    started: BTreeMap<ApplicationId, u64>,
+    started_total: u64,
     /// How many more requests this plan may begin, whether they need capacity or replace others.
     allowed: usize,
-    looks: u32,
+    checks: u32,
     shortages: Shortages,
     /// True if something that is due lacks capacity.
     waits: bool,
@@ -96,12 +96,12 @@ impl CronPlanner {
     /// Limits the number of running requests in the whole cluster. [`CRON_RUNNING_MAX`] always applies, but a leader
     /// that may open only a few files has a lower limit.
     pub fn limit(&mut self, requests: u64) {
-        self.room = requests.min(CRON_RUNNING_MAX);
+        self.capacity = requests.min(CRON_RUNNING_MAX);
     }
 
     /// Plans the decisions for one [`DecideCrons`](crate::command::DecideCrons) with the same wall clock.
     ///
-    /// `me` is the leader, and `gone` are pacemakers that no longer send requests. Plan again after every change of
+    /// `me` is the leader, and `dead_nodes` are pacemakers that no longer send requests. Plan again after every change of
     /// the state, and until the plan is empty.
     #[must_use]
     pub fn plan(
@@ -109,21 +109,25 @@ impl CronPlanner {
         state: &State,
         wall: Timestamp,
         me: NodeId,
-        gone: &BTreeSet<NodeId>,
+        dead_nodes: &BTreeSet<NodeId>,
     ) -> Vec<CronDecision> {
-        self.notice(state, wall);
-        let mut new_plan = CronPlanBuilder::new(state, wall, self.room);
+        self.sync(state, wall);
+        let mut new_plan = CronPlanBuilder::new(state, wall, self.capacity);
         new_plan.shortages = std::mem::take(&mut self.shortages);
         new_plan.shortages.forget_old(wall);
-        self.lose(&mut new_plan, me, gone);
+        self.give_up_lost(&mut new_plan, me, dead_nodes);
         Self::rewind_runs(&mut new_plan);
         Self::claim(&mut new_plan);
         self.decide(&mut new_plan);
         if new_plan.allowed == 0 {
-            new_plan.shortages.note(None, wall, wall);
+            new_plan.shortages.record(None, wall, wall);
         }
-        let told = new_plan.tell_shortages();
-        self.deadline = self.next_after(&new_plan).into_iter().chain(told).min();
+        let next_report = new_plan.report_shortages();
+        self.deadline = self
+            .next_after(&new_plan)
+            .into_iter()
+            .chain(next_report)
+            .min();
         self.shortages = new_plan.shortages;
         new_plan.decisions
     }
@@ -135,9 +139,9 @@ impl CronPlanner {
     }
 
     /// Marks the crons that have changed in the state for examination, or all of them if the wall clock was set back.
-    fn notice(&mut self, state: &State, wall: Timestamp) {
-        let noticed = self.noticed.replace(state.applied());
-        if noticed.is_none() {
+    fn sync(&mut self, state: &State, wall: Timestamp) {
+        let last_seen = self.last_seen.replace(state.applied());
+        if last_seen.is_none() {
             self.shortages = state.cron_shortages.clone();
         }
         let is_set_back = wall.after(STEP_BACK) < self.wall;
@@ -146,16 +150,16 @@ impl CronPlanner {
             is_due: true,
             next: None,
         };
-        let Some(noticed) = noticed.filter(|_| !is_set_back) else {
+        let Some(last_seen) = last_seen.filter(|_| !is_set_back) else {
             let all = state.applications.keys();
             self.alarms = all.map(|id| (*id, alarm)).collect();
             return;
         };
-        let next = Generation(noticed.0.saturating_add(1));
+        let next = Generation(last_seen.0.saturating_add(1));
         let changed = state.changed_applications.range((next, ApplicationId(0))..);
         let has_other_crons = |id: &ApplicationId| {
             let application = state.applications.get(id);
-            application.is_some_and(|application| application.crons_changed > noticed)
+            application.is_some_and(|application| application.crons_changed > last_seen)
         };
         let changed = changed.map(|(_, id)| *id).filter(has_other_crons);
         self.alarms.extend(changed.map(|id| (id, alarm)));
@@ -168,12 +172,12 @@ impl CronPlanner {
             alarm.is_due || is_past
         };
         let due = self.alarms.iter().filter(|(_, alarm)| is_due(alarm));
-        let mut turns: Vec<ApplicationId> = due.map(|(id, _)| *id).collect();
-        let first = turns.partition_point(|id| *id < self.turn);
-        turns.rotate_left(first);
-        for id in turns {
-            if new_plan.is_full() || new_plan.is_tired() {
-                self.turn = id;
+        let mut queue: Vec<ApplicationId> = due.map(|(id, _)| *id).collect();
+        let first = queue.partition_point(|id| *id < self.cursor);
+        queue.rotate_left(first);
+        for id in queue {
+            if new_plan.is_full() || new_plan.is_over_budget() {
+                self.cursor = id;
                 new_plan.is_partial = true;
                 return;
             }
@@ -193,8 +197,8 @@ impl CronPlanner {
             return Some(wall);
         }
         let slot = self.alarms.values().filter_map(|alarm| alarm.next).min();
-        let room = new_plan.waits.then(|| wall.after(WAIT_FOR_ROOM));
-        [slot, room, self.next_of_runs(new_plan.state, wall)]
+        let retry_at = new_plan.waits.then(|| wall.after(CAPACITY_WAIT));
+        [slot, retry_at, self.next_of_runs(new_plan.state, wall)]
             .into_iter()
             .flatten()
             .min()
@@ -202,16 +206,16 @@ impl CronPlanner {
 }
 
 impl<'a> CronPlanBuilder<'a> {
-    fn new(state: &'a State, wall: Timestamp, room: u64) -> Self {
+    fn new(state: &'a State, wall: Timestamp, capacity: u64) -> Self {
         Self {
             state,
             wall,
             decisions: Vec::new(),
-            room,
-            begun: BTreeMap::new(),
-            begun_in_all: 0,
+            capacity,
+            started: BTreeMap::new(),
+            started_total: 0,
             allowed: REQUESTS_MAX,
-            looks: 0,
+            checks: 0,
             shortages: Shortages::default(),
             waits: false,
             is_partial: false,
@@ -229,26 +233,29 @@ impl<'a> CronPlanBuilder<'a> {
         self.decisions.push(decision);
     }
 
-    fn is_tired(&self) -> bool {
-        self.looks >= LOOKS_MAX
+    fn is_over_budget(&self) -> bool {
+        self.checks >= CHECKS_MAX
     }
 
-    fn lack_room(&mut self, application: ApplicationId) {
+    fn record_shortage(&mut self, application: ApplicationId) {
         self.waits = true;
-        self.shortages.note(Some(application), self.wall, self.wall);
+        self.shortages
+            .record(Some(application), self.wall, self.wall);
     }
 
     /// Records lasting shortages, and returns when the next record is due.
-    fn tell_shortages(&mut self) -> Option<Timestamp> {
+    fn report_shortages(&mut self) -> Option<Timestamp> {
         let wall = self.wall;
         let mut next: Option<Timestamp> = None;
         for (application, shortage) in self.shortages.iter() {
             if shortage.until != wall {
                 continue;
             }
-            let told = self.state.cron_shortages.get(application);
-            let told = told.map(|told| told.until).filter(|told| *told <= wall);
-            let due = shortage.since.max(told.unwrap_or_default());
+            let reported = self.state.cron_shortages.get(application);
+            let reported = reported
+                .map(|reported| reported.until)
+                .filter(|reported| *reported <= wall);
+            let due = shortage.since.max(reported.unwrap_or_default());
             let due = due.after(CRON_SHORTAGE_INTERVAL);
             if due <= wall && self.decisions.len() < CRON_DECISIONS_MAX {
                 self.decisions.push(CronDecision::Wait {
@@ -264,30 +271,30 @@ impl<'a> CronPlanBuilder<'a> {
 
     /// True if it is too late to run something that was due then.
     fn is_late(&self, application: ApplicationId, due: Timestamp) -> bool {
-        self.wall.since(due) > CRON_GRACE && !self.shortages.explain(application, due)
+        self.wall.since(due) > CRON_GRACE && !self.shortages.covers(application, due)
     }
 
     /// Reserves capacity for one more running request, after `ended` others have ended. No application gets more than
     /// is left free, so others always get some.
-    fn take_room(&mut self, application: ApplicationId, ended: u64) -> bool {
+    fn take_capacity(&mut self, application: ApplicationId, ended: u64) -> bool {
         if ended > 0 {
             return true;
         }
         let index = &self.state.cron_index;
-        let own = index.running.get(&application).copied().unwrap_or_default();
+        let running = index.running.get(&application).copied().unwrap_or_default();
         let all = u64::try_from(index.deadlines.len()).unwrap_or(u64::MAX);
-        let begun = self.begun.entry(application).or_default();
-        let own = own.saturating_add(*begun);
+        let started = self.started.entry(application).or_default();
+        let running = running.saturating_add(*started);
         let free = self
-            .room
-            .saturating_sub(all.saturating_add(self.begun_in_all));
-        let has_room = own < CRON_RUNNING_PER_APPLICATION.min(free);
-        if has_room {
-            *begun = begun.saturating_add(1);
-            self.begun_in_all = self.begun_in_all.saturating_add(1);
+            .capacity
+            .saturating_sub(all.saturating_add(self.started_total));
+        let has_capacity = running < CRON_RUNNING_PER_APPLICATION.min(free);
+        if has_capacity {
+            *started = started.saturating_add(1);
+            self.started_total = self.started_total.saturating_add(1);
         } else {
-            self.lack_room(application);
+            self.record_shortage(application);
         }
-        has_room
+        has_capacity
     }
 }

@@ -3,9 +3,9 @@
 use common::id::{ApplicationId, NodeId, RunId};
 use serde::{Deserialize, Serialize};
 
-use super::runs::Ending;
+use super::runs::AttemptEnd;
 use crate::limits::CRON_REPORTS_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::crons::{CronReport, CronResult, RunPhase};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -26,7 +26,7 @@ impl LogCommand for ReportCronRuns {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -40,16 +40,16 @@ impl LogCommand for ReportCronRuns {
         }
         let mut stale = Vec::new();
         for report in &self.reports {
-            if takes(change.state, self.runner, report) {
+            if accepts(change.state, self.runner, report) {
                 change.end_attempt(
                     report.run,
-                    &Ending {
+                    &AttemptEnd {
                         result: report.result,
                         at: report.ended,
                         duration: Some(report.duration),
                         instance: report.instance,
                         status: report.status,
-                        words: said(report),
+                        message: message_of(report),
                     },
                 );
             } else {
@@ -62,7 +62,7 @@ impl LogCommand for ReportCronRuns {
 
 /// Accepts the first report of the latest attempt from the pacemaker that made it, and late reports of attempts that
 /// were given up.
-fn takes(state: &State, runner: NodeId, report: &CronReport) -> bool {
+fn accepts(state: &State, runner: NodeId, report: &CronReport) -> bool {
     let Some(run) = state.cron_runs.get(&report.run) else {
         return false;
     };
@@ -75,7 +75,7 @@ fn takes(state: &State, runner: NodeId, report: &CronReport) -> bool {
 }
 
 /// Every run that has ended has a result in words.
-fn said(report: &CronReport) -> &str {
+fn message_of(report: &CronReport) -> &str {
     if !report.words.trim().is_empty() {
         return &report.words;
     }
@@ -99,13 +99,13 @@ impl LogCommand for AbandonCronRuns {
         None
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let words = format!(
+        let message = format!(
             "nobody knows what became of it: pacemaker {}, which made the request, stopped meanwhile",
             self.runner
         );
@@ -115,7 +115,10 @@ impl LogCommand for AbandonCronRuns {
             .map(|run| (run.id, run.application))
             .collect();
         for (run, application) in runs {
-            change.end_attempt(run, &Ending::without_answer(CronResult::Lost, now, &words));
+            change.end_attempt(
+                run,
+                &AttemptEnd::without_answer(CronResult::Lost, now, &message),
+            );
             change.touch_crons(application);
         }
         Ok(Outcome::Done)

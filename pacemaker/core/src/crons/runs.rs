@@ -11,32 +11,32 @@ use crate::limits::{
 };
 use crate::records::crons::{CronRecord, CronResult, CronRun, RunPhase};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// The fewest runs that a cron keeps: the last one that ended, and an active one.
 const SHARE_MIN: usize = 2;
 
 /// How an attempt ended.
-pub(crate) struct Ending<'a> {
+pub(crate) struct AttemptEnd<'a> {
     pub(crate) result: CronResult,
     pub(crate) at: Timestamp,
     pub(crate) duration: Option<Span>,
     pub(crate) instance: Option<InstanceId>,
     pub(crate) status: Option<u16>,
-    pub(crate) words: &'a str,
+    pub(crate) message: &'a str,
 }
 
-impl<'a> Ending<'a> {
+impl<'a> AttemptEnd<'a> {
     /// The end of an attempt without a response.
-    pub(crate) fn without_answer(result: CronResult, at: Timestamp, words: &'a str) -> Self {
+    pub(crate) fn without_answer(result: CronResult, at: Timestamp, message: &'a str) -> Self {
         Self {
             result,
             at,
             duration: None,
             instance: None,
             status: None,
-            words,
+            message,
         }
     }
 }
@@ -51,11 +51,11 @@ pub(crate) struct Replaceable {
 
 impl State {
     /// True if an application may have one more running request, after `ended` others have ended.
-    pub(crate) fn has_cron_room(&self, application: ApplicationId, ended: u64) -> bool {
+    pub(crate) fn has_cron_capacity(&self, application: ApplicationId, ended: u64) -> bool {
         let index = &self.cron_index;
-        let of_application = index.running.get(&application).copied().unwrap_or_default();
+        let app_running = index.running.get(&application).copied().unwrap_or_default();
         let running = u64::try_from(index.deadlines.len()).unwrap_or(u64::MAX);
-        of_application.saturating_sub(ended) < CRON_RUNNING_PER_APPLICATION
+        app_running.saturating_sub(ended) < CRON_RUNNING_PER_APPLICATION
             && running.saturating_sub(ended) < CRON_RUNNING_MAX
     }
 
@@ -88,7 +88,7 @@ impl State {
                 !self.has_running(record) && !record.waits_for_lost(at)
             }
         });
-        is_due && is_free && self.has_cron_room(run.application, 0)
+        is_due && is_free && self.has_cron_capacity(run.application, 0)
     }
 
     fn has_running(&self, record: &CronRecord) -> bool {
@@ -113,7 +113,7 @@ impl State {
 #[derive(Clone, Copy)]
 pub(crate) struct SlotOutcome<'a> {
     pub(crate) phase: RunPhase,
-    pub(crate) words: &'a str,
+    pub(crate) message: &'a str,
 }
 
 impl Transition<'_> {
@@ -175,16 +175,16 @@ impl Transition<'_> {
         self.state.cron_index.remove(run);
         change(run);
         self.state.cron_index.insert(run);
-        self.note_crons();
+        self.mark_crons_changed();
     }
 
     /// Records slots that did not run. If the newest record is of the same kind, it is extended.
-    pub(crate) fn note_slots(
+    pub(crate) fn record_slots(
         &mut self,
         slot: Slot<'_>,
         last: Timestamp,
         count: u64,
-        SlotOutcome { phase, words }: SlotOutcome<'_>,
+        SlotOutcome { phase, message }: SlotOutcome<'_>,
     ) {
         let application = self.state.applications.get(&slot.application);
         let found = application.and_then(|application| {
@@ -198,19 +198,19 @@ impl Transition<'_> {
         if let Some(run) = newest.filter(|run| run.phase == phase && run.version == version) {
             run.count = run.count.saturating_add(count);
             run.last_scheduled = run.last_scheduled.max(last);
-            words.clone_into(&mut run.words);
+            message.clone_into(&mut run.words);
             return;
         }
         let mut run = self.new_run(slot.application, slot.cron, version, slot.scheduled);
         run.phase = phase;
         run.count = count;
         run.last_scheduled = last;
-        words.clone_into(&mut run.words);
+        message.clone_into(&mut run.words);
         self.insert_run(run);
     }
 
     /// Ends an attempt. Another one follows if the manifest allows it.
-    pub(crate) fn end_attempt(&mut self, id: RunId, ending: &Ending<'_>) {
+    pub(crate) fn end_attempt(&mut self, id: RunId, ending: &AttemptEnd<'_>) {
         let Some(run) = self.state.cron_runs.get(&id) else {
             return;
         };
@@ -228,7 +228,7 @@ impl Transition<'_> {
             run.duration = ending.duration;
             run.instance = ending.instance;
             run.status = ending.status;
-            run.words = head(ending.words, MESSAGE_MAX_BYTES);
+            run.words = truncate(ending.message, MESSAGE_MAX_BYTES);
         });
         let Some(record) = self.cron(application, &cron) else {
             return;
@@ -249,7 +249,7 @@ impl Transition<'_> {
     }
 
     /// When the next attempt is due after this one, if any.
-    fn next_attempt(&self, run: &CronRun, ending: &Ending<'_>) -> Option<Timestamp> {
+    fn next_attempt(&self, run: &CronRun, ending: &AttemptEnd<'_>) -> Option<Timestamp> {
         let application = self.state.applications.get(&run.application)?;
         application.current?;
         let record = application.crons.get(&run.cron)?;
@@ -260,9 +260,9 @@ impl Transition<'_> {
             return None;
         }
         let until = ending.at.after(run.backoff());
-        let may_go_on = ending.result == CronResult::Lost && policy.overlap != Overlap::Allow;
+        let may_still_run = ending.result == CronResult::Lost && policy.overlap != Overlap::Allow;
         // The lost request may still get a response, so the next attempt waits until it cannot.
-        Some(if may_go_on {
+        Some(if may_still_run {
             until.max(run.deadline())
         } else {
             until
@@ -270,7 +270,7 @@ impl Transition<'_> {
     }
 
     /// Ends a run that backs off or waits, without another attempt.
-    pub(crate) fn end_without_attempt(&mut self, id: RunId, why: &str) {
+    pub(crate) fn end_without_attempt(&mut self, id: RunId, reason: &str) {
         let now = self.now();
         let Some(run) = self.state.cron_runs.get(&id) else {
             return;
@@ -279,12 +279,12 @@ impl Transition<'_> {
         self.change_run(id, |run| {
             run.phase = run.result.unwrap_or(CronResult::Failed).into();
             run.ended.get_or_insert(now);
-            let words = if run.words.is_empty() {
-                format!("not run: {why}")
+            let message = if run.words.is_empty() {
+                format!("not run: {reason}")
             } else {
-                format!("{}; not tried again: {why}", run.words)
+                format!("{}; not tried again: {reason}", run.words)
             };
-            run.words = head(&words, MESSAGE_MAX_BYTES);
+            run.words = truncate(&message, MESSAGE_MAX_BYTES);
         });
         if let Some(record) = self.cron(application, &cron) {
             record.live.remove(&id);

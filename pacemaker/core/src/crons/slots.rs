@@ -28,7 +28,7 @@ pub(crate) struct MissedSlots {
 
 impl MissedSlots {
     /// Adds one more slot.
-    pub(crate) fn and(older: Option<Self>, newest: Timestamp) -> Self {
+    pub(crate) fn extend(older: Option<Self>, newest: Timestamp) -> Self {
         older.map_or(
             Self {
                 first: newest,
@@ -83,7 +83,7 @@ pub(crate) fn due(
     let mut newest = first;
     let mut due_after = |after| next_unfired(record, after, &mut next).filter(|slot| *slot <= wall);
     while let Some(slot) = due_after(newest) {
-        let missed = MissedSlots::and(older, newest);
+        let missed = MissedSlots::extend(older, newest);
         older = Some(missed);
         newest = slot;
         if missed.count == CRON_MISSED_COUNTED {
@@ -199,12 +199,12 @@ mod tests {
     #[test]
     fn newest_of_a_year_of_slots_is_found_without_asking_for_each() {
         let year = 365 * 24 * 60 * MINUTE;
-        let mut asked = 0_u32;
+        let mut calls = 0_u32;
         let record = CronRecord::from_now(Timestamp(0));
         let schedule = Schedule::parse("* * * * *").unwrap();
 
         let due = due(&record, Timestamp(MINUTE), Timestamp(year + 7), |after| {
-            asked += 1;
+            calls += 1;
             schedule.next_after(after, &Zone::utc())
         });
 
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(older.first, Timestamp(MINUTE));
         assert_eq!(older.last, Timestamp(year - MINUTE));
         assert_eq!(older.count, CRON_MISSED_COUNTED);
-        assert!(asked < 1_100, "{asked}");
+        assert!(calls < 1_100, "{calls}");
     }
 
     #[test]

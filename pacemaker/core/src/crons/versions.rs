@@ -38,39 +38,39 @@ impl Transition<'_> {
         let adopted: Vec<(CronKey, CronPolicy, bool)> = wanted
             .iter()
             .map(|(key, spec)| {
-                let goes_on = before.get(key).is_some_and(|before| {
+                let continues = before.get(key).is_some_and(|before| {
                     before.runspec == spec.runspec && before.timezone == spec.timezone
                 });
-                (key.clone(), CronPolicy::from(*spec), goes_on)
+                (key.clone(), CronPolicy::from(*spec), continues)
             })
             .collect();
-        let gone: Vec<CronKey> = application
+        let removed: Vec<CronKey> = application
             .crons
             .keys()
             .filter(|key| !wanted.contains_key(*key))
             .cloned()
             .collect();
-        let why = format!("release {number}, which became current, has no such cron");
-        for key in &gone {
-            self.leave_cron(id, key, &why);
+        let reason = format!("release {number}, which became current, has no such cron");
+        for key in &removed {
+            self.retire_cron(id, key, &reason);
         }
         if let Some(application) = self.state.applications.get_mut(&id) {
             application.crons_version = Some(number);
-            for (key, policy, goes_on) in adopted {
+            for (key, policy, continues) in adopted {
                 let record = application.crons.entry(key);
                 let record = record.or_insert_with(|| {
                     let crons = &mut self.state.cron_index.crons;
                     *crons = crons.saturating_add(1);
                     CronRecord::from_now(now)
                 });
-                if !goes_on {
+                if !continues {
                     record.begin(now);
                 }
                 record.policy = Some(policy);
             }
         }
         self.stop_retries(id, number);
-        self.forget_crons(id, &gone);
+        self.forget_crons(id, &removed);
         self.touch_crons(id);
     }
 
@@ -83,25 +83,25 @@ impl Transition<'_> {
             let retries = record.policy.map(|policy| policy.retries);
             record.live.iter().map(move |run| (*run, retries))
         });
-        let is_over = |(run, retries): (RunId, Option<u32>)| {
+        let if_exhausted = |(run, retries): (RunId, Option<u32>)| {
             let run = self.state.cron_runs.get(&run)?;
             let backs_off = matches!(run.phase, RunPhase::Backoff { .. });
             (backs_off && run.attempts > retries?).then_some(run.id)
         };
-        let over: Vec<RunId> = allowed.filter_map(is_over).collect();
-        for run in over {
-            let why = format!("release {version}, which became current, allows fewer retries");
-            self.end_without_attempt(run, &why);
+        let exhausted: Vec<RunId> = allowed.filter_map(if_exhausted).collect();
+        for run in exhausted {
+            let reason = format!("release {version}, which became current, allows fewer retries");
+            self.end_without_attempt(run, &reason);
         }
     }
 
     /// Stops firing an application's crons. Running requests may finish.
-    pub(crate) fn leave_crons(&mut self, id: ApplicationId, why: &str) {
+    pub(crate) fn retire_crons(&mut self, id: ApplicationId, reason: &str) {
         let application = self.state.applications.get(&id);
         let crons = application.into_iter().flat_map(|one| one.crons.keys());
         let crons: Vec<CronKey> = crons.cloned().collect();
         for key in &crons {
-            self.leave_cron(id, key, why);
+            self.retire_cron(id, key, reason);
         }
         if let Some(application) = self.state.applications.get_mut(&id) {
             application.crons_version = None;
@@ -109,7 +109,7 @@ impl Transition<'_> {
         self.touch_crons(id);
     }
 
-    pub(super) fn leave_cron(&mut self, id: ApplicationId, key: &CronKey, why: &str) {
+    pub(super) fn retire_cron(&mut self, id: ApplicationId, key: &CronKey, reason: &str) {
         let Some(record) = self.cron(id, key) else {
             return;
         };
@@ -122,29 +122,29 @@ impl Transition<'_> {
                 .get(&run)
                 .is_some_and(|run| run.phase == RunPhase::Running);
             if !is_running {
-                self.end_without_attempt(run, why);
+                self.end_without_attempt(run, reason);
             }
         }
     }
 
     /// Forgets crons that no kept version has, unless one of their runs is active.
-    fn forget_crons(&mut self, id: ApplicationId, gone: &[CronKey]) {
+    fn forget_crons(&mut self, id: ApplicationId, removed: &[CronKey]) {
         let Some(application) = self.state.applications.get_mut(&id) else {
             return;
         };
-        let kept: BTreeSet<CronKey> = application
+        let defined: BTreeSet<CronKey> = application
             .versions
             .values()
             .flat_map(|version| cron_specs(application, version))
             .map(|(key, _)| key)
             .collect();
-        for key in gone {
-            let is_over = application
+        for key in removed {
+            let is_idle = application
                 .crons
                 .get(key)
                 .is_some_and(|record| record.live.is_empty());
             let is_surplus = application.crons.len() > CRONS_PER_APPLICATION_MAX;
-            if !is_over || kept.contains(key) && !is_surplus {
+            if !is_idle || defined.contains(key) && !is_surplus {
                 continue;
             }
             for run in application
@@ -166,7 +166,7 @@ impl Transition<'_> {
             return;
         };
         let records = std::mem::take(&mut application.crons);
-        self.note_crons();
+        self.mark_crons_changed();
         let index = &mut self.state.cron_index;
         let count = u64::try_from(records.len()).unwrap_or(u64::MAX);
         index.crons = index.crons.saturating_sub(count);

@@ -47,7 +47,7 @@ impl State {
 
     /// The number of running requests of crons in the whole cluster.
     #[must_use]
-    pub fn cron_runs_under_way(&self) -> usize {
+    pub fn active_cron_runs(&self) -> usize {
         self.cron_index.deadlines.len()
     }
 
@@ -68,15 +68,15 @@ impl State {
         {
             return vec![key];
         }
-        let named = |key: &&CronKey| key.name.as_str() == text;
+        let has_name = |key: &&CronKey| key.name.as_str() == text;
         let is_wanted = |record: &CronRecord| record.policy.is_some();
         let current = application.crons.iter();
         let mut found: Vec<CronKey> = current
-            .filter(|(key, record)| named(key) && is_wanted(record))
+            .filter(|(key, record)| has_name(key) && is_wanted(record))
             .map(|(key, _)| key.clone())
             .collect();
         if found.is_empty() {
-            found = application.crons.keys().filter(named).cloned().collect();
+            found = application.crons.keys().filter(has_name).cloned().collect();
         }
         found
     }

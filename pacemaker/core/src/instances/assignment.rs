@@ -8,7 +8,7 @@ use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageRef
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::instance::InstanceGoal;
 use common::job::StepName;
-use common::replication::{PLACE, SECOND_PLACE};
+use common::replication::{SLOT_VARIABLE, STANDBY_SLOT};
 
 use crate::limits::BUILD_TIMEOUT;
 use crate::records::applications::TypeRef;
@@ -91,12 +91,12 @@ impl State {
             .as_ref()
             .is_some_and(|one| one.members().next().is_some())
         {
-            let place = if application.data_node == Some(node) {
+            let role = if application.data_node == Some(node) {
                 "primary"
             } else {
-                SECOND_PLACE
+                STANDBY_SLOT
             };
-            env.insert(PLACE.to_owned(), place.to_owned());
+            env.insert(SLOT_VARIABLE.to_owned(), role.to_owned());
         }
         let mut services = version.service_credentials();
         Some(AssignedInstance {
@@ -133,7 +133,7 @@ impl State {
             home: version.home(),
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
-            keep: application.keep_of(version),
+            keep: application.assigned_keep(version),
             limits: spec.limits,
             logs: version.spec.logs,
             health: spec.health.clone(),
@@ -240,7 +240,7 @@ impl State {
             is_release: true,
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
-            keep: application.keep_of(version),
+            keep: application.assigned_keep(version),
             run: None,
         })
     }

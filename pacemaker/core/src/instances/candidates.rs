@@ -26,7 +26,7 @@ use common::assignment::Load;
 use common::id::{Generation, NodeId};
 use common::time::Timestamp;
 
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::nodes::NodeRecord;
 use crate::state::State;
 
@@ -48,13 +48,13 @@ struct NodeLoad {
 }
 
 impl NodeLoad {
-    fn of(load: Load, promised: u64, starting: u64, instances: usize) -> Self {
+    fn of(load: Load, reserved: u64, starting: u64, instances: usize) -> Self {
         let assumed = starting.saturating_mul(ASSUMED_MEMORY_BYTES);
         let used = load
             .memory_total
             .saturating_sub(load.memory_available)
             .saturating_add(assumed)
-            .max(promised);
+            .max(reserved);
         let busy = load
             .load_milli
             .saturating_add(starting.saturating_mul(ASSUMED_CPU_MILLI));
@@ -79,7 +79,7 @@ struct Candidate {
     zone: Zone,
     load: Load,
     /// The memory that its instances may use by their limits, in bytes.
-    promised: u64,
+    reserved: u64,
     /// The generation at which `promised` was counted.
     changed: Generation,
     starting: u64,
@@ -89,13 +89,13 @@ struct Candidate {
 impl Candidate {
     /// True if the disk has room for one more package of this size. Instances that are not running yet are assumed to
     /// need as much.
-    fn has_room(&self, package_bytes: u64) -> bool {
+    fn has_memory(&self, package_bytes: u64) -> bool {
         let count = self.starting.saturating_add(1);
-        self.load.has_room_for(package_bytes, count)
+        self.load.has_space_for(package_bytes, count)
     }
 
-    fn burden(&self) -> NodeLoad {
-        NodeLoad::of(self.load, self.promised, self.starting, self.instances)
+    fn node_load(&self) -> NodeLoad {
+        NodeLoad::of(self.load, self.reserved, self.starting, self.instances)
     }
 }
 
@@ -112,16 +112,16 @@ type Request = (String, String, String, Option<String>, Option<String>);
 #[derive(Clone, Debug, Default)]
 struct SuitableNodes {
     zones: BTreeMap<Zone, BTreeSet<(NodeLoad, NodeId)>>,
-    burdens: BTreeMap<NodeId, NodeLoad>,
+    loads: BTreeMap<NodeId, NodeLoad>,
 }
 
 /// The requirements for placing instances.
 pub(crate) struct PlacementRequest<'a> {
     pub(crate) spec: &'a InstanceTypeSpec,
     /// The nodes of the type's existing instances.
-    pub(crate) present: Vec<NodeId>,
+    pub(crate) occupied: Vec<NodeId>,
     /// Nodes that have already failed to run the type.
-    pub(crate) worn: &'a [NodeId],
+    pub(crate) failing: &'a [NodeId],
     /// The size of its package. None if disk space does not matter.
     pub(crate) package_bytes: Option<u64>,
     pub(crate) count: usize,
@@ -132,48 +132,48 @@ pub(crate) struct PlacementRequest<'a> {
 pub(crate) struct Candidates {
     nodes: BTreeMap<NodeId, Candidate>,
     zones: BTreeMap<Option<String>, Zone>,
-    suited: BTreeMap<Request, SuitableNodes>,
+    suitable: BTreeMap<Request, SuitableNodes>,
     /// Nodes that the last plan chose, whether or not it was applied.
     chosen: BTreeSet<NodeId>,
 }
 
 impl Candidates {
     /// Updates a node that has changed or reported.
-    pub(crate) fn notice(&mut self, state: &State, sightings: &Sightings, id: NodeId) {
+    pub(crate) fn sync(&mut self, state: &State, reports: &NodeReports, id: NodeId) {
         if self.nodes.is_empty() {
             return;
         }
         self.chosen.remove(&id);
-        let Some(after) = self.candidate(state, sightings, id) else {
+        let Some(after) = self.candidate(state, reports, id) else {
             self.nodes.remove(&id);
-            self.suited.clear();
+            self.suitable.clear();
             return;
         };
-        let burden = after.burden();
+        let node_load = after.node_load();
         let before = self.nodes.insert(id, after.clone());
         let suits_as_before = before.is_some_and(|before| {
             (before.takes_instances, before.registered, before.zone)
                 == (after.takes_instances, after.registered, after.zone)
         });
         if !suits_as_before {
-            self.suited.clear();
+            self.suitable.clear();
         }
-        for suited in self.suited.values_mut() {
-            suited.relieve(id, after.zone, burden);
+        for suitable in self.suitable.values_mut() {
+            suitable.lower_load(id, after.zone, node_load);
         }
     }
 
     /// Drops the assumptions of earlier plans, and keeps only what was applied.
-    pub(crate) fn forget_plans(&mut self, state: &State, sightings: &Sightings) {
+    pub(crate) fn forget_plans(&mut self, state: &State, reports: &NodeReports) {
         if self.nodes.len() != state.nodes.len() {
             *self = Self::default();
         }
         for id in std::mem::take(&mut self.chosen) {
-            self.notice(state, sightings, id);
+            self.sync(state, reports, id);
         }
     }
 
-    fn candidate(&mut self, state: &State, sightings: &Sightings, id: NodeId) -> Option<Candidate> {
+    fn candidate(&mut self, state: &State, reports: &NodeReports, id: NodeId) -> Option<Candidate> {
         let node = state.nodes.get(&id)?;
         let known = self.nodes.get(&id);
         let zone = match known.filter(|known| known.registered == node.registered) {
@@ -184,20 +184,17 @@ impl Candidates {
                 *self.zones.entry(zone).or_insert(count)
             }
         };
-        let promised = match known.filter(|known| known.changed == node.changed) {
-            Some(known) => known.promised,
-            None => state.promised_on(node),
+        let reserved = match known.filter(|known| known.changed == node.changed) {
+            Some(known) => known.reserved,
+            None => state.reserved_on(node),
         };
-        let load = sightings
-            .hearts
-            .get(&id)
-            .map(|sighting| sighting.report.load);
+        let load = reports.hearts.get(&id).map(|report| report.report.load);
         Some(Candidate {
             takes_instances: node.takes_instances(),
             registered: node.registered,
             zone,
             load: load.unwrap_or_default(),
-            promised,
+            reserved,
             changed: node.changed,
             starting: state.starting_on(node),
             instances: node.instances.len(),
@@ -207,7 +204,7 @@ impl Candidates {
 
 impl State {
     /// The memory that the instances of a node may use by their limits, in bytes.
-    fn promised_on(&self, node: &NodeRecord) -> u64 {
+    fn reserved_on(&self, node: &NodeRecord) -> u64 {
         let instances = node.instances.iter();
         let instances = instances.filter_map(|id| self.instances.get(id));
         let limits = instances.filter(|one| one.wants_process()).map(|one| {
@@ -220,18 +217,22 @@ impl State {
 }
 
 impl SuitableNodes {
-    fn set(&mut self, node: NodeId, zone: Zone, burden: NodeLoad) {
+    fn set(&mut self, node: NodeId, zone: Zone, node_load: NodeLoad) {
         let order = self.zones.entry(zone).or_default();
-        if let Some(before) = self.burdens.insert(node, burden) {
+        if let Some(before) = self.loads.insert(node, node_load) {
             order.remove(&(before, node));
         }
-        order.insert((burden, node));
+        order.insert((node_load, node));
     }
 
     /// A burden that has decreased must be updated immediately.
-    fn relieve(&mut self, node: NodeId, zone: Zone, burden: NodeLoad) {
-        if self.burdens.get(&node).is_some_and(|known| burden < *known) {
-            self.set(node, zone, burden);
+    fn lower_load(&mut self, node: NodeId, zone: Zone, node_load: NodeLoad) {
+        if self
+            .loads
+            .get(&node)
+            .is_some_and(|known| node_load < *known)
+        {
+            self.set(node, zone, node_load);
         }
     }
 }

@@ -29,19 +29,19 @@ pub(crate) enum DesiredInstance {
 
 /// The desired state of the instances of one type of one version.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct TypeDesire<'a> {
+pub(crate) struct DesiredType<'a> {
     /// Every assigned instance, by ID.
     pub(crate) wanted: Vec<(&'a Instance, DesiredInstance)>,
     /// How many instances are missing.
     pub(crate) missing: u32,
     /// Nodes on which an instance keeps crashing or cannot be reached. No other instance is tried there.
-    pub(crate) worn: Vec<NodeId>,
+    pub(crate) failing: Vec<NodeId>,
     /// True while some instances are on nodes that are down, drained or unreachable, or where they crash. Then a
     /// change of any node may change the desired state.
     pub(crate) is_moving: bool,
 }
 
-impl TypeDesire<'_> {
+impl DesiredType<'_> {
     /// The desired state of one instance. Those that are not assigned should be gone.
     pub(crate) fn of(&self, id: InstanceId) -> DesiredInstance {
         self.wanted
@@ -54,12 +54,12 @@ impl TypeDesire<'_> {
 
 impl State {
     /// The desired state of the instances of one type of one version.
-    pub(crate) fn desire<'a>(
+    pub(crate) fn desired_type<'a>(
         &'a self,
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
-    ) -> TypeDesire<'a> {
+    ) -> DesiredType<'a> {
         let assigned: Vec<&'a Instance> = version
             .instances
             .iter()
@@ -69,33 +69,33 @@ impl State {
         let goal = self.goal_of_type(application, version, spec);
         let Some(goal) = goal else {
             let gone = assigned.into_iter().map(|one| (one, DesiredInstance::Gone));
-            return TypeDesire {
+            return DesiredType {
                 wanted: gone.collect(),
-                ..TypeDesire::default()
+                ..DesiredType::default()
             };
         };
         if let Some(replication) = &application.replication {
             // `services::standby` adds and removes the servers besides the primary.
             let is_member = |one: &&Instance| replication.members().any(|node| node == one.node);
             let (members, primary): (Vec<_>, Vec<_>) = assigned.into_iter().partition(is_member);
-            let mut desire =
-                RankedInstances::new(self, spec, goal, primary).exclusive_desire(goal, 1);
-            desire.wanted.extend(
+            let mut desired =
+                RankedInstances::new(self, spec, goal, primary).desired_exclusive(goal, 1);
+            desired.wanted.extend(
                 members
                     .into_iter()
                     .map(|one| (one, DesiredInstance::Running)),
             );
-            desire
+            desired
                 .wanted
                 .sort_unstable_by_key(|(instance, _)| instance.id);
-            return desire;
+            return desired;
         }
         let quantity = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
-        let crew = RankedInstances::new(self, spec, goal, assigned);
+        let ranked = RankedInstances::new(self, spec, goal, assigned);
         if spec.exclusive {
-            crew.exclusive_desire(goal, quantity)
+            ranked.desired_exclusive(goal, quantity)
         } else {
-            crew.desire(goal, quantity)
+            ranked.desired(goal, quantity)
         }
     }
 
@@ -111,7 +111,7 @@ impl State {
             VersionGoal::Registered => Some(InstanceGoal::Registered),
             VersionGoal::Running
                 if application.is_held
-                    || application.lacks_data(version)
+                    || application.is_missing_data(version)
                     || application.must_stop(version) =>
             {
                 Some(InstanceGoal::Registered)
@@ -120,7 +120,7 @@ impl State {
                 let waits = if spec.exclusive {
                     application.exclusive_owner != Some(version.number)
                 } else {
-                    self.is_relieved(application, version, spec)
+                    self.is_idle_worker(application, version, spec)
                 };
                 Some(if waits {
                     InstanceGoal::Registered
@@ -133,14 +133,14 @@ impl State {
 
     /// True for workers of a version that is kept warm for a rollback: the current version's workers do their work.
     /// They stay installed, and start when their version is current again.
-    pub(crate) fn is_relieved(
+    pub(crate) fn is_idle_worker(
         &self,
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> bool {
         // Workers would take more than the release's share of the tasks. They start when it is being promoted.
-        let is_on_trial = || {
+        let is_canary = || {
             let job = self.running_job(application).map(|record| &record.job);
             application
                 .rules
@@ -153,11 +153,11 @@ impl State {
         self.protocol >= ProtocolVersion::SECOND
             && spec.standalone
             && !spec.exclusive
-            && (application.is_standing_by(version.number) || is_on_trial())
+            && (application.is_standing_by(version.number) || is_canary())
     }
 
     /// Nodes on which an instance of this type keeps crashing or cannot be reached. No other instance is tried there.
-    pub(crate) fn worn_nodes<'a>(
+    pub(crate) fn failing_nodes<'a>(
         &'a self,
         version: &'a Version,
         spec: &'a InstanceTypeSpec,
@@ -167,18 +167,18 @@ impl State {
             .iter()
             .filter_map(|instance| self.instances.get(instance))
             .filter(|instance| instance.assigned && instance.instance_type == spec.name)
-            .filter(|instance| !spec.exclusive && is_worn(instance))
+            .filter(|instance| !spec.exclusive && keeps_failing(instance))
             .map(|instance| instance.node)
     }
 
     /// The desired state of one instance. Those that are not assigned should be gone.
-    pub(crate) fn wanted(&self, instance: &Instance) -> DesiredInstance {
+    pub(crate) fn desired_state(&self, instance: &Instance) -> DesiredInstance {
         let verdict = || {
             let application = self.applications.get(&instance.application)?;
             let version = application.versions.get(&instance.version)?;
             let spec = version.instance_type(&instance.instance_type)?;
-            let desire = self.desire(application, version, spec);
-            Some(desire.of(instance.id))
+            let desired = self.desired_type(application, version, spec);
+            Some(desired.of(instance.id))
         };
         verdict().unwrap_or(DesiredInstance::Gone)
     }
@@ -261,7 +261,7 @@ impl State {
                 .filter(|other| other.instance_type == instance.instance_type)
                 .filter(|other| {
                     other.version != instance.version
-                        || self.wanted(other) != DesiredInstance::Running
+                        || self.desired_state(other) != DesiredInstance::Running
                 })
                 .all(|other| other.quiet)
     }
@@ -284,7 +284,7 @@ pub(crate) fn has_no_process(state: InstanceState) -> bool {
 /// True if another node should be tried: the instance has been restarted too often, or requests do not reach it.
 ///
 /// Its heart resets the restarts when it has run well for a while.
-pub(crate) fn is_worn(instance: &Instance) -> bool {
+pub(crate) fn keeps_failing(instance: &Instance) -> bool {
     let is_unreachable = instance.seen.unreachable.as_ref();
     instance.seen.restarts >= RESTARTS_ON_ONE_NODE
         || is_unreachable.is_some_and(|unreachable| unreachable.is_replaced)

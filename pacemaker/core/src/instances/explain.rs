@@ -6,8 +6,8 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::node::Role;
 use common::workspace::DEFAULT_WORKSPACE;
 
-use super::desired_state::{DesiredInstance, is_worn};
-use crate::node_reports::Sightings;
+use super::desired_state::{DesiredInstance, keeps_failing};
+use crate::node_reports::NodeReports;
 use crate::records::instances::{Exposure, Instance};
 use crate::state::State;
 
@@ -17,7 +17,7 @@ impl State {
     pub fn explain_instance(
         &self,
         instance: InstanceId,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Option<Explanation> {
         let instance = self.instances.get(&instance)?;
         let application = self.applications.get(&instance.application)?;
@@ -27,24 +27,24 @@ impl State {
                 instance.id, instance.instance_type, instance.version, application.name
             ),
             summary: self.instance_sentence(instance),
-            lines: self.instance_lines(instance, sightings),
+            lines: self.instance_lines(instance, reports),
         })
     }
 
     /// The instance's state, the reason, and what to do.
-    pub(crate) fn instance_in_words(
+    pub(crate) fn describe_instance(
         &self,
         instance: &Instance,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Vec<String> {
         let mut lines = vec![self.instance_sentence(instance)];
-        lines.extend(self.instance_lines(instance, sightings));
+        lines.extend(self.instance_lines(instance, reports));
         lines
     }
 
     /// The desired and the actual state in one sentence.
     pub(crate) fn instance_sentence(&self, instance: &Instance) -> String {
-        let wanted = match self.wanted(instance) {
+        let wanted = match self.desired_state(instance) {
             DesiredInstance::Running => "should be running",
             DesiredInstance::Registered => "should be stopped",
             DesiredInstance::Gone => "should be removed",
@@ -63,26 +63,26 @@ impl State {
             "instance {} of `{}` on {} {wanted} and {state} since {}",
             instance.id,
             instance.instance_type,
-            self.node_in_words(instance.node),
+            self.describe_node(instance.node),
             instance.since
         )
     }
 
     /// The reasons for its state, and what to do.
-    pub(crate) fn instance_lines(&self, instance: &Instance, sightings: &Sightings) -> Vec<String> {
+    pub(crate) fn instance_lines(&self, instance: &Instance, reports: &NodeReports) -> Vec<String> {
         let mut lines = Vec::new();
-        lines.extend(self.heart_line(instance, sightings));
+        lines.extend(self.heart_line(instance, reports));
         lines.extend(self.failure_lines(instance));
         match instance.exposure {
             Exposure::In => {
-                let troubles = [
+                let problems = [
                     self.unreachable_line(instance),
                     self.unready_line(instance),
                     self.overloaded_line(instance),
                     moving_line(instance),
                 ];
                 let before = lines.len();
-                lines.extend(troubles.into_iter().flatten());
+                lines.extend(problems.into_iter().flatten());
                 if lines.len() == before && instance.seen.state != InstanceState::Lost {
                     lines.push("it has passed its start check, and gets requests".to_owned());
                 }
@@ -92,13 +92,13 @@ impl State {
                 lines.push(
                     "it has left the routing table, and its last requests are finishing".to_owned(),
                 );
-                lines.extend(self.waits_for_routers(instance.left, sightings));
+                lines.extend(self.waits_for_routers(instance.left, reports));
                 let since = instance.draining_since.unwrap_or(instance.left_at);
-                lines.extend(self.waits_for_drain(&[instance.id], since, sightings));
+                lines.extend(self.waits_for_drain(&[instance.id], since, reports));
             }
             Exposure::Out => {}
         }
-        if self.wanted(instance) == DesiredInstance::Running
+        if self.desired_state(instance) == DesiredInstance::Running
             && instance.goal == InstanceGoal::Registered
             && !self.may_start(instance)
         {
@@ -134,14 +134,14 @@ impl State {
     pub(crate) fn overload_advice(&self, instance: &Instance) -> String {
         let application = self.applications.get(&instance.application);
         let version = application.and_then(|one| one.versions.get(&instance.version));
-        let present = version.map_or(1, |version| version.quantity(&instance.instance_type));
+        let current = version.map_or(1, |version| version.quantity(&instance.instance_type));
         let typed = self.typed(instance.application);
         let scale = if self.is_exclusive(instance) {
             "it with more threads or workers, because its type is exclusive".to_owned()
         } else {
-            let more = present.saturating_mul(2);
+            let doubled = current.saturating_mul(2);
             format!(
-                "it, for example with `pm scale {typed} {}={more}`",
+                "it, for example with `pm scale {typed} {}={doubled}`",
                 instance.instance_type
             )
         };
@@ -166,12 +166,12 @@ impl State {
             (false, _) => failure.message.clone(),
         }];
         lines.extend(quoted(&failure.output_tail));
-        if !runs && self.wanted(instance) == DesiredInstance::Running {
+        if !runs && self.desired_state(instance) == DesiredInstance::Running {
             lines.push(format!(
                 "its heart has restarted it {restarts} times and will try again: immediately at first, then after a delay that doubles from 1 s to 5 min"
             ));
         }
-        if !runs && is_worn(instance) {
+        if !runs && keeps_failing(instance) {
             lines.push(
                 "it has used up its restarts on this node: a replacement is started on another suitable node, if there is one, and this instance stays until the replacement serves"
                     .to_owned(),
@@ -197,9 +197,9 @@ impl State {
         }
     }
 
-    fn heart_line(&self, instance: &Instance, sightings: &Sightings) -> Option<String> {
+    fn heart_line(&self, instance: &Instance, reports: &NodeReports) -> Option<String> {
         let node = self.nodes.get(&instance.node)?;
-        let name = self.node_in_words(instance.node);
+        let name = self.describe_node(instance.node);
         if node.silent.contains(&Role::Heart) {
             let application = self.applications.get(&instance.application)?;
             let (version, _) = self.type_of(instance)?;
@@ -213,13 +213,13 @@ impl State {
                 "{name} is silent: if it does not come back, restart its agent, or add a node"
             ));
         }
-        let Some(sighting) = sightings.hearts.get(&instance.node) else {
+        let Some(report) = reports.hearts.get(&instance.node) else {
             return Some(format!("{name} has not reported to this leader yet"));
         };
-        let held = sighting.report.assignment;
-        (held < instance.goal_generation).then(|| {
+        let applied = report.report.assignment;
+        (applied < instance.goal_generation).then(|| {
             format!(
-                "{name} has not received the assignment of generation {} yet: it still has {held}",
+                "{name} has not received the assignment of generation {} yet: it still has {applied}",
                 instance.goal_generation
             )
         })

@@ -11,7 +11,7 @@ use crate::transition::Transition;
 impl Transition<'_> {
     pub(crate) fn is_startable(&self, id: InstanceId) -> bool {
         self.state.instances.get(&id).is_some_and(|instance| {
-            self.state.wanted(instance) == DesiredInstance::Running
+            self.state.desired_state(instance) == DesiredInstance::Running
                 && self.state.may_start(instance)
         })
     }
@@ -28,7 +28,7 @@ impl Transition<'_> {
             InstanceGoal::Running => self.is_startable(id),
             InstanceGoal::Registered => {
                 instance.exposure != Exposure::In
-                    && self.state.wanted(&instance) == DesiredInstance::Registered
+                    && self.state.desired_state(&instance) == DesiredInstance::Registered
             }
         };
         if !instance.assigned || instance.goal == goal || !is_wanted {
@@ -48,7 +48,7 @@ impl Transition<'_> {
         generation: Generation,
     ) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
-        let is_unwanted = self.state.wanted(&instance) != DesiredInstance::Running;
+        let is_unwanted = self.state.desired_state(&instance) != DesiredInstance::Running;
         if instance.exposure != Exposure::In || !is_unwanted {
             return Err(stale(format!("instance {id} must not be withdrawn")));
         }
@@ -81,7 +81,7 @@ impl Transition<'_> {
         generation: Generation,
     ) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
-        let is_wanted = self.state.wanted(&instance) == DesiredInstance::Running
+        let is_wanted = self.state.desired_state(&instance) == DesiredInstance::Running
             && instance.goal == InstanceGoal::Running;
         if instance.exposure != Exposure::Withdrawn || !is_wanted {
             return Err(stale(format!("instance {id} must not return to the table")));
@@ -104,7 +104,7 @@ impl Transition<'_> {
         let instance = self.fenced(id, generation)?;
         let is_gone = instance.assigned
             && instance.exposure != Exposure::In
-            && self.state.wanted(&instance) == DesiredInstance::Gone;
+            && self.state.desired_state(&instance) == DesiredInstance::Gone;
         if !is_gone {
             return Err(stale(format!("instance {id} must not be removed")));
         }

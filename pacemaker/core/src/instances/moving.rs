@@ -6,7 +6,7 @@ use common::instance::InstanceGoal;
 use serde::{Deserialize, Serialize};
 
 use super::desired_state::is_met;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -27,14 +27,14 @@ impl LogCommand for MoveInstance {
         Some(Feature::third("moving instances"))
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let instance = state.instances.get(&self.instance)?;
         let (from, to) = (
-            state.node_in_words(instance.node),
-            state.node_in_words(self.to),
+            state.describe_node(instance.node),
+            state.describe_node(self.to),
         );
         let text = format!("moved instance {} from {from} to {to}", instance.id);
-        Some(AuditNote::application(instance.application, text))
+        Some(AuditMessage::application(instance.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -52,8 +52,8 @@ impl State {
     /// Checks everything that placing the replacement needs, so that a refusal leaves no trace.
     fn check_move(&self, wanted: MoveInstance) -> Result<&Instance, Rejection> {
         let MoveInstance { instance: id, to } = wanted;
-        let refuse = |why: &str| {
-            let text = format!("instance {id} cannot move to node {to}: {why}");
+        let refuse = |reason: &str| {
+            let text = format!("instance {id} cannot move to node {to}: {reason}");
             reject(RejectionCode::Invalid, text)
         };
         let found = || {
@@ -94,9 +94,9 @@ impl State {
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> bool {
-        let desire = self.desire(application, version, spec);
-        let mut instances = desire.wanted.iter();
-        !desire.is_moving
+        let desired = self.desired_type(application, version, spec);
+        let mut instances = desired.wanted.iter();
+        !desired.is_moving
             && u32::try_from(instances.len()) == Ok(version.quantity(&spec.name))
             && self.goal_of_type(application, version, spec) == Some(InstanceGoal::Running)
             && instances.all(|(instance, _)| is_met(instance, InstanceGoal::Running))
@@ -131,7 +131,7 @@ pub enum MoveProgress {
 impl Transition<'_> {
     /// Lets the other instances of a type stay where they are, because this one has failed. It is probably a
     /// replacement, and is surplus then.
-    pub(super) fn cancel_moves_next_to(&mut self, failed: &Instance) {
+    pub(super) fn cancel_sibling_moves(&mut self, failed: &Instance) {
         let application = self.state.applications.get(&failed.application);
         let version = application.and_then(|one| one.versions.get(&failed.version));
         let moving: Vec<InstanceId> = version

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{InstanceId, NodeId};
 
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::plan_builder::Reachability;
 use crate::records::instances::{Instance, Unreachable};
 use crate::state::State;
@@ -15,28 +15,29 @@ const INSTANCES_NAMED_MAX: usize = 5;
 impl State {
     /// What requests do not reach, one sentence for each node.
     #[must_use]
-    pub fn reach_in_words(&self, sightings: &Sightings) -> Vec<String> {
-        let mut cut: BTreeMap<(NodeId, &BTreeSet<NodeId>), Vec<InstanceId>> = BTreeMap::new();
+    pub fn describe_network_faults(&self, reports: &NodeReports) -> Vec<String> {
+        let mut faults: BTreeMap<(NodeId, &BTreeSet<NodeId>), Vec<InstanceId>> = BTreeMap::new();
         for instance in self.instances.values() {
             if let Some(unreachable) = &instance.seen.unreachable {
                 let key = (instance.node, &unreachable.from);
-                cut.entry(key).or_default().push(instance.id);
+                faults.entry(key).or_default().push(instance.id);
             }
         }
-        let reach = Reachability::of(self, sightings, false);
+        let reach = Reachability::of(self, reports, false);
         let cut_off = reach.cut_off().iter().map(|router| {
             format!(
                 "The router of {} cannot reach any instance on other machines, but other routers can: check its network.",
-                self.node_in_words(*router)
+                self.describe_node(*router)
             )
         });
-        cut.into_iter()
+        faults
+            .into_iter()
             .map(|((node, from), instances)| {
                 format!(
                     "{} on {} cannot be reached from {}: {}.",
-                    instances_in_words(&instances),
-                    self.node_in_words(node),
-                    self.routers_in_words(from),
+                    describe_instances(&instances),
+                    self.describe_node(node),
+                    self.describe_routers(from),
                     self.remedy(node)
                 )
             })
@@ -56,19 +57,19 @@ impl State {
         };
         Some(format!(
             "it cannot be reached from {}: {}; {consequence}",
-            self.routers_in_words(from),
+            self.describe_routers(from),
             self.remedy(instance.node)
         ))
     }
 
-    fn routers_in_words(&self, from: &BTreeSet<NodeId>) -> String {
-        let names: Vec<String> = from.iter().map(|node| self.node_in_words(*node)).collect();
+    fn describe_routers(&self, from: &BTreeSet<NodeId>) -> String {
+        let names: Vec<String> = from.iter().map(|node| self.describe_node(*node)).collect();
         format!("the router of {}", names.join(" and that of "))
     }
 
     fn remedy(&self, node: NodeId) -> String {
         let address = self
-            .brief(node)
+            .node_summary(node)
             .map_or_else(|| "it".to_owned(), |brief| brief.address.to_string());
         format!(
             "open the ports of its instances, or correct `instance_address` if the machine's address is not {address}"
@@ -76,9 +77,9 @@ impl State {
     }
 }
 
-fn instances_in_words(instances: &[InstanceId]) -> String {
-    let named = instances.iter().take(INSTANCES_NAMED_MAX);
-    let names: Vec<String> = named.map(ToString::to_string).collect();
+fn describe_instances(instances: &[InstanceId]) -> String {
+    let listed = instances.iter().take(INSTANCES_NAMED_MAX);
+    let names: Vec<String> = listed.map(ToString::to_string).collect();
     match instances {
         [one] => format!("Instance {one}"),
         [.., last] if instances.len() <= INSTANCES_NAMED_MAX => {

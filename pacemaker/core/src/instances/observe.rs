@@ -19,7 +19,7 @@ use crate::records::instances::{Exposure, Instance, ObservedState};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
-use crate::text::{head, tail};
+use crate::text::{tail, truncate};
 use crate::transition::Transition;
 
 /// Examines nodes with new reports. Those without any news are removed from the list.
@@ -27,7 +27,7 @@ use crate::transition::Transition;
 /// A heart that reports the same port for two instances stays on the list. The owner of the port depends on what
 /// happens to the other instance, which no report announces.
 pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTreeSet<NodeId>) {
-    let (state, sightings) = (new_plan.state, new_plan.sightings);
+    let (state, reports) = (new_plan.state, new_plan.reports);
     let nodes: Vec<NodeId> = news.iter().copied().collect();
     for id in nodes {
         if new_plan.busy_nodes.contains(&id) {
@@ -37,20 +37,20 @@ pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTree
             .nodes
             .get(&id)
             .filter(|node| node.has_role(Role::Heart) && !node.silent.contains(&Role::Heart));
-        let (Some(node), Some(sighting)) = (node, sightings.hearts.get(&id)) else {
+        let (Some(node), Some(report)) = (node, reports.hearts.get(&id)) else {
             news.remove(&id);
             continue;
         };
-        if is_known(new_plan, node, &sighting.report) {
+        if is_known(new_plan, node, &report.report) {
             news.remove(&id);
             continue;
         }
         let before = new_plan.actions.len();
-        observe_node(new_plan, node, &sighting.report);
+        observe_node(new_plan, node, &report.report);
         if new_plan.is_full() {
             return;
         }
-        if new_plan.actions.len() == before && !has_contested_port(&sighting.report) {
+        if new_plan.actions.len() == before && !has_contested_port(&report.report) {
             news.remove(&id);
         }
     }
@@ -61,17 +61,17 @@ pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTree
 fn is_known(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) -> bool {
     let state = new_plan.state;
     report.instances.len() == node.instances.len()
-        && report.instances.iter().all(|said| {
-            node.instances.contains(&said.id)
-                && state.instances.get(&said.id).is_some_and(|instance| {
+        && report.instances.iter().all(|output| {
+            node.instances.contains(&output.id)
+                && state.instances.get(&output.id).is_some_and(|instance| {
                     let seen = &instance.seen;
                     let is_same = (seen.state, seen.port, seen.pid, seen.restarts)
-                        == (said.state, said.port, said.pid, said.restarts)
-                        && seen.failure == said.failure
-                        && seen.unready == unready(state, said)
-                        && seen.is_overloaded == is_overloaded(state, report, said.id);
+                        == (output.state, output.port, output.pid, output.restarts)
+                        && seen.failure == output.failure
+                        && seen.unready == unready_reason(state, output)
+                        && seen.is_overloaded == is_overloaded(state, report, output.id);
                     is_same
-                        && seen.unreachable == new_plan.reach.of_instance(state, instance)
+                        && seen.unreachable == new_plan.reach.unreachability(state, instance)
                         && instance.assigned
                         && (instance.exposure == Exposure::In || instance.quiet)
                 })
@@ -109,7 +109,7 @@ fn observe_node(new_plan: &mut PlanBuilder<'_>, node: &NodeRecord, report: &Hear
             continue;
         };
         let seen = ObservedState {
-            unreachable: new_plan.reach.of_instance(new_plan.state, instance),
+            unreachable: new_plan.reach.unreachability(new_plan.state, instance),
             ..seen.clone()
         };
         if is_news(new_plan.state, instance, &seen, report) {
@@ -146,41 +146,41 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
         if instance.state == InstanceState::Lost {
             continue;
         }
-        let mut what = ObservedState::from(instance);
-        what.failure = what.failure.as_ref().map(bounded);
-        what.unready = unready(state, instance);
-        what.is_overloaded = is_overloaded(state, report, instance.id);
-        seen.insert(instance.id, what);
+        let mut observed = ObservedState::from(instance);
+        observed.failure = observed.failure.as_ref().map(truncated);
+        observed.unready = unready_reason(state, instance);
+        observed.is_overloaded = is_overloaded(state, report, instance.id);
+        seen.insert(instance.id, observed);
     }
     // If two instances claim a port, it belongs to the one that already had it, or else to the older one.
     let mut owners: BTreeMap<u16, (bool, InstanceId)> = BTreeMap::new();
-    for (id, what) in &seen {
-        let Some(port) = what.port else {
+    for (id, observed) in &seen {
+        let Some(port) = observed.port else {
             continue;
         };
-        let had_it = state
+        let had_port = state
             .instances
             .get(id)
             .is_some_and(|instance| instance.seen.port == Some(port));
-        let candidate = (!had_it, *id);
+        let candidate = (!had_port, *id);
         owners
             .entry(port)
             .and_modify(|owner| *owner = candidate.min(*owner))
             .or_insert(candidate);
     }
     let owning: BTreeSet<InstanceId> = owners.values().map(|(_, id)| *id).collect();
-    for (id, what) in &mut seen {
+    for (id, observed) in &mut seen {
         if !owning.contains(id) {
-            what.port = None;
+            observed.port = None;
         }
     }
     seen
 }
 
 /// The reported health of an instance, once every pacemaker supports that.
-fn unready(state: &State, said: &InstanceReport) -> Option<String> {
-    let reason = said.unready.as_ref()?;
-    (state.protocol >= ProtocolVersion::SECOND).then(|| head(reason, MESSAGE_MAX_BYTES))
+fn unready_reason(state: &State, report: &InstanceReport) -> Option<String> {
+    let reason = report.unready.as_ref()?;
+    (state.protocol >= ProtocolVersion::SECOND).then(|| truncate(reason, MESSAGE_MAX_BYTES))
 }
 
 /// True if the heart reports an instance as overloaded, once every pacemaker supports that.
@@ -207,7 +207,7 @@ impl Transition<'_> {
             self.free_port(before.node, id, port);
         }
         let (index, now) = (self.index(), self.now());
-        let failure = seen.failure.as_ref().map(bounded);
+        let failure = seen.failure.as_ref().map(truncated);
         let Some(instance) = self.instance(id) else {
             return Err(stale(format!("there is no instance {id}")));
         };
@@ -219,7 +219,7 @@ impl Transition<'_> {
             unready: seen
                 .unready
                 .as_ref()
-                .map(|why| head(why, MESSAGE_MAX_BYTES)),
+                .map(|reason| truncate(reason, MESSAGE_MAX_BYTES)),
             ..seen.clone()
         };
         instance.generation = index;
@@ -236,7 +236,7 @@ impl Transition<'_> {
         self.expose(id, exposure);
         if seen.state == InstanceState::Failed && knows_goal && wants_process {
             self.fail_job_of(&before, failure.as_ref());
-            self.cancel_moves_next_to(&before);
+            self.cancel_sibling_moves(&before);
         }
         Ok(())
     }
@@ -268,10 +268,10 @@ impl Transition<'_> {
 }
 
 /// The failure that a heart reported, within the limits of the state.
-pub(crate) fn bounded(failure: &Failure) -> Failure {
+pub(crate) fn truncated(failure: &Failure) -> Failure {
     Failure {
         code: failure.code,
-        message: head(&failure.message, MESSAGE_MAX_BYTES),
+        message: truncate(&failure.message, MESSAGE_MAX_BYTES),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
     }
 }

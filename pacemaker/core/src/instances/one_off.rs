@@ -49,7 +49,7 @@ impl State {
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
-        let version = to_run_in(application)?;
+        let version = runnable_version(application)?;
         self.one_off_of(
             ReleaseRef {
                 application,
@@ -74,9 +74,9 @@ impl State {
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
         let mut version =
-            on_system_of_node(self.with_all_services(application, to_run_in(application)?));
+            without_image(self.with_all_services(application, runnable_version(application)?));
         if let Some(credentials) = &mut version.credentials {
-            self.add_present_addresses(application.id, credentials);
+            self.add_current_addresses(application.id, credentials);
             if purpose != ClientPurpose::User {
                 credentials.values_mut().for_each(connect_directly);
             }
@@ -84,14 +84,14 @@ impl State {
         match purpose {
             ClientPurpose::User | ClientPurpose::Files => {}
             ClientPurpose::Database => {
-                version.follow_data(None);
+                version.pin_to_data_node(None);
                 version
                     .spec
                     .services
                     .retain(|service| !service.is_directory());
                 version.spec.keep.clear();
             }
-            ClientPurpose::FilesOn(node) => version.follow_data(Some(self.key_of(Some(node)))),
+            ClientPurpose::FilesOn(node) => version.pin_to_data_node(Some(self.key_of(Some(node)))),
         }
         self.one_off_of(
             ReleaseRef {
@@ -112,9 +112,9 @@ impl State {
         let mut services = version.spec.services.clone();
         for service in &application.services {
             let is_left_out = services.iter().all(|one| one.name != service.name);
-            let told = self.all_told(application.id, service).pop();
-            if let Some(told) = told.filter(|_| is_left_out) {
-                credentials.insert(service.name.to_string(), told);
+            let known = self.all_credentials(application.id, service).pop();
+            if let Some(known) = known.filter(|_| is_left_out) {
+                credentials.insert(service.name.to_string(), known);
                 services.push(ServiceSpec {
                     env: BTreeMap::new(),
                     ..service.clone()
@@ -123,7 +123,7 @@ impl State {
         }
         version.credentials = Some(credentials);
         version.spec.services = services;
-        version.follow_data(Some(self.key_of(application.data_node)));
+        version.pin_to_data_node(Some(self.key_of(application.data_node)));
         version
     }
 
@@ -164,7 +164,7 @@ impl State {
                 && node.takes_commands()
                 && suits(&node.node.description, spec)
         });
-        let has_it = |node: NodeId| {
+        let has_version = |node: NodeId| {
             let mut instances = version
                 .instances
                 .iter()
@@ -173,7 +173,7 @@ impl State {
         };
         let node = nodes.min_by_key(|node| {
             let id = node.node.id;
-            (node.is_draining, !has_it(id), node.instances.len(), id)
+            (node.is_draining, !has_version(id), node.instances.len(), id)
         });
         let assigned = node.and_then(|node| {
             self.instance_of(
@@ -206,15 +206,15 @@ impl State {
     ///
     /// # Errors
     /// If the application has no running instance with this number.
-    pub fn beside(
+    pub fn one_off_next_to(
         &self,
         application: ApplicationId,
-        resident: InstanceId,
+        target: InstanceId,
         id: InstanceId,
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
         let found = || {
-            let instance = self.instances.get(&resident)?;
+            let instance = self.instances.get(&target)?;
             let is_here = instance.application == application.id
                 && instance.seen.state == InstanceState::Running;
             let version = application.versions.get(&instance.version)?;
@@ -235,16 +235,14 @@ impl State {
             let name = &application.name;
             reject(
                 RejectionCode::VersionState,
-                format!(
-                    "`{name}` has no running instance {resident}: `pm status {name}` lists them"
-                ),
+                format!("`{name}` has no running instance {target}: `pm status {name}` lists them"),
             )
         })
     }
 }
 
 /// The version for the client of a service, which needs the programs and the network of the node, and no image.
-fn on_system_of_node(mut version: Version) -> Version {
+fn without_image(mut version: Version) -> Version {
     let has_images = version.spec.images().next().is_some();
     for spec in &mut version.spec.instance_types {
         spec.sandbox.port = None;
@@ -254,18 +252,18 @@ fn on_system_of_node(mut version: Version) -> Version {
         }
     }
     if has_images {
-        version.package = Some(PackageReference::nothing());
+        version.package = Some(PackageReference::empty());
     }
     version
 }
 
-fn to_run_in(application: &Application) -> Result<&Version, Rejection> {
+fn runnable_version(application: &Application) -> Result<&Version, Rejection> {
     application.current_version().ok_or_else(|| {
-        let why = format!(
+        let reason = format!(
             "application `{}` has no current release, so no command can run in it: deploy a release",
             application.name
         );
-        reject(RejectionCode::VersionState, why)
+        reject(RejectionCode::VersionState, reason)
     })
 }
 

@@ -7,7 +7,7 @@ use common::job::StepName;
 use common::time::Timestamp;
 
 use super::candidates::{Candidates, PlacementRequest};
-use super::desired_state::{DesiredInstance, TypeDesire, is_worn};
+use super::desired_state::{DesiredInstance, DesiredType, keeps_failing};
 use crate::action::Action;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version};
@@ -78,7 +78,7 @@ fn presumed_stopped_at(
 
 /// Lost instances that were removed are in no desired state, but a successor may wait for them.
 fn presume_stopped(new_plan: &mut PlanBuilder<'_>, application: &Application) {
-    let (state, elected) = (new_plan.state, new_plan.sightings.elected);
+    let (state, elected) = (new_plan.state, new_plan.reports.elected);
     let is_exclusive = |spec: &InstanceTypeSpec| spec.exclusive;
     for version in application.versions.values() {
         if !version.spec.instance_types.iter().any(is_exclusive) {
@@ -109,11 +109,11 @@ fn plan_type(
     candidates: &mut Candidates,
 ) -> bool {
     let state = new_plan.state;
-    let desire = state.desire(application, version, spec);
-    if !move_instances(new_plan, spec, &desire) {
+    let desired = state.desired_type(application, version, spec);
+    if !move_instances(new_plan, spec, &desired) {
         return false;
     }
-    place_missing(new_plan, application, version, spec, &desire, candidates);
+    place_missing(new_plan, application, version, spec, &desired, candidates);
     let are_gone = !spec.exclusive
         || version
             .instances
@@ -121,16 +121,16 @@ fn plan_type(
             .filter_map(|id| state.instances.get(id))
             .all(|instance| instance.assigned || instance.quiet);
     are_gone
-        && desire.missing == 0
-        && !desire.is_moving
-        && desire
+        && desired.missing == 0
+        && !desired.is_moving
+        && desired
             .wanted
             .iter()
-            .all(|(instance, wanted)| is_told(instance, *wanted))
+            .all(|(instance, wanted)| goal_matches(instance, *wanted))
 }
 
 /// True if an instance's goal already matches its desired state.
-fn is_told(instance: &Instance, wanted: DesiredInstance) -> bool {
+fn goal_matches(instance: &Instance, wanted: DesiredInstance) -> bool {
     match wanted {
         DesiredInstance::Running => {
             instance.goal == InstanceGoal::Running && instance.exposure != Exposure::Withdrawn
@@ -147,13 +147,13 @@ fn is_told(instance: &Instance, wanted: DesiredInstance) -> bool {
 fn move_instances(
     new_plan: &mut PlanBuilder<'_>,
     spec: &InstanceTypeSpec,
-    desire: &TypeDesire<'_>,
+    desired: &DesiredType<'_>,
 ) -> bool {
-    for (instance, wanted) in &desire.wanted {
+    for (instance, wanted) in &desired.wanted {
         if let Some(action) = next_move(new_plan, instance, spec, *wanted) {
             let frees_node = matches!(action, Action::Unassign { .. })
-                && is_worn(instance)
-                && desire.worn.contains(&instance.node);
+                && keeps_failing(instance)
+                && desired.failing.contains(&instance.node);
             new_plan.add(action);
             if frees_node {
                 return false;
@@ -194,7 +194,7 @@ fn next_move(
             let waits = wanted == DesiredInstance::Gone
                 && new_plan
                     .state
-                    .waits_for_replacement(instance, new_plan.sightings);
+                    .waits_for_replacement(instance, new_plan.reports);
             (!waits).then_some(Action::Withdraw {
                 instance: id,
                 generation,
@@ -226,36 +226,36 @@ fn place_missing(
     application: &Application,
     version: &Version,
     spec: &InstanceTypeSpec,
-    desire: &TypeDesire<'_>,
+    desired: &DesiredType<'_>,
     candidates: &mut Candidates,
 ) {
     let state = new_plan.state;
-    let missing = usize::try_from(desire.missing).unwrap_or(usize::MAX);
-    let count = missing.min(new_plan.room());
+    let missing = usize::try_from(desired.missing).unwrap_or(usize::MAX);
+    let count = missing.min(new_plan.remaining());
     if version.package.is_none() || count == 0 {
         return;
     }
-    let sightings = new_plan.sightings;
-    let present = desire.wanted.iter().map(|(instance, _)| instance.node);
-    let mut present: Vec<NodeId> = present.collect();
-    let mut choose = |worn: &[NodeId], count| {
-        let order = PlacementRequest {
+    let reports = new_plan.reports;
+    let occupied = desired.wanted.iter().map(|(instance, _)| instance.node);
+    let mut occupied: Vec<NodeId> = occupied.collect();
+    let mut choose = |failing: &[NodeId], count| {
+        let request = PlacementRequest {
             spec,
-            present: present.clone(),
-            worn,
+            occupied: occupied.clone(),
+            failing,
             package_bytes: version.package.as_ref().map(|package| package.size),
             count,
         };
-        let chosen = candidates.choose(state, sightings, &order);
-        present.extend(&chosen);
+        let chosen = candidates.choose(state, reports, &request);
+        occupied.extend(&chosen);
         chosen
     };
-    let avoided = sightings.avoided.keys();
-    let avoided: Vec<NodeId> = desire.worn.iter().chain(avoided).copied().collect();
+    let avoided = reports.avoided.keys();
+    let avoided: Vec<NodeId> = desired.failing.iter().chain(avoided).copied().collect();
     let mut chosen = choose(&avoided, count);
-    if chosen.len() < count && !sightings.avoided.is_empty() {
+    if chosen.len() < count && !reports.avoided.is_empty() {
         // Requests may not reach an instance there, but without any instance they certainly fail.
-        chosen.extend(choose(&desire.worn, count.saturating_sub(chosen.len())));
+        chosen.extend(choose(&desired.failing, count.saturating_sub(chosen.len())));
     }
     for node in chosen {
         new_plan.add(Action::Place {

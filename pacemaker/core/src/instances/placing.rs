@@ -31,7 +31,7 @@ impl Transition<'_> {
             )));
         };
         let goal = self
-            .goal_at_once(&placing, node)
+            .initial_goal(&placing, node)
             .ok_or_else(|| stale(format!("node {node} cannot run this instance")))?;
         let target = VersionTarget {
             application: id,
@@ -117,13 +117,13 @@ impl Transition<'_> {
         let mut types = version.spec.instance_types.iter();
         let position = types.position(|spec| spec.name == *instance_type)?;
         let spec = version.spec.instance_types.get(position)?;
-        let desire = self.state.desire(application, version, spec);
+        let desired = self.state.desired_type(application, version, spec);
         Some(PlacementCache {
             application: id,
             version: number,
             position,
-            missing: desire.missing,
-            worn: desire.worn,
+            missing: desired.missing,
+            failing: desired.failing,
         })
     }
 
@@ -140,12 +140,12 @@ impl Transition<'_> {
     /// The goal of a new instance. None if the node cannot run it.
     ///
     /// An instance that may run next to others starts immediately. An exclusive one waits for its turn.
-    fn goal_at_once(&self, placing: &PlacementCache, node: NodeId) -> Option<InstanceGoal> {
+    fn initial_goal(&self, placing: &PlacementCache, node: NodeId) -> Option<InstanceGoal> {
         let (application, version, spec) = self.placed_type(placing)?;
         let record = self.state.nodes.get(&node)?;
         let is_feasible = record.takes_instances()
             && suits(&record.node.description, spec)
-            && !placing.worn.contains(&node);
+            && !placing.failing.contains(&node);
         let goal = if spec.exclusive {
             InstanceGoal::Registered
         } else {

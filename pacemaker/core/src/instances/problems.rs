@@ -3,7 +3,7 @@
 use common::instance::InstanceState;
 
 use super::spread::{TypeGroup, may_have_files};
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::state::State;
 
 /// The most problems of this kind in one status. `pm status` has the others.
@@ -12,18 +12,18 @@ const PROBLEMS_MAX: usize = 20;
 impl State {
     /// One sentence for each type with a problem, with the command that helps.
     #[must_use]
-    pub fn problems_of_instances(&self, sightings: &Sightings) -> Vec<String> {
+    pub fn problems_of_instances(&self, reports: &NodeReports) -> Vec<String> {
         let groups = self.type_groups();
         let problems = groups.iter().filter_map(|group| {
-            let problem = self.problem_of(group, sightings)?;
-            Some(format!("{} {problem}.", self.type_in_words(group)))
+            let problem = self.problem_of(group, reports)?;
+            Some(format!("{} {problem}.", self.describe_type(group)))
         });
         problems.take(PROBLEMS_MAX).collect()
     }
 
-    fn problem_of(&self, group: &TypeGroup<'_>, sightings: &Sightings) -> Option<String> {
+    fn problem_of(&self, group: &TypeGroup<'_>, reports: &NodeReports) -> Option<String> {
         let application = group.application;
-        let instances = || group.places.iter().map(|(instance, _)| *instance);
+        let instances = || group.placements.iter().map(|(instance, _)| *instance);
         let typed = self.typed(application.id);
         if let Some(slow) = instances().find(|instance| instance.is_overloaded()) {
             return Some(format!("is {}", self.overload_advice(slow)));
@@ -40,7 +40,7 @@ impl State {
             return Some(format!("is down: `pm why {typed}` explains why"));
         }
         let node = group.only_node().filter(|_| self.is_crowded(group))?;
-        let advice = if instances().all(|one| may_have_files(sightings, one)) {
+        let advice = if instances().all(|one| may_have_files(reports, one)) {
             format!(
                 "they stay, because they may have written files; keep those with `pm keep {typed} PATH`, or give them up with `pm restart {typed}`"
             )
@@ -52,8 +52,8 @@ impl State {
         };
         Some(format!(
             "has all its {} instances on {}: {advice}",
-            group.places.len(),
-            self.node_in_words(node)
+            group.placements.len(),
+            self.describe_node(node)
         ))
     }
 }

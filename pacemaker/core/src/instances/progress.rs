@@ -24,7 +24,7 @@ pub(crate) enum Level {
 }
 
 /// True if enough instances of every type of a version have come this far.
-pub(crate) fn stands(
+pub(crate) fn has_reached(
     state: &State,
     application: &Application,
     number: VersionNumber,

@@ -17,7 +17,7 @@ use common::id::{InstanceId, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::time::Timestamp;
 
-use super::desired_state::{DesiredInstance, TypeDesire, is_met, is_worn};
+use super::desired_state::{DesiredInstance, DesiredType, is_met, keeps_failing};
 use crate::records::instances::{Exposure, Instance};
 use crate::state::State;
 
@@ -34,12 +34,12 @@ type Rank = (u8, Timestamp, InstanceId);
 /// The assigned instances of a type, by kind, each kind sorted by rank.
 pub(crate) struct RankedInstances<'a> {
     settled: Vec<&'a Instance>,
-    worn: Vec<&'a Instance>,
+    failing: Vec<&'a Instance>,
     leaving: Vec<&'a Instance>,
     lost: Vec<&'a Instance>,
     /// True if a replacement could be placed on another node.
     can_move: bool,
-    worn_nodes: Vec<NodeId>,
+    failing_nodes: Vec<NodeId>,
     is_moving: bool,
 }
 
@@ -50,78 +50,81 @@ impl<'a> RankedInstances<'a> {
         goal: InstanceGoal,
         assigned: Vec<&'a Instance>,
     ) -> Self {
-        let mut crew = Self {
+        let mut ranked = Self {
             settled: Vec::with_capacity(assigned.len()),
-            worn: Vec::new(),
+            failing: Vec::new(),
             leaving: Vec::new(),
             lost: Vec::new(),
             can_move: false,
-            worn_nodes: Vec::new(),
+            failing_nodes: Vec::new(),
             is_moving: false,
         };
-        let may_wear = goal == InstanceGoal::Running && !spec.exclusive;
+        let may_replace = goal == InstanceGoal::Running && !spec.exclusive;
         for instance in assigned {
             if instance.seen.state == InstanceState::Lost {
-                crew.lost.push(instance);
+                ranked.lost.push(instance);
             } else if state.is_draining(instance.node) || instance.is_moving {
-                crew.leaving.push(instance);
-            } else if may_wear && is_worn(instance) {
-                crew.worn.push(instance);
+                ranked.leaving.push(instance);
+            } else if may_replace && keeps_failing(instance) {
+                ranked.failing.push(instance);
             } else {
-                crew.settled.push(instance);
+                ranked.settled.push(instance);
             }
         }
-        crew.is_moving = !crew.lost.is_empty() || !crew.leaving.is_empty() || !crew.worn.is_empty();
-        crew.worn_nodes
-            .extend(crew.worn.iter().map(|instance| instance.node));
-        crew.can_move = crew.is_moving && state.has_feasible_node(spec, &crew.worn_nodes);
-        if !crew.can_move {
-            let staying = crew.worn.drain(..).chain(crew.leaving.drain(..));
-            crew.settled.extend(staying);
+        ranked.is_moving =
+            !ranked.lost.is_empty() || !ranked.leaving.is_empty() || !ranked.failing.is_empty();
+        ranked
+            .failing_nodes
+            .extend(ranked.failing.iter().map(|instance| instance.node));
+        ranked.can_move = ranked.is_moving && state.has_feasible_node(spec, &ranked.failing_nodes);
+        if !ranked.can_move {
+            let staying = ranked.failing.drain(..).chain(ranked.leaving.drain(..));
+            ranked.settled.extend(staying);
         }
         for kind in [
-            &mut crew.settled,
-            &mut crew.worn,
-            &mut crew.leaving,
-            &mut crew.lost,
+            &mut ranked.settled,
+            &mut ranked.failing,
+            &mut ranked.leaving,
+            &mut ranked.lost,
         ] {
             kind.sort_by_key(|instance| rank(instance, goal));
         }
-        crew
+        ranked
     }
 
-    fn begin_desire(&self) -> TypeDesire<'a> {
-        TypeDesire {
+    fn empty_desired(&self) -> DesiredType<'a> {
+        DesiredType {
             wanted: Vec::with_capacity(self.settled.len()),
             missing: 0,
-            worn: self.worn_nodes.clone(),
+            failing: self.failing_nodes.clone(),
             is_moving: self.is_moving,
         }
     }
 
     /// The goal of each instance, and how many are missing, for a type that may run more than once at a time.
-    pub(crate) fn desire(self, goal: InstanceGoal, quantity: usize) -> TypeDesire<'a> {
+    pub(crate) fn desired(self, goal: InstanceGoal, quantity: usize) -> DesiredType<'a> {
         // Only kept instances count, because the others will soon stop serving.
-        let met = |instances: &[&Instance], kept: usize| {
+        let count_serving = |instances: &[&Instance], count: usize| {
             let serves = |instance: &&&Instance| serves(instance, goal);
-            instances.iter().take(kept).filter(serves).count()
+            instances.iter().take(count).filter(serves).count()
         };
         let settled = self.settled.len().min(quantity);
-        let (serving, lead) = (
-            met(&self.settled, settled),
+        let (serving, shortfall) = (
+            count_serving(&self.settled, settled),
             quantity.saturating_sub(settled),
         );
         let spares = quantity.saturating_add(SPARES_MAX).saturating_sub(settled);
-        let worn = if serving >= quantity {
+        let failing = if serving >= quantity {
             0
         } else {
-            self.worn.len().min(spares)
+            self.failing.len().min(spares)
         };
         let still_needed = |serving: usize, instances: &[&Instance]| {
             instances.len().min(quantity.saturating_sub(serving))
         };
         let leaving = still_needed(serving, &self.leaving);
-        let staying = met(&self.worn, worn).saturating_add(met(&self.leaving, leaving));
+        let staying = count_serving(&self.failing, failing)
+            .saturating_add(count_serving(&self.leaving, leaving));
         let lost = still_needed(serving.saturating_add(staying), &self.lost);
         // Idle instances on a silent node wait there until it comes back.
         let idle = match goal {
@@ -129,60 +132,62 @@ impl<'a> RankedInstances<'a> {
             InstanceGoal::Registered => lost,
         };
         let wanted = wanted_for(goal);
-        let mut desire = self.begin_desire();
-        desire.want(&self.settled, &[(wanted, settled)]);
-        desire.want(&self.worn, &[(wanted, worn)]);
-        desire.want_no_start(&self.leaving, goal, leaving);
-        desire.want(&self.lost, &[(wanted, lost)]);
-        let missing = lead.min(spares.saturating_sub(worn)).saturating_sub(idle);
-        desire.finish(missing)
+        let mut desired = self.empty_desired();
+        desired.assign(&self.settled, &[(wanted, settled)]);
+        desired.assign(&self.failing, &[(wanted, failing)]);
+        desired.assign_no_start(&self.leaving, goal, leaving);
+        desired.assign(&self.lost, &[(wanted, lost)]);
+        let missing = shortfall
+            .min(spares.saturating_sub(failing))
+            .saturating_sub(idle);
+        desired.finish(missing)
     }
 
     /// The same for an exclusive type: an instance stops before another starts in its place.
     ///
     /// Replacements of leaving instances are installed first, and stay idle until enough of them are ready. So the
     /// interruption lasts only as long as a stop and a start.
-    pub(crate) fn exclusive_desire(self, goal: InstanceGoal, quantity: usize) -> TypeDesire<'a> {
+    pub(crate) fn desired_exclusive(self, goal: InstanceGoal, quantity: usize) -> DesiredType<'a> {
         let settled = self.settled.len().min(quantity);
-        let (kept, surplus) = self.settled.split_at(settled);
+        let (retained, surplus) = self.settled.split_at(settled);
         // Instances with the goal to run come first, so that they are not stopped.
-        let (mut kept, idle): (Vec<&'a Instance>, Vec<&'a Instance>) = kept
+        let (mut retained, idle): (Vec<&'a Instance>, Vec<&'a Instance>) = retained
             .iter()
             .partition(|instance| instance.goal == InstanceGoal::Running);
         let prepared = idle
             .iter()
             .filter(|instance| is_met(instance, InstanceGoal::Registered))
             .count();
-        let ready = kept.len().saturating_add(prepared);
-        kept.extend(idle);
+        let ready = retained.len().saturating_add(prepared);
+        retained.extend(idle);
         let leaving = self.leaving.len().min(quantity.saturating_sub(ready));
         let running = settled.min(quantity.saturating_sub(leaving));
         // A lost instance is removed before its replacement may start, and stays only if there is no replacement. Both
         // together never have the goal to run more often than requested.
-        let present = running.saturating_add(leaving);
+        let existing = running.saturating_add(leaving);
         let lost = if self.can_move {
             0
         } else {
-            self.lost.len().min(quantity.saturating_sub(present))
+            self.lost.len().min(quantity.saturating_sub(existing))
         };
         let wanted = wanted_for(goal);
-        let mut desire = self.begin_desire();
+        let mut desired = self.empty_desired();
         let idle = settled.saturating_sub(running);
-        desire.want(
-            &kept,
+        desired.assign(
+            &retained,
             &[(wanted, running), (DesiredInstance::Registered, idle)],
         );
-        desire.want(surplus, &[]);
-        desire.want_no_start(&self.leaving, goal, leaving);
-        desire.want(&self.lost, &[(wanted, lost)]);
+        desired.assign(surplus, &[]);
+        desired.assign_no_start(&self.leaving, goal, leaving);
+        desired.assign(&self.lost, &[(wanted, lost)]);
         let missing = quantity.saturating_sub(settled).saturating_sub(lost);
-        desire.finish(missing)
+        desired.finish(missing)
     }
 }
 
-impl<'a> TypeDesire<'a> {
+impl<'a> DesiredType<'a> {
     /// Assigns goals to instances in order, each to its number of them. The rest should be removed.
-    fn want(&mut self, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
+    fn assign(&mut self, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
         let verdicts = shares
             .iter()
             .flat_map(|(wanted, count)| std::iter::repeat_n(*wanted, *count))
@@ -191,13 +196,13 @@ impl<'a> TypeDesire<'a> {
     }
 
     /// Assigns a goal to the first `count` instances but starts none, because they cannot stay where they are.
-    fn want_no_start(&mut self, instances: &[&'a Instance], goal: InstanceGoal, count: usize) {
-        let (kept, rest) = instances.split_at(count.min(instances.len()));
-        let verdicts = kept
+    fn assign_no_start(&mut self, instances: &[&'a Instance], goal: InstanceGoal, count: usize) {
+        let (retained, rest) = instances.split_at(count.min(instances.len()));
+        let verdicts = retained
             .iter()
             .map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
         self.wanted.extend(verdicts);
-        self.want(rest, &[]);
+        self.assign(rest, &[]);
     }
 
     fn finish(mut self, missing: usize) -> Self {

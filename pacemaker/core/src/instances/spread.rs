@@ -14,7 +14,7 @@ use common::assignment::Usage;
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
 use common::protocol::ProtocolVersion;
 
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::Instance;
 use crate::state::State;
@@ -31,7 +31,7 @@ pub(super) struct TypeGroup<'a> {
     version: &'a Version,
     pub(super) spec: &'a InstanceTypeSpec,
     /// Each instance, with its node in the model.
-    pub(super) places: Vec<(&'a Instance, NodeId)>,
+    pub(super) placements: Vec<(&'a Instance, NodeId)>,
 }
 
 impl TypeGroup<'_> {
@@ -40,20 +40,20 @@ impl TypeGroup<'_> {
     }
 
     fn count_on(&self, node: NodeId) -> usize {
-        self.places.iter().filter(|(_, at)| *at == node).count()
+        self.placements.iter().filter(|(_, at)| *at == node).count()
     }
 
     /// The node that has all its instances, if there are several.
     pub(super) fn only_node(&self) -> Option<NodeId> {
-        let (_, first) = self.places.get(1)?;
-        (self.count_on(*first) == self.places.len()).then_some(*first)
+        let (_, first) = self.placements.get(1)?;
+        (self.count_on(*first) == self.placements.len()).then_some(*first)
     }
 }
 
 /// The nodes as they would be after the moves so far.
 struct Model<'a> {
     state: &'a State,
-    sightings: &'a Sightings,
+    reports: &'a NodeReports,
     /// The number of instances on each node.
     totals: BTreeMap<NodeId, usize>,
     /// The smallest of these numbers before the first move.
@@ -66,9 +66,9 @@ struct Model<'a> {
 impl State {
     /// The moves that spread each type over the nodes, and then even out the number of instances on the nodes.
     #[must_use]
-    pub fn rebalancing(&self, sightings: &Sightings) -> Vec<InstanceMove> {
+    pub fn rebalancing(&self, reports: &NodeReports) -> Vec<InstanceMove> {
         let mut groups = self.type_groups();
-        let mut model = Model::of(self, sightings, &groups);
+        let mut model = Model::of(self, reports, &groups);
         groups.retain(|group| self.may_move(group));
         for group in &mut groups {
             while model.improve(group, Goal::Spread) {}
@@ -88,10 +88,10 @@ impl State {
     pub fn next_spreading_move(
         &self,
         key: &TypeKey,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Option<InstanceMove> {
         let mut groups = self.type_groups();
-        let mut model = Model::of(self, sightings, &groups);
+        let mut model = Model::of(self, reports, &groups);
         let group = groups.iter_mut().find(|group| group.key() == *key)?;
         (self.may_move(group) && model.improve(group, Goal::Spread)).then(|| model.moves.pop())?
     }
@@ -112,7 +112,7 @@ impl State {
     fn may_move(&self, group: &TypeGroup<'_>) -> bool {
         !group.spec.exclusive
             && group.application.job.is_none()
-            && !group.places.iter().any(|(one, _)| one.is_overloaded())
+            && !group.placements.iter().any(|(one, _)| one.is_overloaded())
             && self.is_steady(group.application, group.version, group.spec)
     }
 
@@ -124,13 +124,13 @@ impl State {
             };
             groups.extend(version.spec.instance_types.iter().map(|spec| {
                 let instances = self.instances_of(version);
-                let own =
+                let members =
                     instances.filter(|one| one.instance_type == spec.name && one.wants_process());
                 TypeGroup {
                     application,
                     version,
                     spec,
-                    places: own.map(|one| (one, one.node)).collect(),
+                    placements: members.map(|one| (one, one.node)).collect(),
                 }
             }));
         }
@@ -145,16 +145,16 @@ struct Tally<'a> {
 }
 
 impl<'a> Tally<'a> {
-    fn on(&self, node: NodeId) -> usize {
+    fn on_node(&self, node: NodeId) -> usize {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
-    fn within(&self, zone: Option<&'a str>) -> usize {
+    fn in_zone(&self, zone: Option<&'a str>) -> usize {
         self.zones.get(&zone).copied().unwrap_or_default()
     }
 }
 
-fn counted<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
+fn count_by_key<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
     let mut counts: BTreeMap<K, usize> = BTreeMap::new();
     for key in keys {
         let count = counts.entry(key).or_default();
@@ -163,21 +163,16 @@ fn counted<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
     counts
 }
 
-fn usage<'a>(sightings: &'a Sightings, instance: &Instance) -> Option<&'a Usage> {
-    let mut instances = sightings
-        .hearts
-        .get(&instance.node)?
-        .report
-        .instances
-        .iter();
+fn usage<'a>(reports: &'a NodeReports, instance: &Instance) -> Option<&'a Usage> {
+    let mut instances = reports.hearts.get(&instance.node)?.report.instances.iter();
     instances.find(|one| one.id == instance.id)?.usage.as_ref()
 }
 
 /// True unless its heart reports that an instance has written no files that would be lost with it.
-pub(super) fn may_have_files(sightings: &Sightings, instance: &Instance) -> bool {
-    let heart = sightings.hearts.get(&instance.node);
+pub(super) fn may_have_files(reports: &NodeReports, instance: &Instance) -> bool {
+    let heart = reports.hearts.get(&instance.node);
     heart.is_none_or(|heart| heart.report.protocol < ProtocolVersion::THIRD)
-        || usage(sightings, instance).is_none_or(|usage| !usage.unkept.is_empty())
+        || usage(reports, instance).is_none_or(|usage| !usage.unkept.is_empty())
 }
 
 /// The purpose of a move.
@@ -190,11 +185,11 @@ enum Goal {
 }
 
 impl<'a> Model<'a> {
-    fn of(state: &'a State, sightings: &'a Sightings, groups: &[TypeGroup<'_>]) -> Self {
-        let totals = counted(
+    fn of(state: &'a State, reports: &'a NodeReports, groups: &[TypeGroup<'_>]) -> Self {
+        let totals = count_by_key(
             groups
                 .iter()
-                .flat_map(|group| &group.places)
+                .flat_map(|group| &group.placements)
                 .map(|(_, at)| *at),
         );
         let available = state.nodes.values().filter(|node| node.takes_instances());
@@ -203,7 +198,7 @@ impl<'a> Model<'a> {
             .min();
         Self {
             state,
-            sightings,
+            reports,
             emptiest: emptiest.unwrap_or_default(),
             totals,
             added: BTreeMap::new(),
@@ -215,11 +210,11 @@ impl<'a> Model<'a> {
     fn improve(&mut self, group: &mut TypeGroup<'_>, goal: Goal) -> bool {
         let tally = self.tally(group);
         let is_worthwhile = |at: NodeId| match goal {
-            Goal::Spread => tally.on(at) > 1,
+            Goal::Spread => tally.on_node(at) > 1,
             Goal::Level => self.total(at) > self.emptiest.saturating_add(1),
         };
-        let movable = group.places.iter().filter(|(one, at)| {
-            one.node == *at && is_worthwhile(*at) && !may_have_files(self.sightings, one)
+        let movable = group.placements.iter().filter(|(one, at)| {
+            one.node == *at && is_worthwhile(*at) && !may_have_files(self.reports, one)
         });
         let fullest = movable.max_by_key(|(_, at)| self.rank(group, &tally, *at));
         let Some((instance, from)) = fullest.filter(|_| self.moves.len() < MOVES_MAX).copied()
@@ -227,17 +222,17 @@ impl<'a> Model<'a> {
             return false;
         };
         let helps = |to: NodeId| {
-            let (here, there) = (tally.on(from), tally.on(to));
-            let (zone_here, zone_there) = (self.zone(from), self.zone(to));
+            let (on_source, on_target) = (tally.on_node(from), tally.on_node(to));
+            let (from_zone, to_zone) = (self.zone(from), self.zone(to));
             let keeps_zones =
-                zone_here == zone_there || tally.within(zone_here) > tally.within(zone_there);
+                from_zone == to_zone || tally.in_zone(from_zone) > tally.in_zone(to_zone);
             match goal {
                 Goal::Spread => {
-                    here > there.saturating_add(1)
+                    on_source > on_target.saturating_add(1)
                         && (keeps_zones || !group.spec.placement.spread_zones)
                 }
                 Goal::Level => {
-                    here > there
+                    on_source > on_target
                         && keeps_zones
                         && self.total(from) > self.total(to).saturating_add(1)
                 }
@@ -246,10 +241,10 @@ impl<'a> Model<'a> {
         let size = group.version.package.as_ref().map_or(0, |one| one.size);
         let needed = self.memory_of(group, instance);
         let fits = |to: NodeId| {
-            let heart = self.sightings.hearts.get(&to);
-            heart.is_some_and(|heart| heart.report.load.has_room_for(size, 1))
-                && self.lacking_memory(to, needed) == 0
-                && !self.sightings.avoided.contains_key(&to)
+            let heart = self.reports.hearts.get(&to);
+            heart.is_some_and(|heart| heart.report.load.has_space_for(size, 1))
+                && self.memory_shortfall(to, needed) == 0
+                && !self.reports.avoided.contains_key(&to)
         };
         let Some(to) = self.best(group, |to| helps(to) && fits(to)) else {
             return false;
@@ -272,25 +267,25 @@ impl<'a> Model<'a> {
 
     /// The order of nodes for a type, the emptiest first.
     fn rank(&self, group: &TypeGroup<'_>, tally: &Tally<'a>, node: NodeId) -> [usize; 4] {
-        let in_zone = tally.within(self.zone(node));
+        let in_zone = tally.in_zone(self.zone(node));
         let first = if group.spec.placement.spread_zones {
             in_zone
         } else {
             0
         };
-        [first, tally.on(node), in_zone, self.total(node)]
+        [first, tally.on_node(node), in_zone, self.total(node)]
     }
 
     fn tally(&self, group: &TypeGroup<'_>) -> Tally<'a> {
-        let nodes = || group.places.iter().map(|(_, at)| *at);
+        let nodes = || group.placements.iter().map(|(_, at)| *at);
         Tally {
-            nodes: counted(nodes()),
-            zones: counted(nodes().map(|node| self.zone(node))),
+            nodes: count_by_key(nodes()),
+            zones: count_by_key(nodes().map(|node| self.zone(node))),
         }
     }
 
     fn record(&mut self, group: &mut TypeGroup<'_>, id: InstanceId, to: NodeId) {
-        let Some((instance, at)) = group.places.iter_mut().find(|(one, _)| one.id == id) else {
+        let Some((instance, at)) = group.placements.iter_mut().find(|(one, _)| one.id == id) else {
             return;
         };
         let (instance, from) = (*instance, std::mem::replace(at, to));
@@ -321,19 +316,19 @@ impl<'a> Model<'a> {
 
     /// The memory that an instance uses, or else its limit.
     fn memory_of(&self, group: &TypeGroup<'_>, instance: &Instance) -> u64 {
-        let used = usage(self.sightings, instance).map(|usage| usage.memory);
+        let used = usage(self.reports, instance).map(|usage| usage.memory);
         let used = used.filter(|bytes| *bytes > 0);
         used.or(group.spec.limits.memory).unwrap_or_default()
     }
 
-    /// The bytes that a node would lack if it got `more`. Zero if it has not reported its memory.
-    fn lacking_memory(&self, node: NodeId, more: u64) -> u64 {
-        let load = self.sightings.hearts.get(&node).map(|one| one.report.load);
+    /// The bytes that a node would lack if it got `extra`. Zero if it has not reported its memory.
+    fn memory_shortfall(&self, node: NodeId, extra: u64) -> u64 {
+        let load = self.reports.hearts.get(&node).map(|one| one.report.load);
         let free = load.filter(|load| load.memory_total > 0);
         let added = self.added.get(&node).copied().unwrap_or_default();
         free.map_or(0, |load| {
             added
-                .saturating_add(more)
+                .saturating_add(extra)
                 .saturating_sub(load.memory_available)
         })
     }

@@ -41,15 +41,15 @@ impl State {
             .nodes
             .values()
             .filter(|node| node.takes_commands() && !tried.contains(&node.node.id));
-        let chance = |node: NodeId| Digest::of(format!("{stub} {name} {node}").as_bytes());
+        let hash = |node: NodeId| Digest::of(format!("{stub} {name} {node}").as_bytes());
         let chosen = hearts
             .map(|node| node.node.id)
-            .min_by_key(|node| (self.is_draining(*node), chance(*node)));
+            .min_by_key(|node| (self.is_draining(*node), hash(*node)));
         let instance_type = InstanceTypeName::parse(INSTANCE_TYPE);
         let plugin = PluginName::parse(RUNTIME);
         let (Some(node), Ok(instance_type), Ok(plugin)) = (chosen, instance_type, plugin) else {
-            let why = "no live heart can do this: `pm node list` shows the nodes";
-            return Err(reject(RejectionCode::NotOffered, why));
+            let reason = "no live heart can do this: `pm node list` shows the nodes";
+            return Err(reject(RejectionCode::NotOffered, reason));
         };
         let assigned = AssignedInstance {
             id,
@@ -67,7 +67,7 @@ impl State {
                 files_of: None,
             },
             instance_type,
-            package: PackageReference::nothing(),
+            package: PackageReference::empty(),
             runtime: RuntimeSpec {
                 plugin,
                 version: "1".to_owned(),

@@ -4,7 +4,7 @@ use common::id::JobId;
 use common::job::{JobKind, JobState};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::users::Scope;
@@ -23,9 +23,12 @@ impl LogCommand for AbortJob {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let place = state.place_of_job(self.job).unwrap_or(Scope::Cluster);
-        Some(AuditNote::new(place, format!("aborted job {}", self.job)))
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let scope = state.job_scope(self.job).unwrap_or(Scope::Cluster);
+        Some(AuditMessage::new(
+            scope,
+            format!("aborted job {}", self.job),
+        ))
     }
 
     /// Undoes the job too, unless its version is already current.
@@ -44,15 +47,15 @@ impl LogCommand for AbortJob {
                 format!("job {id} has already ended"),
             ));
         }
-        if let Some(work) = change.state.data_jobs.get(&id).cloned() {
-            return change.abort_data_job(id, &work);
+        if let Some(data_job) = change.state.data_jobs.get(&id).cloned() {
+            return change.abort_data_job(id, &data_job);
         }
         if job.kind == JobKind::Run {
             change.end_run(id, JobState::Aborted, None);
             return Ok(Outcome::Done);
         }
         let application = change.state.find_application(job.application)?;
-        let cannot = |why: String| Err(reject(RejectionCode::VersionState, why));
+        let refuse = |reason: String| Err(reject(RejectionCode::VersionState, reason));
         match job.kind {
             JobKind::Deploy
             | JobKind::Promote
@@ -63,28 +66,28 @@ impl LogCommand for AbortJob {
             | JobKind::Move
             | JobKind::Run => {}
             JobKind::Stop | JobKind::Deregister => {
-                return cannot(format!(
+                return refuse(format!(
                     "job {id} stops processes and cannot be undone: start the release again when the job has ended"
                 ));
             }
             JobKind::Delete if record.step() == Some(FINAL_BACKUP_STEP) => {
-                change.end_undone(id, None);
+                change.end_and_undo(id, None);
                 return Ok(Outcome::Done);
             }
             JobKind::Delete => {
-                return cannot(format!(
+                return refuse(format!(
                     "job {id} deletes `{}` and cannot be undone: deploy it again when the job has ended",
                     application.name
                 ));
             }
         }
         if application.current == Some(job.version_number) {
-            return cannot(format!(
+            return refuse(format!(
                 "release {} is already current: roll back instead of aborting job {id}",
                 job.version_number
             ));
         }
-        change.end_undone(id, None);
+        change.end_and_undo(id, None);
         Ok(Outcome::Done)
     }
 }

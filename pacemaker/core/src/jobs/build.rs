@@ -13,7 +13,7 @@ use common::protocol::ProtocolVersion;
 use super::failure::job_failure;
 use super::run;
 use crate::action::Action;
-use crate::instances::bounded;
+use crate::instances::truncated;
 use crate::nodes::suits;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::Application;
@@ -90,9 +90,9 @@ fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action>
     let version = application.versions.get(&job.job.version_number)?;
     let spec = version.release_type()?;
     let nodes = state.instance_nodes(None).filter(|node| {
-        let sighting = new_plan.sightings.hearts.get(&node.node.id);
+        let report = new_plan.reports.hearts.get(&node.node.id);
         let knows_release =
-            sighting.is_some_and(|one| one.report.protocol >= ProtocolVersion::SECOND);
+            report.is_some_and(|one| one.report.protocol >= ProtocolVersion::SECOND);
         knows_release && suits(&node.node.description, spec)
     });
     let node = nodes.min_by_key(|node| (node.builds.len(), node.instances.len(), node.node.id))?;
@@ -118,16 +118,16 @@ fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
     let node = state.builder_nodes(&version.spec).max_by_key(|node| {
-        let sighting = new_plan.sightings.hearts.get(&node.node.id);
-        let has_room = sighting
-            .is_none_or(|sighting| sighting.report.load.has_room_for(version.source.size, 1));
-        let order = (node.builds.len(), node.instances.len(), node.node.id);
+        let report = new_plan.reports.hearts.get(&node.node.id);
+        let has_space =
+            report.is_none_or(|report| report.report.load.has_space_for(version.source.size, 1));
+        let rank = (node.builds.len(), node.instances.len(), node.node.id);
         let has_cache = application.last_builder == Some(node.node.id);
         (
-            has_room,
+            has_space,
             node.node.description.builds.is_reserved,
             has_cache,
-            Reverse(order),
+            Reverse(rank),
         )
     })?;
     Some(Action::AssignBuild {
@@ -143,7 +143,7 @@ pub(super) fn outcome(
     node: NodeId,
     is_release: bool,
 ) -> Option<Action> {
-    let report = &new_plan.sightings.hearts.get(&node)?.report;
+    let report = &new_plan.reports.hearts.get(&node)?.report;
     let mut builds = report.builds.iter();
     let build = builds.find(|build| build.job == job && build.is_release == is_release)?;
     match &build.state {
@@ -161,7 +161,7 @@ pub(super) fn outcome(
         BuildState::Failed { failure } => Some(Action::FailBuild {
             job,
             node,
-            failure: bounded(failure),
+            failure: truncated(failure),
         }),
     }
 }
@@ -248,17 +248,20 @@ impl Transition<'_> {
             .nodes
             .get(&node)
             .map_or_else(String::new, |node| node.node.description.name.clone());
-        let (step, what) = match self.step_of(id) {
+        let (step, subject) = match self.step_of(id) {
             Some(StepName::Release) => (StepName::Release, "the release commands"),
             Some(StepName::Run) => (StepName::Run, "the command"),
             _ => (StepName::Prepare, "the build"),
         };
-        let message = format!("{what} on node {node} ({name}) failed: {}", failure.message);
+        let message = format!(
+            "{subject} on node {node} ({name}) failed: {}",
+            failure.message
+        );
         let failure = job_failure(step, failure, &message, None);
         if step == StepName::Run {
             self.end_run(id, JobState::Failed, Some(failure));
         } else {
-            self.end_undone(id, Some(failure));
+            self.end_and_undo(id, Some(failure));
         }
         Ok(())
     }
@@ -282,7 +285,7 @@ impl Transition<'_> {
     pub(crate) fn lose_builder(&mut self, id: JobId, node: NodeId) {
         let failure = match self.step_of(id) {
             Some(StepName::Release) => Some(interrupted()),
-            Some(StepName::Run) => Some(run::lost()),
+            Some(StepName::Run) => Some(run::lost_failure()),
             _ => None,
         };
         match failure {

@@ -8,7 +8,7 @@ use common::time::Timestamp;
 
 use super::steps::StepContext;
 use crate::instances::quoted;
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, Version};
 use crate::records::jobs::JobRecord;
 use crate::state::State;
@@ -16,7 +16,7 @@ use crate::state::State;
 impl State {
     /// Answers `pm why` for a job.
     #[must_use]
-    pub fn explain_job(&self, job: JobId, sightings: &Sightings) -> Option<Explanation> {
+    pub fn explain_job(&self, job: JobId, reports: &NodeReports) -> Option<Explanation> {
         let record = self.jobs.get(&job)?;
         let job = &record.job;
         let name = self.applications.get(&job.application).map_or_else(
@@ -29,16 +29,19 @@ impl State {
         }
         if let Some(failure) = &job.failure {
             lines.push(failure.message.clone());
-            lines.extend(self.output_in_words(job, failure));
-            lines.push(format!("{}; fix the cause, and try again", job.aftermath()));
+            lines.extend(self.describe_output(job, failure));
+            lines.push(format!(
+                "{}; fix the cause, and try again",
+                job.describe_leftovers()
+            ));
         } else if !job.state.is_final() {
-            lines.extend(self.waits_of_job(record, sightings));
+            lines.extend(self.waits_of_job(record, reports));
         }
         Some(Explanation {
             subject: format!(
                 "job {} ({} of release {} of {name})",
                 job.id,
-                kind_in_words(job.kind),
+                describe_kind(job.kind),
                 job.version_number
             ),
             summary: self.job_sentence(record),
@@ -58,17 +61,17 @@ impl State {
         let mut lines = vec![format!(
             "the last job, {} ({} of release {}), failed at the step `{}`: {}",
             record.job.id,
-            kind_in_words(record.job.kind),
+            describe_kind(record.job.kind),
             record.job.version_number,
-            step_in_words(failure.step),
+            describe_step(failure.step),
             failure.message
         )];
-        lines.extend(self.output_in_words(&record.job, failure));
+        lines.extend(self.describe_output(&record.job, failure));
         lines
     }
 
     /// The last output before a failure, and the command that shows all of it.
-    fn output_in_words(&self, job: &Job, failure: &JobFailure) -> Vec<String> {
+    fn describe_output(&self, job: &Job, failure: &JobFailure) -> Vec<String> {
         let mut lines: Vec<String> = quoted(&failure.output_tail).collect();
         let command = match failure.instance {
             Some(instance) if self.log_node(instance).is_some() => Some(format!(
@@ -86,34 +89,34 @@ impl State {
 
     pub(crate) fn job_sentence(&self, record: &JobRecord) -> String {
         let job = &record.job;
-        let what = format!(
+        let subject = format!(
             "job {} ({} of release {})",
             job.id,
-            kind_in_words(job.kind),
+            describe_kind(job.kind),
             job.version_number
         );
         match (job.state, record.step(), &job.failure) {
             (JobState::Failed, _, Some(failure)) => {
                 format!(
-                    "{what} failed at the step `{}`",
-                    step_in_words(failure.step)
+                    "{subject} failed at the step `{}`",
+                    describe_step(failure.step)
                 )
             }
-            (JobState::Succeeded, _, _) => format!("{what} succeeded"),
-            (JobState::Aborted, _, _) => format!("{what} was aborted and undone"),
-            (_, Some(step), _) => format!("{what} is at the step `{}`", step_in_words(step)),
-            (_, _, _) => format!("{what} is running"),
+            (JobState::Succeeded, _, _) => format!("{subject} succeeded"),
+            (JobState::Aborted, _, _) => format!("{subject} was aborted and undone"),
+            (_, Some(step), _) => format!("{subject} is at the step `{}`", describe_step(step)),
+            (_, _, _) => format!("{subject} is running"),
         }
     }
 
     /// What the step of a running job waits for.
-    pub(crate) fn waits_of_job(&self, record: &JobRecord, sightings: &Sightings) -> Vec<String> {
+    pub(crate) fn waits_of_job(&self, record: &JobRecord, reports: &NodeReports) -> Vec<String> {
         if let Some(progress) = self.progress_of(record.job.id) {
             return vec![progress];
         }
         let waits = || {
-            let work = StepContext::of(self, record)?;
-            Some(work.step()?.waits(&work, sightings))
+            let context = StepContext::of(self, record)?;
+            Some(context.step()?.waits(&context, reports))
         };
         waits().unwrap_or_default()
     }
@@ -122,12 +125,12 @@ impl State {
     pub(crate) fn waits_for_instances(
         &self,
         version: &Version,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Vec<String> {
         self.instances_of(version)
             .filter(|instance| instance.assigned)
             .filter(|instance| instance.seen.state != InstanceState::Running)
-            .flat_map(|instance| self.instance_in_words(instance, sightings))
+            .flat_map(|instance| self.describe_instance(instance, reports))
             .collect()
     }
 
@@ -135,19 +138,19 @@ impl State {
     pub(crate) fn waits_for_routers(
         &self,
         generation: Generation,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Vec<String> {
         let needed = generation.min(self.routes_generation);
         self.live_routers()
             .filter_map(|router| {
-                let name = self.node_in_words(router.node.id);
-                match sightings.routers.get(&router.node.id) {
+                let name = self.describe_node(router.node.id);
+                match reports.routers.get(&router.node.id) {
                     None => Some(format!(
                         "waiting for the router of {name}, which has not reported to this leader yet"
                     )),
-                    Some(sighting) if sighting.report.routes < needed => Some(format!(
+                    Some(report) if report.report.routes < needed => Some(format!(
                         "waiting for the router of {name} to acknowledge routing table {needed}: it uses {}",
-                        sighting.report.routes
+                        report.report.routes
                     )),
                     Some(_) => None,
                 }
@@ -160,12 +163,12 @@ impl State {
         &self,
         instances: &[InstanceId],
         since: Timestamp,
-        sightings: &Sightings,
+        reports: &NodeReports,
     ) -> Vec<String> {
         let until = since.after(self.settings().drain_limit);
         self.live_routers()
             .filter_map(|router| {
-                let report = &sightings.routers.get(&router.node.id)?.report;
+                let report = &reports.routers.get(&router.node.id)?.report;
                 let count: u64 = instances
                     .iter()
                     .filter_map(|instance| report.in_flight.get(instance))
@@ -173,7 +176,7 @@ impl State {
                 (count > 0).then(|| {
                     format!(
                         "waiting for {count} requests in flight through the router of {}, until {until} at most",
-                        self.node_in_words(router.node.id)
+                        self.describe_node(router.node.id)
                     )
                 })
             })
@@ -181,7 +184,7 @@ impl State {
     }
 }
 
-fn kind_in_words(kind: JobKind) -> &'static str {
+fn describe_kind(kind: JobKind) -> &'static str {
     match kind {
         JobKind::Deploy => "deployment",
         JobKind::Promote => "promotion",
@@ -197,7 +200,7 @@ fn kind_in_words(kind: JobKind) -> &'static str {
     }
 }
 
-pub(crate) fn step_in_words(step: StepName) -> &'static str {
+pub(crate) fn describe_step(step: StepName) -> &'static str {
     match step {
         StepName::Source => "source",
         StepName::Run => "run",

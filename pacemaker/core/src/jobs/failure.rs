@@ -6,7 +6,7 @@ use common::job::{JobFailure, StepName};
 
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::instances::Instance;
-use crate::text::{head, tail};
+use crate::text::{tail, truncate};
 use crate::transition::Transition;
 
 /// The failure of a job, from a heart's report.
@@ -23,7 +23,7 @@ pub(crate) fn job_failure(
     JobFailure {
         step,
         code,
-        message: head(message, MESSAGE_MAX_BYTES),
+        message: truncate(message, MESSAGE_MAX_BYTES),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         instance,
     }
@@ -58,7 +58,7 @@ impl Transition<'_> {
             .map_or(StepName::Start, |step| failed_step(failure.code, step));
         self.pass_steps_before(job, step);
         let failure = job_failure(step, failure, &message, Some(instance.id));
-        self.end_undone(job, Some(failure));
+        self.end_and_undo(job, Some(failure));
     }
 
     /// The running job that is bringing up an instance's version and can still be undone.
@@ -74,7 +74,7 @@ impl Transition<'_> {
 
 /// The step in which an instance with this failure was, but not one before the job's own step.
 fn failed_step(code: FailureCode, step: StepName) -> StepName {
-    let stood = match code {
+    let reached = match code {
         FailureCode::FetchFailed
         | FailureCode::PackageDamaged
         | FailureCode::PackageRefused
@@ -89,5 +89,5 @@ fn failed_step(code: FailureCode, step: StepName) -> StepName {
         | FailureCode::Unhealthy
         | FailureCode::Aborted => StepName::Healthy,
     };
-    stood.max(step)
+    reached.max(step)
 }

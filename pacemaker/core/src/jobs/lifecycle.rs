@@ -52,7 +52,7 @@ impl Transition<'_> {
                 version: version.id,
                 version_number: target.version,
                 state: JobState::Running,
-                steps: steps.iter().copied().map(waiting).collect(),
+                steps: steps.iter().copied().map(waiting_step).collect(),
                 created,
                 finished: None,
                 failure: None,
@@ -86,7 +86,7 @@ impl Transition<'_> {
     }
 
     /// Ends a job that did not succeed, and undoes what it started.
-    pub(crate) fn end_undone(&mut self, id: JobId, failure: Option<JobFailure>) {
+    pub(crate) fn end_and_undo(&mut self, id: JobId, failure: Option<JobFailure>) {
         self.release_builder(id);
         let now = self.now();
         let Some(record) = self.job(id) else {
@@ -126,13 +126,13 @@ impl Transition<'_> {
             application.exclusive_owner = application.current;
         }
         // A release that could not be started or promoted must not keep its visitors.
-        let trial = self
+        let canary = self
             .state
             .applications
             .get(&application)
             .and_then(|one| one.rules.trial);
-        if trial.is_some_and(|trial| trial.version == number) {
-            self.end_trial(application);
+        if canary.is_some_and(|canary| canary.version == number) {
+            self.end_canary(application);
         }
     }
 
@@ -175,7 +175,7 @@ impl Transition<'_> {
     /// Drops the oldest finished jobs beyond the limits.
     fn prune_jobs(&mut self, application: ApplicationId) {
         let finished = |record: &&JobRecord| record.job.state.is_final();
-        let mut of_application: Vec<JobId> = self
+        let mut app_jobs: Vec<JobId> = self
             .state
             .jobs
             .values()
@@ -183,22 +183,18 @@ impl Transition<'_> {
             .filter(|record| record.job.application == application)
             .map(|record| record.job.id)
             .collect();
-        of_application.truncate(
-            of_application
-                .len()
-                .saturating_sub(JOBS_PER_APPLICATION_MAX),
-        );
-        for id in of_application {
+        app_jobs.truncate(app_jobs.len().saturating_sub(JOBS_PER_APPLICATION_MAX));
+        for id in app_jobs {
             self.state.jobs.remove(&id);
         }
-        let over = self.state.jobs.len().saturating_sub(JOBS_MAX);
+        let excess = self.state.jobs.len().saturating_sub(JOBS_MAX);
         let oldest: Vec<JobId> = self
             .state
             .jobs
             .values()
             .filter(finished)
             .map(|record| record.job.id)
-            .take(over)
+            .take(excess)
             .collect();
         for id in oldest {
             self.state.jobs.remove(&id);
@@ -206,7 +202,7 @@ impl Transition<'_> {
     }
 }
 
-fn waiting(name: StepName) -> Step {
+fn waiting_step(name: StepName) -> Step {
     Step {
         name,
         state: JobState::Waiting,

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::build::{can_build, outcome};
 use crate::action::Action;
 use crate::limits::{NAME_MAX_CHARACTERS, RUNS_PER_APPLICATION_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::TypeRef;
 use crate::records::applications::{Application, Version, VersionTarget};
@@ -27,11 +27,11 @@ use crate::records::jobs::{JobRecord, Run};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::settings::Sealed;
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// The time limit of a command.
-const LIFE: Span = Span::seconds(24 * 3600);
+const LIFETIME: Span = Span::seconds(24 * 3600);
 
 /// Runs a one-off command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,9 +54,9 @@ impl LogCommand for StartRun {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        let program = head(&self.program, NAME_MAX_CHARACTERS);
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let program = truncate(&self.program, NAME_MAX_CHARACTERS);
+        Some(AuditMessage::application(
             self.target.application,
             format!("ran `{program}`"),
         ))
@@ -68,7 +68,7 @@ impl LogCommand for StartRun {
             version,
         } = self.target;
         let application = change.state.find_application(id)?;
-        application.check_own()?;
+        application.check_not_managed()?;
         if application.has_holding_order() {
             let reason = format!(
                 "the files of `{}` are being replaced or moved: try again in a moment",
@@ -87,13 +87,13 @@ impl LogCommand for StartRun {
         }
         let node = change.state.nodes.get(&self.node);
         let job = change.state.running_job(application);
-        let is_there = application.versions.contains_key(&version)
+        let exists = application.versions.contains_key(&version)
             && job.is_none_or(|job| job.job.kind != JobKind::Delete)
             && node.is_some_and(|node| {
                 node.takes_instances()
                     || change.state.protocol >= ProtocolVersion::FOURTH && node.takes_commands()
             });
-        if !is_there {
+        if !exists {
             return Err(reject(
                 RejectionCode::NotOffered,
                 "the chosen release or node has just been removed: run the command again",
@@ -112,17 +112,17 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
     application.runs.iter().find_map(|job| {
         let record = new_plan.state.jobs.get(job)?;
         let node = record.builder?;
-        let has_gone = match application.versions.get(&record.job.version_number) {
+        let is_gone = match application.versions.get(&record.job.version_number) {
             None => Some("its release was removed while it was running"),
             Some(_) if !can_build(new_plan, node) => Some(LOST),
             Some(_) => None,
         };
-        match has_gone {
+        match is_gone {
             None => outcome(new_plan, *job, node, false),
-            Some(why) => Some(Action::FailBuild {
+            Some(reason) => Some(Action::FailBuild {
                 job: *job,
                 node,
-                failure: failed(why),
+                failure: failed(reason),
             }),
         }
     })
@@ -131,16 +131,16 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
 const LOST: &str =
     "the node was lost while it ran; it may have done anything, and is not run again by itself";
 
-fn failed(why: &str) -> Failure {
+fn failed(reason: &str) -> Failure {
     Failure {
         code: FailureCode::Exited,
-        message: why.to_owned(),
+        message: reason.to_owned(),
         output_tail: String::new(),
     }
 }
 
 /// The failure of a command whose node was removed.
-pub(super) fn lost() -> Failure {
+pub(super) fn lost_failure() -> Failure {
     failed(LOST)
 }
 
@@ -178,11 +178,11 @@ impl State {
             images: Vec::new(),
             apt: Vec::new(),
             home: version.home(),
-            timeout: LIFE,
+            timeout: LIFETIME,
             is_release: false,
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
-            keep: application.keep_of(version),
+            keep: application.assigned_keep(version),
             run: Some(AssignedRun {
                 instance_type: spec.name.clone(),
                 command: command.map(|Sealed(text)| Secret::new(text.clone())),

@@ -18,7 +18,7 @@ use common::job::{JobKind, JobState, StepName};
 use common::protocol::ProtocolVersion;
 
 use crate::action::Action;
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
@@ -29,33 +29,33 @@ use crate::transition::Transition;
 
 pub(crate) use self::switch::switch_deadline;
 
-/// The meaning of a step. [`meaning`] finds it.
+/// The meaning of a step. [`step_logic`] finds it.
 pub(crate) trait StepLogic: Sync {
     /// Begins the step.
     fn begin(&self, _change: &mut Transition<'_>, _target: VersionTarget) {}
 
     /// True if the state shows that the step is done.
-    fn is_met(&self, work: &StepContext<'_>) -> bool;
+    fn is_met(&self, context: &StepContext<'_>) -> bool;
 
     /// Makes the changes that follow when the step is done.
     fn end(&self, _change: &mut Transition<'_>, _target: VersionTarget) {}
 
     /// True if the step waits for routers, and the state allows it to end.
-    fn may_complete(&self, _work: &StepContext<'_>) -> bool {
+    fn may_complete(&self, _context: &StepContext<'_>) -> bool {
         false
     }
 
     /// True if the step needs nothing but that every router uses the table that it made.
-    fn is_heard(&self, _work: &StepContext<'_>, _wishes: &PlanBuilder<'_>) -> bool {
+    fn is_confirmed(&self, _context: &StepContext<'_>, _new_plan: &PlanBuilder<'_>) -> bool {
         true
     }
 
     /// What the step waits for, for people.
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String>;
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String>;
 }
 
 /// The meaning of a step in a job of this kind.
-fn meaning(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
+fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
     match (step, kind) {
         (StepName::Prepare, _) => &start::Prepare,
         (StepName::Release, _) => &start::Release,
@@ -88,7 +88,7 @@ impl StepLogic for NoOpStep {
         true
     }
 
-    fn waits(&self, _: &StepContext<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
         Vec::new()
     }
 }
@@ -151,11 +151,11 @@ pub(crate) fn with_services(
     protocol: ProtocolVersion,
     steps: &[StepName],
 ) -> Vec<StepName> {
-    let lacks_services = protocol >= ProtocolVersion::SECOND
+    let needs_services = protocol >= ProtocolVersion::SECOND
         && version.state != VersionState::Running
         && version.credentials.is_none()
         && !version.spec.services.is_empty();
-    let first = lacks_services.then_some(StepName::Services);
+    let first = needs_services.then_some(StepName::Services);
     first.into_iter().chain(steps.iter().copied()).collect()
 }
 
@@ -189,7 +189,7 @@ impl<'a> StepContext<'a> {
 
     /// The meaning of the current step.
     pub(crate) fn step(&self) -> Option<&'static dyn StepLogic> {
-        Some(meaning(self.record.job.kind, self.record.step()?))
+        Some(step_logic(self.record.job.kind, self.record.step()?))
     }
 
     fn instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
@@ -205,14 +205,14 @@ impl<'a> StepContext<'a> {
 /// Completes the current step of an application's job if the reports of routers allow it.
 pub(crate) fn plan_step(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let switch = application.switch?;
-    let work = StepContext::of(new_plan.state, new_plan.state.running_job(application)?)?;
-    let step = work.step()?;
+    let context = StepContext::of(new_plan.state, new_plan.state.running_job(application)?)?;
+    let step = context.step()?;
     let is_due = new_plan.is_acknowledged(switch.generation)
-        && step.may_complete(&work)
-        && step.is_heard(&work, new_plan);
+        && step.may_complete(&context)
+        && step.is_confirmed(&context, new_plan);
     is_due.then_some(Action::CompleteStep {
-        job: work.record.job.id,
-        step: work.record.step()?,
+        job: context.record.job.id,
+        step: context.record.step()?,
     })
 }
 
@@ -228,18 +228,18 @@ impl Transition<'_> {
                 }
                 continue;
             };
-            let step = meaning(kind, name);
+            let step = step_logic(kind, name);
             self.begin_step(job, name, step);
             self.hand_over(id);
-            let work = self
+            let context = self
                 .job_of(id)
                 .and_then(|job| StepContext::of(self.state, job));
-            if !work.is_some_and(|work| step.is_met(&work)) {
+            if !context.is_some_and(|context| step.is_met(&context)) {
                 break;
             }
             self.succeed_step(job, name, step);
         }
-        self.note_stopped_writers(id);
+        self.record_stopped_writers(id);
         self.end_handover(id);
     }
 
@@ -251,8 +251,8 @@ impl Transition<'_> {
         if record.step() != Some(name) {
             return Err(stale(format!("job {id} is not at that step")));
         }
-        let step = meaning(record.job.kind, name);
-        if !StepContext::of(self.state, record).is_some_and(|work| step.may_complete(&work)) {
+        let step = step_logic(record.job.kind, name);
+        if !StepContext::of(self.state, record).is_some_and(|context| step.may_complete(&context)) {
             return Err(stale(format!("job {id} cannot complete that step yet")));
         }
         self.succeed_step(id, name, step);

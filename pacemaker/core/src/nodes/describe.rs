@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::silence::refresh;
 use crate::limits::{NODE_DESCRIPTION_MAX_BYTES, NODES_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -24,10 +24,10 @@ pub struct RegisterNode {
 
 impl LogCommand for RegisterNode {
     fn needs(&self) -> Option<Feature> {
-        needs_of_description(&self.description)
+        description_feature(&self.description)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -51,10 +51,10 @@ pub struct DescribeNode {
 
 impl LogCommand for DescribeNode {
     fn needs(&self) -> Option<Feature> {
-        needs_of_description(&self.description)
+        description_feature(&self.description)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -94,7 +94,7 @@ impl Transition<'_> {
         }
         if !description.roles.contains(&Role::Heart) {
             for instance in self.instances_on(id) {
-                self.lose(instance);
+                self.mark_lost(instance);
             }
         }
         let now = self.now();
@@ -111,8 +111,8 @@ impl Transition<'_> {
             node.silent.retain(|role| description.roles.contains(role));
             refresh(node);
         }
-        self.find_place_for_lost_files();
-        self.update_brief(id);
+        self.place_lost_files();
+        self.update_summary(id);
         Ok(Outcome::Node(id))
     }
 
@@ -122,7 +122,7 @@ impl Transition<'_> {
         description: &NodeDescription,
         granted: Option<&BTreeSet<Role>>,
     ) -> Result<Outcome, Rejection> {
-        self.check_room_for_node()?;
+        self.check_node_limit()?;
         let counter = &mut self.state.counters.node;
         *counter = counter.saturating_add(1);
         let id = NodeId(*counter);
@@ -151,12 +151,12 @@ impl Transition<'_> {
         Ok(Outcome::Node(id))
     }
 
-    pub(super) fn check_room_for_node(&self) -> Result<(), Rejection> {
+    pub(super) fn check_node_limit(&self) -> Result<(), Rejection> {
         if self.state.nodes.len() < NODES_MAX {
             return Ok(());
         }
-        let why = format!("the cluster has {NODES_MAX} nodes, which is the limit");
-        Err(reject(RejectionCode::LimitExceeded, why))
+        let reason = format!("the cluster has {NODES_MAX} nodes, which is the limit");
+        Err(reject(RejectionCode::LimitExceeded, reason))
     }
 
     pub(super) fn add_node_record(&mut self, record: NodeRecord) {
@@ -164,8 +164,8 @@ impl Transition<'_> {
         // Marked as changed before it exists: its new assignment needs a generation, even if it is empty.
         self.node(id);
         self.state.nodes.insert(id, record);
-        self.find_place_for_lost_files();
-        self.update_brief(id);
+        self.place_lost_files();
+        self.update_summary(id);
     }
 
     pub(crate) fn applications_on(&self, node: NodeId) -> BTreeSet<ApplicationId> {
@@ -181,7 +181,7 @@ impl Transition<'_> {
 }
 
 /// The newest protocol feature that a description uses.
-pub(super) fn needs_of_description(description: &NodeDescription) -> Option<Feature> {
+pub(super) fn description_feature(description: &NodeDescription) -> Option<Feature> {
     (!description.builds.is_default())
         .then_some(Feature::third("the settings `builds` and `builds_only`"))
 }
@@ -211,21 +211,21 @@ pub(crate) fn check_granted(
     if roles.is_subset(granted) {
         return Ok(());
     }
-    let in_words = |roles: &BTreeSet<Role>| {
-        let words: Vec<&str> = roles.iter().copied().map(role_in_words).collect();
-        words.join(", ")
+    let describe = |roles: &BTreeSet<Role>| {
+        let names: Vec<&str> = roles.iter().copied().map(describe_role).collect();
+        names.join(", ")
     };
     Err(reject(
         RejectionCode::TokenRefused,
         format!(
             "the join token grants the roles {}, not {}: start the agent with fewer roles, or create a token for these",
-            in_words(granted),
-            in_words(roles)
+            describe(granted),
+            describe(roles)
         ),
     ))
 }
 
-fn role_in_words(role: Role) -> &'static str {
+fn describe_role(role: Role) -> &'static str {
     match role {
         Role::Pacemaker => "pacemaker",
         Role::Heart => "heart",

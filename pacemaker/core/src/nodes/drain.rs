@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::describe::unknown;
 use super::silence::refresh;
 use crate::limits::REMOVED_NODES_KEPT;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -29,10 +29,10 @@ impl LogCommand for DrainNode {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "drained {}",
-            state.node_in_words(self.node)
+            state.describe_node(self.node)
         )))
     }
 
@@ -54,10 +54,10 @@ impl LogCommand for UndrainNode {
         None
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "undrained {}",
-            state.node_in_words(self.node)
+            state.describe_node(self.node)
         )))
     }
 
@@ -82,14 +82,14 @@ impl LogCommand for RemoveNode {
         self.loses_data.then_some(Feature::LOST_DATA)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let lost = match state.only_copies(self.node).len() {
             0 => String::new(),
             1 => " and the only copy of the data of a service".to_owned(),
             data => format!(" and the only copy of the data of {data} services"),
         };
-        let name = state.node_in_words(self.node);
-        Some(AuditNote::cluster(format!("removed {name}{lost}")))
+        let name = state.describe_node(self.node);
+        Some(AuditMessage::cluster(format!("removed {name}{lost}")))
     }
 
     /// Removes the node with its instances. If it has the only copy of some data, it may come back
@@ -102,7 +102,7 @@ impl LogCommand for RemoveNode {
         }
         change.remove_from_pairs(id);
         change.cancel_orders_on(id);
-        change.lose_files(id);
+        change.mark_files_lost(id);
         for instance in change.instances_on(id) {
             change.remove_instance(instance);
         }
@@ -136,7 +136,7 @@ impl State {
             return Err(unknown(id));
         };
         let name = &node.node.description.name;
-        let busy = |why: String| Err(reject(RejectionCode::Busy, why));
+        let busy = |reason: String| Err(reject(RejectionCode::Busy, reason));
         let instances = || {
             node.instances
                 .iter()
@@ -202,7 +202,7 @@ impl Transition<'_> {
         node.is_draining = is_draining;
         node.is_shutting_down = false;
         refresh(node);
-        self.update_brief(id);
+        self.update_summary(id);
         Ok(Outcome::Done)
     }
 }

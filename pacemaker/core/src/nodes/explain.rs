@@ -10,11 +10,11 @@ use crate::records::nodes::NodeRecord;
 use crate::state::State;
 
 /// The number of nodes that are listed. Nobody reads more.
-const NODES_TOLD_MAX: usize = 50;
+const NODES_LISTED_MAX: usize = 50;
 
 impl State {
     /// For each node with a heart, whether it could run an instance of this type, and if not, why.
-    pub(crate) fn nodes_in_words(
+    pub(crate) fn describe_nodes(
         &self,
         application: &Application,
         version: &Version,
@@ -28,22 +28,22 @@ impl State {
         if hearts.is_empty() {
             return vec!["no node runs a heart: start one".to_owned()];
         }
-        let worn: Vec<NodeId> = self.worn_nodes(version, spec).collect();
-        let mut lines = Vec::from_iter(self.files_in_words(application, spec));
-        let nodes = hearts.iter().take(NODES_TOLD_MAX).map(|node| {
-            let verdict = verdict(node, spec, &worn);
-            format!("{} {verdict}", self.node_in_words(node.node.id))
+        let failing: Vec<NodeId> = self.failing_nodes(version, spec).collect();
+        let mut lines = Vec::from_iter(self.describe_files(application, spec));
+        let nodes = hearts.iter().take(NODES_LISTED_MAX).map(|node| {
+            let verdict = verdict(node, spec, &failing);
+            format!("{} {verdict}", self.describe_node(node.node.id))
         });
         lines.extend(nodes);
-        let more = hearts.len().saturating_sub(NODES_TOLD_MAX);
-        if more > 0 {
-            lines.push(format!("and {more} more nodes"));
+        let omitted = hearts.len().saturating_sub(NODES_LISTED_MAX);
+        if omitted > 0 {
+            lines.push(format!("and {omitted} more nodes"));
         }
         lines
     }
 
     /// The node with the data of an application, which restricts it to that node, and how to change that.
-    fn files_in_words(&self, application: &Application, spec: &InstanceTypeSpec) -> Option<String> {
+    fn describe_files(&self, application: &Application, spec: &InstanceTypeSpec) -> Option<String> {
         let node = self.node_of_key(spec.placement.node.as_ref()?)?.node.id;
         let advice = if self.is_silent(node) {
             format!(
@@ -54,12 +54,12 @@ impl State {
         };
         Some(format!(
             "its data is on {}, so it runs only there: {advice}",
-            self.node_in_words(node)
+            self.describe_node(node)
         ))
     }
 
     /// What will happen to the instances on nodes that are being drained, while this many instances have no node.
-    pub(crate) fn drains_in_words(
+    pub(crate) fn describe_drains(
         &self,
         application: &Application,
         version: &Version,
@@ -77,23 +77,23 @@ impl State {
                 format!(
                     "instance {} is on {}, which is being drained",
                     instance.id,
-                    self.node_in_words(instance.node)
+                    self.describe_node(instance.node)
                 )
             })
             .collect();
         if on_draining.is_empty() {
             return Vec::new();
         }
-        let worn: Vec<NodeId> = self.worn_nodes(version, spec).collect();
+        let failing: Vec<NodeId> = self.failing_nodes(version, spec).collect();
         let mut lines = on_draining;
         if application.wanted_standby().is_some() {
             lines.push(
                 "it will be stopped when both servers of the database are on other nodes"
                     .to_owned(),
             );
-        } else if self.has_feasible_node(spec, &worn) {
+        } else if self.has_feasible_node(spec, &failing) {
             lines.push("it will be stopped when its replacement on another node serves".to_owned());
-        } else if let Some(files) = self.files_in_words(application, spec) {
+        } else if let Some(files) = self.describe_files(application, spec) {
             lines.push(files);
         } else {
             lines.push(format!(
@@ -101,13 +101,13 @@ impl State {
                 spec.name
             ));
             if missing == 0 {
-                lines.extend(self.nodes_in_words(application, version, spec));
+                lines.extend(self.describe_nodes(application, version, spec));
             }
         }
         lines
     }
 
-    pub(crate) fn node_in_words(&self, node: NodeId) -> String {
+    pub(crate) fn describe_node(&self, node: NodeId) -> String {
         match self.nodes.get(&node) {
             Some(record) => format!("node {node} ({})", record.node.description.name),
             None => format!("node {node}"),
@@ -116,7 +116,7 @@ impl State {
 }
 
 /// The first reason why a node cannot run an instance of this type.
-fn verdict(node: &NodeRecord, spec: &InstanceTypeSpec, worn: &[NodeId]) -> String {
+fn verdict(node: &NodeRecord, spec: &InstanceTypeSpec, failing: &[NodeId]) -> String {
     let description = &node.node.description;
     let runtime = &spec.runtime;
     if node.silent.contains(&Role::Heart) {
@@ -152,7 +152,7 @@ fn verdict(node: &NodeRecord, spec: &InstanceTypeSpec, worn: &[NodeId]) -> Strin
     if node.is_draining {
         return "is being drained".to_owned();
     }
-    if worn.contains(&node.node.id) {
+    if failing.contains(&node.node.id) {
         return "has an instance that keeps crashing or cannot be reached".to_owned();
     }
     match node.node.state {

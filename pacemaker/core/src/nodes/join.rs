@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::describe::{check_description, check_granted};
 use crate::limits::{JOIN_TOKEN_KEPT, JOIN_TOKENS_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::nodes::JoinGrant;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -51,8 +51,8 @@ impl LogCommand for CreateJoinToken {
             .then_some(Feature::second("join tokens with a lifetime"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::access("created a join token"))
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::access("created a join token"))
     }
 
     /// Returns the earlier outcome if the token already exists.
@@ -91,9 +91,9 @@ impl LogCommand for CreateJoinToken {
             }
             None => {}
         }
-        let kept = cluster.join_tokens.values();
-        let kept = kept.filter(|grant| is_kept(grant, now)).count();
-        check_count(kept.saturating_add(1))?;
+        let retained = cluster.join_tokens.values();
+        let retained = retained.filter(|grant| is_kept(grant, now)).count();
+        check_count(retained.saturating_add(1))?;
         cluster.join_tokens.retain(|_, grant| is_kept(grant, now));
         cluster.join_tokens.insert(hash.clone(), grant);
         Ok(Outcome::Done)
@@ -112,10 +112,10 @@ pub struct JoinNode {
 
 impl LogCommand for JoinNode {
     fn needs(&self) -> Option<Feature> {
-        super::describe::needs_of_description(&self.description)
+        super::describe::description_feature(&self.description)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -235,10 +235,10 @@ fn check_count(count: usize) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn refused(why: &str) -> Rejection {
+fn refused(reason: &str) -> Rejection {
     reject(
         RejectionCode::TokenRefused,
-        format!("the join token {why}: create a new one with `pm cluster token`"),
+        format!("the join token {reason}: create a new one with `pm cluster token`"),
     )
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use common::id::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -22,7 +22,7 @@ pub const VOTERS_MAX: usize = 5;
 /// `caught_up` are learners whose log is as complete as the voters'. Those with the lowest IDs are promoted, so that
 /// every leader makes the same choice.
 #[must_use]
-pub fn wanted(voters: &BTreeSet<NodeId>, caught_up: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+pub fn wanted_voters(voters: &BTreeSet<NodeId>, caught_up: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let Some(missing) = next_odd(voters.len()).checked_sub(voters.len()) else {
         return BTreeSet::new();
     };
@@ -79,7 +79,7 @@ mod tests {
             (&[1, 2, 3], &[3, 4], &[]),
         ] {
             assert_eq!(
-                wanted(&nodes(voters), &nodes(caught_up)),
+                wanted_voters(&nodes(voters), &nodes(caught_up)),
                 nodes(promoted),
                 "{voters:?} with {caught_up:?}"
             );
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn removal_keeps_a_live_majority_of_the_rest() {
-        for (voters, live, node, may) in [
+        for (voters, live, node, is_allowed) in [
             (&[1][..], &[1][..], 1, false),
             (&[1, 2], &[1, 2], 2, true),
             (&[1, 2], &[1], 2, true),
@@ -104,7 +104,7 @@ mod tests {
         ] {
             assert_eq!(
                 may_remove(&nodes(voters), &nodes(live), NodeId(node)),
-                may,
+                is_allowed,
                 "{node} of {voters:?}, {live:?} alive"
             );
         }
@@ -117,20 +117,20 @@ mod tests {
 
 /// Records who removed a pacemaker from the Raft group, which the state itself does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteMemberRemoved {
+pub struct RecordMemberRemoved {
     /// The node.
     pub node: NodeId,
 }
 
-impl LogCommand for NoteMemberRemoved {
+impl LogCommand for RecordMemberRemoved {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "removed the pacemaker of {} from the Raft group",
-            state.node_in_words(self.node)
+            state.describe_node(self.node)
         )))
     }
 

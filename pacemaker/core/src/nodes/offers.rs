@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
-use common::application::image::Ability;
+use common::application::image::Capability;
 use common::application::{InstanceTypeSpec, PlacementSpec, RuntimeSpec, VersionSpec};
 use common::digest::Digest;
 use common::fetched_language::{FETCHED, FetchableLanguage};
@@ -75,7 +75,7 @@ impl State {
 
     /// True if a node that takes work has this ability.
     #[must_use]
-    pub fn is_able(&self, ability: Ability) -> bool {
+    pub fn supports(&self, ability: Capability) -> bool {
         self.nodes
             .values()
             .any(|node| node.takes_work() && has_ability(&node.node.description, ability))
@@ -95,7 +95,7 @@ impl State {
                     .fetched_languages()
                     .all(|language| can_fetch(description, language))
                 && spec
-                    .build_abilities()
+                    .build_capabilities()
                     .all(|ability| has_ability(description, ability))
         })
     }
@@ -121,20 +121,22 @@ impl State {
 
     /// Makes the build fetch the versions of languages that no node has, where that is possible.
     pub fn fetch_missing_languages(&self, spec: &mut VersionSpec) {
-        let of_types = spec.instance_types.iter().map(|one| &one.runtime);
-        let of_types =
-            of_types.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
+        let type_runtimes = spec.instance_types.iter().map(|one| &one.runtime);
+        let type_runtimes =
+            type_runtimes.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
         let builders = || {
             self.nodes
                 .values()
                 .filter(|node| node.takes_builds())
                 .map(|node| &node.node.description)
         };
-        let of_build = spec.prepare.iter().flat_map(|prepare| &prepare.runtime);
-        let of_build = of_build.filter(|runtime| !builders().any(|node| offers(node, runtime)));
-        let missing: Vec<RuntimeSpec> = of_types.chain(of_build).cloned().collect();
+        let build_runtimes = spec.prepare.iter().flat_map(|prepare| &prepare.runtime);
+        let build_runtimes =
+            build_runtimes.filter(|runtime| !builders().any(|node| offers(node, runtime)));
+        let missing: Vec<RuntimeSpec> = type_runtimes.chain(build_runtimes).cloned().collect();
         for runtime in missing {
-            if let Some(language) = FetchableLanguage::of(runtime.plugin.as_str(), &runtime.version)
+            if let Some(language) =
+                FetchableLanguage::find(runtime.plugin.as_str(), &runtime.version)
                 && builders().any(|node| can_fetch(node, language))
             {
                 spec.fetch(language, &runtime.version);
@@ -157,16 +159,16 @@ fn has_version(description: &NodeDescription, plugin: &str, version: &str) -> bo
 }
 
 /// True if the node reports this ability.
-pub(crate) fn has_ability(description: &NodeDescription, ability: Ability) -> bool {
+pub(crate) fn has_ability(description: &NodeDescription, ability: Capability) -> bool {
     has_version(description, runtime::IMAGE, ability.version())
 }
 
 /// The ability that a node needs for the sandboxes of a type, if they are not ordinary ones.
-fn ability_for(spec: &InstanceTypeSpec) -> Option<Ability> {
+fn ability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
     let ability = if spec.sandbox.has_apt {
-        Ability::Apt
+        Capability::Apt
     } else {
-        Ability::Images
+        Capability::Images
     };
     (!spec.sandbox.is_usual() || spec.runtime.image().is_some()).then_some(ability)
 }
@@ -174,23 +176,23 @@ fn ability_for(spec: &InstanceTypeSpec) -> Option<Ability> {
 /// Refuses a version that needs an ability which no node has.
 fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
     let mut needed = spec
-        .build_abilities()
+        .build_capabilities()
         .chain(spec.instance_types.iter().filter_map(ability_for));
     let Some(ability) = needed
-        .find(|ability| state.instance_nodes(None).next().is_some() && !state.is_able(*ability))
+        .find(|ability| state.instance_nodes(None).next().is_some() && !state.supports(*ability))
     else {
         return Ok(());
     };
-    let what = match ability {
-        Ability::Images | Ability::Network => "run images, or types with `port` or `public`",
-        Ability::Buildah => "build a Dockerfile",
-        Ability::Apt => "install the packages under `apt`",
+    let action = match ability {
+        Capability::Images | Capability::Network => "run images, or types with `port` or `public`",
+        Capability::Buildah => "build a Dockerfile",
+        Capability::Apt => "install the packages under `apt`",
     };
-    let why = format!(
-        "no node can {what}: a node needs {}. Restart its agent after that",
+    let reason = format!(
+        "no node can {action}: a node needs {}. Restart its agent after that",
         ability.needs()
     );
-    Err(reject(RejectionCode::NotOffered, why))
+    Err(reject(RejectionCode::NotOffered, reason))
 }
 
 /// True if the node has this version of this runtime.
@@ -232,14 +234,14 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
         }
         if let Some(key) = &instance_type.placement.node {
             let Some(node) = state.node_of_key(key) else {
-                let why = format!(
+                let reason = format!(
                     "the machine with the data of `{0}` was removed: `pm why {0}` explains what to do",
                     spec.application
                 );
-                return Err(reject(RejectionCode::NotOffered, why));
+                return Err(reject(RejectionCode::NotOffered, reason));
             };
-            let words = state.stranded(node, instance_type.name.as_str());
-            return Err(reject(RejectionCode::NotOffered, words));
+            let message = state.describe_stranded(node, instance_type.name.as_str());
+            return Err(reject(RejectionCode::NotOffered, message));
         }
         let runtime = &instance_type.runtime;
         let subject = format!("instance type `{}`", instance_type.name);
@@ -252,7 +254,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
                 "no node that offers {} version {} has {}, which {subject} requires under `placement`: change that, or what the nodes have (`pm node show N`)",
                 runtime.plugin,
                 runtime.version,
-                placement_in_words(&instance_type.placement)
+                describe_placement(&instance_type.placement)
             ),
         ));
     }
@@ -262,7 +264,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
     if state.builder_nodes(spec).next().is_some() {
         return Ok(());
     }
-    let why = match &prepare.runtime {
+    let reason = match &prepare.runtime {
         Some(runtime) if state.instance_nodes(Some(runtime)).next().is_none() => {
             return Err(not_offered(state, "`prepare`", runtime));
         }
@@ -274,12 +276,12 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
     };
     Err(reject(
         RejectionCode::NotOffered,
-        format!("no node can run the prepare commands: {why}"),
+        format!("no node can run the prepare commands: {reason}"),
     ))
 }
 
 /// The tags and the zone that a node must have.
-fn placement_in_words(placement: &PlacementSpec) -> String {
+fn describe_placement(placement: &PlacementSpec) -> String {
     let tags = placement.tags.iter();
     let tags = tags.map(|(name, value)| format!("the tag {name}={value}"));
     let zone = placement.zone.iter().map(|zone| format!("the zone {zone}"));
@@ -294,12 +296,12 @@ fn no_heart(state: &State) -> String {
     draining.map_or_else(
         || {
             let has_builders = state.nodes.values().any(NodeRecord::takes_builds);
-            let but = if has_builders {
+            let qualifier = if has_builders {
                 " without `builds_only`"
             } else {
                 ""
             };
-            format!("no node runs a heart{but}: start one")
+            format!("no node runs a heart{qualifier}: start one")
         },
         |node| {
             let id = node.node.id;
@@ -312,10 +314,10 @@ fn not_offered(state: &State, subject: &str, runtime: &RuntimeSpec) -> Rejection
     let RuntimeSpec {
         plugin, version, ..
     } = runtime;
-    let offered = offered(state);
+    let offered = offered_runtimes(state);
     // The runtimes of `pm` itself have one version, and cannot be installed.
-    let is_own = [runtime::SHELL, runtime::STATIC, runtime::IMAGE].contains(&plugin.as_str());
-    let advice = match is_own {
+    let is_builtin = [runtime::SHELL, runtime::STATIC, runtime::IMAGE].contains(&plugin.as_str());
+    let advice = match is_builtin {
         true => "",
         false => {
             ". To add one, install it on a node, as a package of the system or with mise, and restart the node's agent; or request another version in the manifest, or in the project's own version file"
@@ -341,7 +343,7 @@ fn not_offered(state: &State, subject: &str, runtime: &RuntimeSpec) -> Rejection
 }
 
 /// Every runtime that an active heart offers, with its versions.
-pub(crate) fn offered(state: &State) -> BTreeMap<String, BTreeSet<String>> {
+pub(crate) fn offered_runtimes(state: &State) -> BTreeMap<String, BTreeSet<String>> {
     let mut offered: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for node in state.instance_nodes(None) {
         for (plugin, versions) in &node.node.description.runtimes {

@@ -6,7 +6,7 @@ use common::id::NodeId;
 use common::node::{Node, NodeState};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -24,10 +24,10 @@ impl LogCommand for ReadmitNode {
         Some(Feature::LOST_DATA)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "readmitted {}",
-            state.node_in_words(self.node)
+            state.describe_node(self.node)
         )))
     }
 
@@ -38,17 +38,17 @@ impl LogCommand for ReadmitNode {
             return Ok(Outcome::Done);
         }
         let Some(record) = change.state.removed_nodes.get(&id).cloned() else {
-            let why = format!(
+            let reason = format!(
                 "node {id} cannot come back, because it was not removed with the only copy of some data: let its machine join with a new data directory (`pm cluster token`)"
             );
-            return Err(reject(RejectionCode::NodeNotFound, why));
+            return Err(reject(RejectionCode::NodeNotFound, reason));
         };
         if let Some(other) = change.state.node_by_key(&record.node.description.key) {
-            let why = format!("the machine of node {id} has joined again as node {other}");
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = format!("the machine of node {id} has joined again as node {other}");
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         change.state.check_not_restoring(id)?;
-        change.check_room_for_node()?;
+        change.check_node_limit()?;
         change.add_node_record(NodeRecord {
             node: Node {
                 state: NodeState::Active,
@@ -61,7 +61,7 @@ impl LogCommand for ReadmitNode {
             ..record
         });
         change.state.removed_nodes.remove(&id);
-        change.return_data(id);
+        change.reinstate_data(id);
         Ok(Outcome::Done)
     }
 }

@@ -10,26 +10,26 @@ use common::public_url::RouterPorts;
 use serde::{Deserialize, Serialize};
 
 use super::describe::unknown;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
 
 /// Records the ports that a router has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteRouterPorts {
+pub struct RecordRouterPorts {
     /// The router's node.
     pub node: NodeId,
     /// Its ports.
     pub ports: RouterPorts,
 }
 
-impl LogCommand for NoteRouterPorts {
+impl LogCommand for RecordRouterPorts {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::third("taking the ports of URLs from the routers"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -44,7 +44,7 @@ impl LogCommand for NoteRouterPorts {
     }
 }
 
-impl NoteRouterPorts {
+impl RecordRouterPorts {
     /// True if the state can record these ports, and has others.
     #[must_use]
     pub fn is_news(&self, state: &State) -> bool {
@@ -69,7 +69,7 @@ impl State {
                 *count = count.saturating_add(1);
             }
         }
-        let most = votes.into_iter().max_by_key(|(_, votes)| *votes);
-        most.map_or(configured, |(ports, _)| ports)
+        let winner = votes.into_iter().max_by_key(|(_, votes)| *votes);
+        winner.map_or(configured, |(ports, _)| ports)
     }
 }

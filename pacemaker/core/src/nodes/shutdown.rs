@@ -5,7 +5,7 @@ use common::instance::InstanceState;
 use common::node::{NodeState, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::instances::Instance;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::replication::StandbyPhase;
@@ -24,9 +24,9 @@ impl LogCommand for DrainForShutdown {
         Some(Feature::third("draining a machine that shuts down"))
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let node = state.node_in_words(self.node);
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let node = state.describe_node(self.node);
+        Some(AuditMessage::cluster(format!(
             "drained {node} for a shutdown of its machine"
         )))
     }

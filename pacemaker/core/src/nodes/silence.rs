@@ -13,7 +13,7 @@ use common::node::{NodeState, Role};
 use common::time::{Span, Timestamp};
 
 use crate::action::Action;
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, stale};
@@ -32,15 +32,15 @@ const REPORTING_ROLES: [Role; 2] = [Role::Heart, Role::Router];
 /// A time in the queue may be too early, because the role has reported since. It is corrected when it comes to the
 /// front. So a report costs nothing here.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Silences {
+pub(crate) struct SilenceTracker {
     queue: BTreeSet<(Timestamp, NodeId, Role)>,
     queued: BTreeMap<(NodeId, Role), Timestamp>,
     silent: BTreeSet<(NodeId, Role)>,
 }
 
-impl Silences {
+impl SilenceTracker {
     /// Updates a node whose roles, or whose silent roles, may have changed.
-    pub(crate) fn notice(&mut self, state: &State, sightings: &Sightings, id: NodeId) {
+    pub(crate) fn sync(&mut self, state: &State, reports: &NodeReports, id: NodeId) {
         let node = state.nodes.get(&id);
         let ttl = state.settings().node_ttl;
         for role in REPORTING_ROLES {
@@ -53,7 +53,7 @@ impl Silences {
             }
             match node.filter(|_| !is_silent) {
                 Some(_) if self.queued.contains_key(&(id, role)) => {}
-                Some(node) => self.set(id, role, Some(silent_at(sightings, node, role, ttl))),
+                Some(node) => self.set(id, role, Some(silent_at(reports, node, role, ttl))),
                 None => self.set(id, role, None),
             }
         }
@@ -83,7 +83,7 @@ impl Silences {
                 let applications = instances_applications(new_plan.state, node);
                 new_plan.busy_applications.extend(applications);
                 new_plan.add(Action::MarkSilent { node: id, role });
-            } else if last_report(new_plan.sightings, id, role)
+            } else if last_report(new_plan.reports, id, role)
                 .is_some_and(|at| new_plan.now < at.after(ttl))
             {
                 new_plan.busy_nodes.insert(id);
@@ -99,14 +99,14 @@ impl Silences {
         let mut overdue = BTreeMap::new();
         while let Some((at, id, role)) = self.queue.first().copied() {
             let node = new_plan.state.nodes.get(&id);
-            let right = node.map(|node| silent_at(new_plan.sightings, node, role, ttl));
-            match right {
-                Some(right) if right <= new_plan.now => {
+            let actual = node.map(|node| silent_at(new_plan.reports, node, role, ttl));
+            match actual {
+                Some(actual) if actual <= new_plan.now => {
                     self.queue.pop_first();
                     overdue.insert((id, role), at);
                 }
-                Some(right) if right == at => break,
-                right => self.set(id, role, right),
+                Some(actual) if actual == at => break,
+                actual => self.set(id, role, actual),
             }
         }
         // They are reported again until the state marks them as silent.
@@ -134,7 +134,7 @@ impl Transition<'_> {
         }
         if role == Role::Heart {
             for instance in self.instances_on(id) {
-                self.lose(instance);
+                self.mark_lost(instance);
             }
         }
         if let Some(node) = self.node(id) {
@@ -145,7 +145,7 @@ impl Transition<'_> {
     }
 
     /// Marks a silent role as heard. Observations then report the state of its instances.
-    pub(crate) fn mark_heard(&mut self, id: NodeId, role: Role) -> Result<(), Rejection> {
+    pub(crate) fn mark_alive(&mut self, id: NodeId, role: Role) -> Result<(), Rejection> {
         let is_silent = |node: &NodeRecord| node.silent.contains(&role);
         if !self.state.nodes.get(&id).is_some_and(is_silent) {
             return Err(stale(format!("node {id} is not silent")));
@@ -187,14 +187,14 @@ pub(crate) fn refresh(node: &mut NodeRecord) {
 /// When each live role will become silent.
 pub(crate) fn silence_deadlines<'a>(
     state: &'a State,
-    sightings: &'a Sightings,
+    reports: &'a NodeReports,
 ) -> impl Iterator<Item = Timestamp> + 'a {
     let ttl = state.settings().node_ttl;
     state.nodes.values().flat_map(move |node| {
         REPORTING_ROLES
             .into_iter()
             .filter(|role| node.has_role(*role) && !node.silent.contains(role))
-            .map(move |role| silent_at(sightings, node, role, ttl))
+            .map(move |role| silent_at(reports, node, role, ttl))
     })
 }
 
@@ -202,24 +202,24 @@ pub(crate) fn silence_deadlines<'a>(
 ///
 /// The time begins at the last report, the registration, or the leader's election, whichever came last. Each answer to
 /// a probe extends it, within limits.
-fn silent_at(sightings: &Sightings, node: &NodeRecord, role: Role, ttl: Span) -> Timestamp {
-    let heard = last_report(sightings, node.node.id, role)
+fn silent_at(reports: &NodeReports, node: &NodeRecord, role: Role, ttl: Span) -> Timestamp {
+    let last_contact = last_report(reports, node.node.id, role)
         .unwrap_or_default()
-        .max(sightings.elected)
+        .max(reports.elected)
         .max(node.registered);
-    let probed = sightings
+    let probed = reports
         .probes
         .get(&node.node.id)
         .copied()
         .unwrap_or_default();
-    let at_most = heard.after(Span(ttl.0.saturating_mul(PROBED_TTLS_MAX)));
-    heard.max(probed).after(ttl).min(at_most)
+    let at_most = last_contact.after(Span(ttl.0.saturating_mul(PROBED_TTLS_MAX)));
+    last_contact.max(probed).after(ttl).min(at_most)
 }
 
-fn last_report(sightings: &Sightings, node: NodeId, role: Role) -> Option<Timestamp> {
+fn last_report(reports: &NodeReports, node: NodeId, role: Role) -> Option<Timestamp> {
     match role {
-        Role::Heart => sightings.hearts.get(&node).map(|sighting| sighting.at),
-        Role::Router => sightings.routers.get(&node).map(|sighting| sighting.at),
+        Role::Heart => reports.hearts.get(&node).map(|report| report.at),
+        Role::Router => reports.routers.get(&node).map(|report| report.at),
         Role::Pacemaker => None,
     }
 }

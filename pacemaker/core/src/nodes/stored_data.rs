@@ -13,7 +13,7 @@ pub(crate) fn workspace_flag(workspace: &WorkspaceStub) -> String {
 }
 
 /// `db` of `shop` in workspace `staging`.
-pub(crate) fn data_in_words(data: &StoredData) -> String {
+pub(crate) fn describe_data(data: &StoredData) -> String {
     format!(
         "`{}` of `{}` in workspace `{}`",
         data.service, data.application, data.workspace

@@ -17,14 +17,14 @@ use crate::records::instances::Instance;
 use crate::records::repositories::{BRANCH, FetchRecord};
 use crate::records::users::{PLATFORM, Scope};
 use crate::state::State;
-use crate::text::{head, tail};
+use crate::text::{tail, truncate};
 
 /// The lines of output in a message, and their bytes: Discord takes 2,000 characters for everything.
 const OUTPUT_LINES: usize = 10;
 const OUTPUT_BYTES: usize = 700;
 const TITLE_BYTES: usize = 200;
 /// Restarts after which an instance keeps restarting. Good programs crash once or twice.
-const RESTARTS_NOTABLE: u32 = 3;
+const RESTARTS_THRESHOLD: u32 = 3;
 /// The cause of problems that name no machine.
 const CLUSTER: &str = "cluster";
 
@@ -43,15 +43,15 @@ pub struct Alert {
 }
 
 impl Alert {
-    pub(super) fn new(place: Scope, cause: String, title: &str, text: &str) -> Self {
+    pub(super) fn new(scope: Scope, cause: String, title: &str, text: &str) -> Self {
         let notification = Notification {
             cause,
-            title: head(title, TITLE_BYTES),
-            text: head(text, MESSAGE_MAX_BYTES),
+            title: truncate(title, TITLE_BYTES),
+            text: truncate(text, MESSAGE_MAX_BYTES),
             ..Notification::default()
         };
         Self {
-            place,
+            place: scope,
             event: None,
             is_outage: false,
             notification,
@@ -95,12 +95,12 @@ impl State {
         let rollbacks = current.values().filter_map(|job| self.rolled_back(job));
         let mut alerts: Vec<Alert> = failures.chain(rollbacks).collect();
         for application in self.applications.values() {
-            alerts.extend(self.unwell(application));
+            alerts.extend(self.health_alerts(application));
             alerts.extend(self.failed_schedules(application, now));
             alerts.extend(self.failed_fetch(application));
-            alerts.extend(self.failed_trial(application));
+            alerts.extend(self.failed_canary(application));
             alerts.extend(self.failing_archives(application));
-            let expiry = self.expiry_in_words(application);
+            let expiry = self.describe_expiry(application);
             alerts.extend(
                 expiry.and_then(|text| {
                     self.alert(application.id, "expiry", "will be deleted", &text)
@@ -109,7 +109,7 @@ impl State {
         }
         alerts.extend(self.problems_of_certificates(now).iter().map(|problem| {
             let (subject, _) = problem.split_once(" expires ").unwrap_or((problem, ""));
-            let cause = format!("certificate/{}", head(subject, TITLE_BYTES));
+            let cause = format!("certificate/{}", truncate(subject, TITLE_BYTES));
             Alert::new(
                 Scope::Cluster,
                 cause,
@@ -123,7 +123,7 @@ impl State {
     /// One alert for each machine that these sentences of the cluster's status name first. A dead machine has several
     /// sentences, and also explains those about the whole group.
     #[must_use]
-    pub fn alerts_of_machines(&self, problems: &[String]) -> Vec<Alert> {
+    pub fn machine_alerts(&self, problems: &[String]) -> Vec<Alert> {
         let mut by_node: BTreeMap<Option<NodeId>, Vec<&str>> = BTreeMap::new();
         for problem in problems {
             by_node
@@ -142,7 +142,7 @@ impl State {
                 .concat()
                 .join("\n");
             let (cause, subject) = match node {
-                Some(node) => (format!("node/{node}"), self.node_in_words(node)),
+                Some(node) => (format!("node/{node}"), self.describe_node(node)),
                 None => (CLUSTER.to_owned(), "the cluster".to_owned()),
             };
             let text = format!("{text}\n`pm cluster status` shows the present state.");
@@ -159,7 +159,7 @@ impl State {
         &self,
         id: ApplicationId,
         cause: &str,
-        what: &str,
+        summary: &str,
         text: &str,
     ) -> Option<Alert> {
         let served = self.applications.get(&id)?.serves.as_ref();
@@ -169,7 +169,7 @@ impl State {
             format!("database {} ", served.service)
         });
         let cause = cause_of(id, cause);
-        let title = format!("{workspace}/{name}: {part}{what}");
+        let title = format!("{workspace}/{name}: {part}{summary}");
         Some(Alert::new(Scope::Application(owner), cause, &title, text))
     }
 
@@ -183,8 +183,8 @@ impl State {
             "{}\n{running}`pm job follow {}` shows the whole output.",
             failure.message, job.id
         );
-        let what = format!("the deployment of release {} failed", job.version_number);
-        let alert = self.alert(job.application, "deployment", &what, &text)?;
+        let summary = format!("the deployment of release {} failed", job.version_number);
+        let alert = self.alert(job.application, "deployment", &summary, &text)?;
         Some(alert.with_output(&failure.output_tail).at(job.finished?))
     }
 
@@ -205,25 +205,25 @@ impl State {
         let text = format!(
             "{reason}\nVersion {current} is current again. `pm logs {typed}` shows the output."
         );
-        let what = format!("release {} was rolled back automatically", version.number);
+        let summary = format!("release {} was rolled back automatically", version.number);
         Some(
-            self.alert(application.id, "rollback", &what, &text)?
+            self.alert(application.id, "rollback", &summary, &text)?
                 .at(job.finished?),
         )
     }
 
     /// A release that lost its weight because it was worse than the current one.
-    fn failed_trial(&self, application: &Application) -> Option<Alert> {
+    fn failed_canary(&self, application: &Application) -> Option<Alert> {
         let failed = application.rules.failed_trial.as_ref()?;
-        let what = format!(
+        let summary = format!(
             "release {} was rolled back automatically",
             failed.trial.version
         );
         let alert = self.alert(
             application.id,
             "weight",
-            &what,
-            &self.trial_in_words(application)?,
+            &summary,
+            &self.describe_canary(application)?,
         )?;
         Some(alert.at(failed.at))
     }
@@ -240,9 +240,9 @@ impl State {
         let typed = self.typed(application.id);
         let text =
             format!("The last push was not deployed.\n`pm repository show {typed}` says why.");
-        let what = "could not deploy from its repository";
+        let summary = "could not deploy from its repository";
         Some(
-            self.alert(application.id, "repository", what, &text)?
+            self.alert(application.id, "repository", summary, &text)?
                 .at(fetch.ended),
         )
     }
@@ -250,7 +250,7 @@ impl State {
     /// The databases whose log cannot be archived.
     fn failing_archives(&self, application: &Application) -> Vec<Alert> {
         let alerts = application.backups.iter().filter_map(|(service, backups)| {
-            let why = backups
+            let reason = backups
                 .archive
                 .failure
                 .as_ref()?
@@ -259,17 +259,17 @@ impl State {
                 .unwrap_or_default();
             let typed = self.typed(application.id);
             let text = format!(
-                "{why}\n`pm service show {typed} {service}` lists the times that can be recovered."
+                "{reason}\n`pm service show {typed} {service}` lists the times that can be recovered."
             );
-            let what = format!("could not archive {service} for point-in-time recovery");
-            self.alert(application.id, &format!("archive/{service}"), &what, &text)
+            let summary = format!("could not archive {service} for point-in-time recovery");
+            self.alert(application.id, &format!("archive/{service}"), &summary, &text)
         });
         alerts.collect()
     }
 
     /// The worst condition of each type: down, restarting, or overloaded. They share a cause, because one turns into
     /// the other.
-    fn unwell(&self, application: &Application) -> Vec<Alert> {
+    fn health_alerts(&self, application: &Application) -> Vec<Alert> {
         let Some(version) = application.current_version() else {
             return Vec::new();
         };
@@ -302,27 +302,28 @@ impl State {
             let is_down = !instances().any(runs) && !is_paused;
             let failure = instances().find_map(|one| one.seen.failure.as_ref());
             let crashed = failure.map(|failure| failure.message.clone());
-            let (what, reason) = if instances().any(|one| one.seen.restarts >= RESTARTS_NOTABLE) {
-                ("keeps restarting", crashed.unwrap_or_default())
-            } else if is_down {
-                (
-                    "is down",
-                    crashed.unwrap_or_else(|| "No instance is running.".to_owned()),
-                )
+            let (summary, reason) =
+                if instances().any(|one| one.seen.restarts >= RESTARTS_THRESHOLD) {
+                    ("keeps restarting", crashed.unwrap_or_default())
+                } else if is_down {
+                    (
+                        "is down",
+                        crashed.unwrap_or_else(|| "No instance is running.".to_owned()),
+                    )
+                } else {
+                    let slow = instances().find(|one| one.is_overloaded())?;
+                    (
+                        "is too slow",
+                        format!("It is {}.", self.overload_advice(slow)),
+                    )
+                };
+            let summary = if application.serves.is_some() {
+                summary.to_owned()
             } else {
-                let slow = instances().find(|one| one.is_overloaded())?;
-                (
-                    "is too slow",
-                    format!("It is {}.", self.overload_advice(slow)),
-                )
-            };
-            let what = if application.serves.is_some() {
-                what.to_owned()
-            } else {
-                format!("{} {what}", spec.name)
+                format!("{} {summary}", spec.name)
             };
             let text = format!("{reason}\n`pm {advice}` explains its state.");
-            let alert = self.alert(application.id, &cause, &what, &text)?;
+            let alert = self.alert(application.id, &cause, &summary, &text)?;
             let alert = alert.outage_if(is_down);
             Some(alert.with_output(failure.map_or("", |failure| &failure.output_tail)))
         });
@@ -343,16 +344,16 @@ impl State {
                 run.phase.is_final()
                     && !matches!(run.phase, RunPhase::Skipped(_) | RunPhase::Replaced)
             });
-            let (what, why) = match last.filter(|run| run.phase == RunPhase::Missed) {
+            let (summary, reason) = match last.filter(|run| run.phase == RunPhase::Missed) {
                 Some(run) => ("was missed", run.words.clone()),
                 None if record.failures > 0 => ("failed", self.last_words(record)),
                 None => return None,
             };
-            let text = format!("{why}\n`pm cron history {typed} {cron}` shows its runs.");
+            let text = format!("{reason}\n`pm cron history {typed} {cron}` shows its runs.");
             self.alert(
                 id,
                 &format!("cron/{cron}"),
-                &format!("cron {cron} {what}"),
+                &format!("cron {cron} {summary}"),
                 &text,
             )
         });
@@ -365,7 +366,7 @@ impl State {
                 } else {
                     "is overdue"
                 };
-                let (service, text) = (&backup.service, backup.in_words(&typed, now));
+                let (service, text) = (&backup.service, backup.describe(&typed, now));
                 self.alert(
                     id,
                     &format!("backup/{service}"),

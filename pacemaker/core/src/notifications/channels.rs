@@ -9,7 +9,7 @@ use common::rights::UserRole;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CHANNELS_MAX, CHANNELS_PER_AUTHOR_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::notifications::{Channel, Heartbeat, MailServer, Notifications, Subscription};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::users::Scope;
@@ -26,29 +26,29 @@ impl LogCommand for AddChannel {
         Some(Feature::NOTIFICATIONS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(note("added", &self.0))
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(audit_message("added", &self.0))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         check_text("the receiver of a channel", &self.0.receiver)?;
         if self.0.kind == ChannelKind::Email && state.notifications.mail_server.is_none() {
-            let why = "the cluster has no mail server: an administrator sets one with `pm notify mail-server`";
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = "the cluster has no mail server: an administrator sets one with `pm notify mail-server`";
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         if state.channel_of(&self.0).is_some() {
             return Ok(Outcome::Done);
         }
-        let own = state
+        let author_count = state
             .channels()
             .filter(|(_, one)| one.by == change.by)
             .count();
-        if state.channels().count() >= CHANNELS_MAX || own >= CHANNELS_PER_AUTHOR_MAX {
-            let why = format!(
+        if state.channels().count() >= CHANNELS_MAX || author_count >= CHANNELS_PER_AUTHOR_MAX {
+            let reason = format!(
                 "a cluster has at most {CHANNELS_MAX} channels, and {CHANNELS_PER_AUTHOR_MAX} from one user: remove some"
             );
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         let channel = Channel {
             subscription: self.0.clone(),
@@ -76,8 +76,11 @@ impl LogCommand for RemoveChannel {
         Some(Feature::NOTIFICATIONS)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        Some(note("removed", &state.channel(self.0)?.subscription))
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Some(audit_message(
+            "removed",
+            &state.channel(self.0)?.subscription,
+        ))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -86,11 +89,11 @@ impl LogCommand for RemoveChannel {
     }
 }
 
-fn note(verb: &str, subscription: &Subscription) -> AuditNote {
+fn audit_message(verb: &str, subscription: &Subscription) -> AuditMessage {
     let text = format!("{verb} notifications to {}", subscription.receiver);
     match subscription.user {
-        Some(_) => AuditNote::access(text),
-        None => AuditNote::new(subscription.scope, text),
+        Some(_) => AuditMessage::access(text),
+        None => AuditMessage::new(subscription.scope, text),
     }
 }
 
@@ -103,8 +106,8 @@ impl LogCommand for SetMailServer {
         Some(Feature::NOTIFICATIONS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(format!(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
             "set the mail server to {}",
             self.0.url
         )))
@@ -127,8 +130,8 @@ impl LogCommand for SetHeartbeat {
         Some(Feature::fourth("the heartbeat"))
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(match &self.0 {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(match &self.0 {
             Some(heartbeat) => format!("set the heartbeat to {}", heartbeat.receiver),
             None => "ended the heartbeat".to_owned(),
         }))
@@ -178,7 +181,7 @@ impl State {
                 .get(name)
                 .is_some_and(|user| user.created <= channel.created)
         });
-        (has_user && self.has_place(channel.subscription.scope)).then_some(channel)
+        (has_user && self.has_scope(channel.subscription.scope)).then_some(channel)
     }
 
     /// The channel with this subscription.
@@ -194,7 +197,7 @@ impl State {
     #[must_use]
     pub fn channel_view(&self, id: ChannelId) -> Option<ChannelView> {
         let channel = self.channel(id)?;
-        let (workspace, application) = self.place_in_words(channel.subscription.scope);
+        let (workspace, application) = self.scope_names(channel.subscription.scope);
         Some(ChannelView {
             id,
             kind: channel.subscription.kind,
@@ -211,7 +214,7 @@ impl State {
 
     /// True if a channel may be told about something at this place.
     #[must_use]
-    pub fn concerns(&self, subscription: &Subscription, place: Scope) -> bool {
+    pub fn concerns(&self, subscription: &Subscription, scope: Scope) -> bool {
         let may_see = |name| {
             let grants = self
                 .people
@@ -219,9 +222,9 @@ impl State {
                 .get(name)
                 .map(|user| self.grants_of(user));
             let mut grants = grants.into_iter().flatten();
-            grants.any(|grant| grant.role >= UserRole::Viewer && self.covers(grant.scope, place))
+            grants.any(|grant| grant.role >= UserRole::Viewer && self.covers(grant.scope, scope))
         };
-        self.covers(subscription.scope, place) && subscription.user.as_ref().is_none_or(may_see)
+        self.covers(subscription.scope, scope) && subscription.user.as_ref().is_none_or(may_see)
     }
 
     /// One sentence for each channel whose messages cannot be delivered.

@@ -7,18 +7,18 @@ use common::size::ByteSize;
 use common::time::Span;
 
 use super::Alert;
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::users::Scope;
 use crate::state::State;
 
 /// Fewer failed or slow requests than this in a minute are not worth waking a person.
-const REQUESTS_NOTABLE: u64 = 10;
+const REQUESTS_THRESHOLD: u64 = 10;
 /// An application returns errors if more than one request in this many fails.
 const ERROR_RATIO: u64 = 20;
 /// An application is slow if half of its requests take longer, in microseconds.
 const SLOW_US: u64 = 3_000_000;
 /// The failed attempts after which a log drain is reported. They take about a minute, in which a receiver can restart.
-const DRAIN_FAILURES_NOTABLE: u32 = 8;
+const DRAIN_FAILURES_THRESHOLD: u32 = 8;
 /// A disk is reported if it will be full within this many days: enough to order a larger one.
 const FORECAST_DAYS: u64 = 14;
 const DAY: Span = Span::seconds(24 * 3_600);
@@ -37,14 +37,14 @@ pub struct Traffic {
 impl State {
     /// The alert about an application's requests, if they fail or are slow.
     #[must_use]
-    pub fn alert_of_traffic(&self, id: ApplicationId, traffic: Traffic) -> Option<Alert> {
+    pub fn traffic_alert(&self, id: ApplicationId, traffic: Traffic) -> Option<Alert> {
         let Traffic {
             requests,
             errors,
             median_us,
         } = traffic;
         let typed = self.typed(id);
-        if errors >= REQUESTS_NOTABLE && errors.saturating_mul(ERROR_RATIO) > requests {
+        if errors >= REQUESTS_THRESHOLD && errors.saturating_mul(ERROR_RATIO) > requests {
             let text = format!(
                 "{errors} of {requests} requests failed in the last minute.\n`pm logs {typed}` shows its output."
             );
@@ -53,7 +53,7 @@ impl State {
                     .outage_if(true),
             );
         }
-        if requests < REQUESTS_NOTABLE || median_us < SLOW_US {
+        if requests < REQUESTS_THRESHOLD || median_us < SLOW_US {
             return None;
         }
         let seconds = median_us / 1_000_000;
@@ -65,19 +65,19 @@ impl State {
 
     /// The alerts about log drains that keep failing.
     #[must_use]
-    pub fn alerts_of_log_drains(&self, sightings: &Sightings) -> Vec<Alert> {
+    pub fn log_drain_alerts(&self, reports: &NodeReports) -> Vec<Alert> {
         let all = self.log_drains.by_application.iter();
         let drains = all.flat_map(|(id, drains)| drains.iter().map(|drain| (*id, drain)));
         let alerts = drains.filter_map(|(id, drain)| {
-            let view = self.log_drain_view(drain, sightings);
-            let is_notable = view.status.failures >= DRAIN_FAILURES_NOTABLE;
-            let why = view.status.last_error.filter(|_| is_notable)?.message;
-            let (node, typed) = (self.node_in_words(view.error_node?), self.typed(id));
+            let view = self.log_drain_view(drain, reports);
+            let is_failing = view.status.failures >= DRAIN_FAILURES_THRESHOLD;
+            let reason = view.status.last_error.filter(|_| is_failing)?.message;
+            let (node, typed) = (self.describe_node(view.error_node?), self.typed(id));
             let text = format!(
-                "On {node}: {why}.\n`pm app log-drain list {typed}` shows what is waiting or lost."
+                "On {node}: {reason}.\n`pm app log-drain list {typed}` shows what is waiting or lost."
             );
-            let what = format!("the log drain to {} fails", drain.receiver);
-            self.alert(id, &format!("log-drain/{}", drain.id), &what, &text)
+            let summary = format!("the log drain to {} fails", drain.receiver);
+            self.alert(id, &format!("log-drain/{}", drain.id), &summary, &text)
         });
         alerts.collect()
     }
@@ -112,8 +112,8 @@ pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     losses.sort_unstable();
     let loss = *losses.get(losses.len() / 2)?;
     // The low of a whole day, or a nightly backup would start and end the alert every day.
-    let left = *free.iter().rev().flatten().take(per_day).min()?;
-    let days = left
+    let remaining = *free.iter().rev().flatten().take(per_day).min()?;
+    let days = remaining
         .checked_div(loss)
         .filter(|days| *days <= FORECAST_DAYS)?;
     let when = match days {
@@ -123,7 +123,7 @@ pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     let title = format!("The disk of {} will be full {when}", series.name);
     let text = format!(
         "It has {} free, and loses {} per day.\n`pm cluster disk` shows what takes the space.",
-        ByteSize(left),
+        ByteSize(remaining),
         ByteSize(loss)
     );
     Some(Alert::new(

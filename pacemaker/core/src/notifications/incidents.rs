@@ -8,28 +8,28 @@ use serde::{Deserialize, Serialize};
 
 use super::Alert;
 use crate::limits::{INCIDENTS_MAX, MESSAGE_MAX_BYTES, OUTBOX_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::notifications::{Channel, Delivery, Incident};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// Records new and ended problems, and queues a message for each channel that needs one. Repeating it changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteIncidents {
+pub struct RecordIncidents {
     /// Problems that exist now.
     pub present: Vec<Alert>,
     /// The causes of problems that are over.
     pub over: Vec<String>,
 }
 
-impl LogCommand for NoteIncidents {
+impl LogCommand for RecordIncidents {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::NOTIFICATIONS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -38,7 +38,7 @@ impl LogCommand for NoteIncidents {
             change.end_incident(cause);
         }
         for alert in &self.present {
-            change.tell(alert);
+            change.notify(alert);
         }
         Ok(Outcome::Done)
     }
@@ -46,7 +46,7 @@ impl LogCommand for NoteIncidents {
 
 /// Records the result of an attempt to deliver a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteDelivery {
+pub struct RecordDelivery {
     /// The channel.
     pub channel: ChannelId,
     /// The message that leaves the outbox: delivered, or given up if there is a failure.
@@ -55,12 +55,12 @@ pub struct NoteDelivery {
     pub failure: Option<String>,
 }
 
-impl LogCommand for NoteDelivery {
+impl LogCommand for RecordDelivery {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::NOTIFICATIONS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -69,7 +69,7 @@ impl LogCommand for NoteDelivery {
             channel.failure = self
                 .failure
                 .as_ref()
-                .map(|why| head(why, MESSAGE_MAX_BYTES));
+                .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
             let done = channel
                 .outbox
                 .pop_front_if(|first| Some(first.number) == self.done);
@@ -84,31 +84,31 @@ impl LogCommand for NoteDelivery {
 impl State {
     /// The channels that should be told about a problem, and have not been.
     #[must_use]
-    pub fn untold(&self, alert: &Alert) -> BTreeSet<ChannelId> {
+    pub fn unnotified(&self, alert: &Alert) -> BTreeSet<ChannelId> {
         let incidents = &self.notifications.incidents;
         let known = incidents.get(&alert.notification.cause);
         if known.is_none() && incidents.len() >= INCIDENTS_MAX {
             return BTreeSet::new();
         }
-        let told = known
+        let notified = known
             .filter(|known| known.event >= alert.event && (known.is_outage || !alert.is_outage))
             .map(|known| &known.told);
-        let untold = self.channels().filter(|(id, channel)| {
-            told.is_none_or(|told| !told.contains(id))
+        let unnotified = self.channels().filter(|(id, channel)| {
+            notified.is_none_or(|notified| !notified.contains(id))
                 && alert.event.is_none_or(|at| at >= channel.created)
                 && self.concerns(&channel.subscription, alert.place)
         });
-        untold.map(|(id, _)| id).collect()
+        unnotified.map(|(id, _)| id).collect()
     }
 }
 
 impl Transition<'_> {
-    fn tell(&mut self, alert: &Alert) {
-        let untold = self.state.untold(alert);
-        if untold.is_empty() {
+    fn notify(&mut self, alert: &Alert) {
+        let unnotified = self.state.unnotified(alert);
+        if unnotified.is_empty() {
             return;
         }
-        self.queue(&untold, &alert.notification);
+        self.queue(&unnotified, &alert.notification);
         let Notification { cause, title, .. } = &alert.notification;
         let incidents = &mut self.state.notifications.incidents;
         let before = incidents.remove(cause);
@@ -119,7 +119,7 @@ impl Transition<'_> {
             title: title.clone(),
             event: alert.event,
             is_outage,
-            told: before.into_iter().flatten().chain(untold).collect(),
+            told: before.into_iter().flatten().chain(unnotified).collect(),
         };
         incidents.insert(cause.clone(), incident);
     }
@@ -132,7 +132,7 @@ impl Transition<'_> {
         let state = &*self.state;
         incident.told.retain(|id| {
             let concerns = |one: &Channel| state.concerns(&one.subscription, incident.place);
-            state.has_place(incident.place) && state.channel(*id).is_some_and(concerns)
+            state.has_scope(incident.place) && state.channel(*id).is_some_and(concerns)
         });
         let notification = Notification {
             cause: cause.to_owned(),

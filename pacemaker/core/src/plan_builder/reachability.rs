@@ -2,7 +2,7 @@
 //!
 //! A heart reports that a process listens, but only routers know whether requests reach it. Each router reports the
 //! instances to which it cannot connect, and the leader asks the others to check them too
-//! ([`State::questions_to_routers`]). Then the answers are weighed:
+//! ([`State::router_probes`]). Then the answers are weighed:
 //!
 //! - A router on the instance's own machine connects without the network. So its success proves nothing, but its
 //!   failure proves a lot.
@@ -12,7 +12,7 @@
 //!   stays: on another node, it would be just as slow.
 //! - An instance is replaced if more than half of the routers cannot connect to it, and there is a node that most can
 //!   reach, or about which nothing is known. From then on it is worn: it stays until others serve in its place.
-//! - Its node is avoided for a while ([`Sightings::avoided`]). So an instance does not move back and forth between two
+//! - Its node is avoided for a while ([`NodeReports::avoided`]). So an instance does not move back and forth between two
 //!   unreachable nodes.
 //!
 //! As long as some router has not reported to this leader, the recorded results stay.
@@ -25,7 +25,7 @@ use common::instance::InstanceState;
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 
-use crate::node_reports::{Sighting, Sightings};
+use crate::node_reports::{NodeReport, NodeReports};
 use crate::records::instances::{Exposure, Instance, Unreachable};
 use crate::state::State;
 
@@ -38,7 +38,7 @@ const ROUTERS_NAMED_MAX: usize = 5;
 /// ones follow when these are settled.
 const SUSPECTS_MAX: usize = 64;
 /// The number of other nodes for each such instance that routers are also asked about. One good node is enough.
-const REFUGES_MAX: usize = 4;
+const FALLBACKS_MAX: usize = 4;
 /// How long a node gets new instances only if no other can run them, after most routers could not connect to one
 /// there. This gives a person enough time to find the cause.
 const AVOIDED_FOR: Span = Span::seconds(5 * 60);
@@ -57,7 +57,7 @@ pub(crate) struct Reachability<'a> {
     /// Instances that drop connections because they are too slow.
     overloaded: BTreeSet<InstanceId>,
     /// True while a live router has not reported to this leader.
-    lacks_some: bool,
+    is_incomplete: bool,
     /// Nodes whose heart alone is silent. Failed connections to them look like a machine that is off or restarting,
     /// and the cluster's TTL says how long that may last.
     silent: BTreeSet<NodeId>,
@@ -65,38 +65,38 @@ pub(crate) struct Reachability<'a> {
 
 impl<'a> Reachability<'a> {
     /// Weighs the reports. The result is empty if no router reports a failure, and no recorded one could have ended.
-    pub(crate) fn of(state: &'a State, sightings: &'a Sightings, is_any_known: bool) -> Self {
+    pub(crate) fn of(state: &'a State, reports: &'a NodeReports, is_any_known: bool) -> Self {
         let mut reach = Self::default();
-        if sightings.telling.is_empty() && !is_any_known {
+        if reports.telling.is_empty() && !is_any_known {
             return reach;
         }
-        reach.avoided = sightings.avoided.keys().copied().collect();
-        let hearts = sightings.hearts.values();
+        reach.avoided = reports.avoided.keys().copied().collect();
+        let hearts = reports.hearts.values();
         reach.overloaded = hearts
             .flat_map(|one| &one.report.overloaded)
             .copied()
             .collect();
         for router in state.live_routers() {
-            let newest = sightings.routers.get(&router.node.id);
+            let newest = reports.routers.get(&router.node.id);
             // A report to an earlier leadership of this pacemaker may be an hour old.
-            match newest.filter(|sighting| sighting.at >= sightings.elected) {
-                None => reach.lacks_some = true,
+            match newest.filter(|report| report.at >= reports.elected) {
+                None => reach.is_incomplete = true,
                 // A router of an earlier protocol version cannot report this.
-                Some(sighting) if sighting.report.protocol < ProtocolVersion::SECOND => {}
-                Some(sighting) => {
-                    let said = &sighting.report.reached;
-                    reach.routers.insert(router.node.id, said);
+                Some(report) if report.report.protocol < ProtocolVersion::SECOND => {}
+                Some(report) => {
+                    let results = &report.report.reached;
+                    reach.routers.insert(router.node.id, results);
                 }
             }
         }
-        reach.silent = silent_hearts(sightings);
+        reach.silent = silent_hearts(reports);
         let is_cut_off = |router: &NodeId| reach.is_cut_off(state, *router);
         reach.cut_off = reach.routers.keys().copied().filter(is_cut_off).collect();
         for router in &reach.cut_off {
             reach.routers.remove(router);
         }
-        for (router, said) in &reach.routers {
-            let failed = said.iter().filter(|(_, is_reached)| !**is_reached);
+        for (router, results) in &reach.routers {
+            let failed = results.iter().filter(|(_, is_reached)| !**is_reached);
             for (instance, _) in failed.filter(|(id, _)| !reach.overloaded.contains(id)) {
                 let complaints = reach.complaints.entry(*instance).or_default();
                 complaints.insert(*router);
@@ -116,11 +116,11 @@ impl<'a> Reachability<'a> {
     }
 
     fn is_cut_off(&self, state: &State, router: NodeId) -> bool {
-        let Some(said) = self.routers.get(&router) else {
+        let Some(results) = self.routers.get(&router) else {
             return false;
         };
         let node_of = |instance: &InstanceId| state.instances.get(instance).map(|one| one.node);
-        let mut elsewhere = said
+        let mut elsewhere = results
             .iter()
             .filter(|(instance, _)| !self.overloaded.contains(instance))
             .filter(|(instance, _)| node_of(instance).is_some_and(|node| node != router));
@@ -133,14 +133,14 @@ impl<'a> Reachability<'a> {
             return false;
         }
         elsewhere.any(|(instance, _)| {
-            self.routers.iter().any(|(other, said)| {
-                Some(*other) != node_of(instance) && said.get(instance) == Some(&true)
+            self.routers.iter().any(|(other, results)| {
+                Some(*other) != node_of(instance) && results.get(instance) == Some(&true)
             })
         })
     }
 
     /// What routers report about an instance. None if they should not connect to it.
-    pub(crate) fn of_instance(&self, state: &State, instance: &Instance) -> Option<Unreachable> {
+    pub(crate) fn unreachability(&self, state: &State, instance: &Instance) -> Option<Unreachable> {
         if state.protocol < ProtocolVersion::SECOND || state.is_asleep(instance) {
             return None;
         }
@@ -150,7 +150,7 @@ impl<'a> Reachability<'a> {
         if !is_routed(instance) && !is_leaving {
             return None;
         }
-        if self.lacks_some || is_leaving || self.silent.contains(&instance.node) {
+        if self.is_incomplete || is_leaving || self.silent.contains(&instance.node) {
             return instance.seen.unreachable.clone();
         }
         let complaints = self.complaints.get(&instance.id)?;
@@ -161,7 +161,7 @@ impl<'a> Reachability<'a> {
         Some(Unreachable {
             from: complaints.iter().take(ROUTERS_NAMED_MAX).copied().collect(),
             is_replaced: self.is_unreachable(instance)
-                && (was_replaced() || self.has_refuge(state, instance)),
+                && (was_replaced() || self.has_fallback(state, instance)),
         })
     }
 
@@ -169,12 +169,13 @@ impl<'a> Reachability<'a> {
     fn is_unreachable(&self, instance: &Instance) -> bool {
         let complaints = self.complaints.get(&instance.id);
         let complaints = complaints.map_or(0, BTreeSet::len);
-        let own = self.routers.get(&instance.node);
-        let own_says_nothing = own.is_some_and(|said| said.get(&instance.id) != Some(&false));
+        let local = self.routers.get(&instance.node);
+        let no_local_result =
+            local.is_some_and(|results| results.get(&instance.id) != Some(&false));
         let voters = self
             .routers
             .len()
-            .saturating_sub(usize::from(own_says_nothing));
+            .saturating_sub(usize::from(no_local_result));
         complaints.saturating_mul(2) > voters
     }
 
@@ -182,32 +183,40 @@ impl<'a> Reachability<'a> {
     /// informative. A machine with network problems may not even receive the question.
     fn is_reached(&self, instance: &Instance) -> bool {
         let others = self.routers.iter().filter(|(id, _)| **id != instance.node);
-        let said: Vec<Option<&bool>> = others.map(|(_, said)| said.get(&instance.id)).collect();
-        let count = |answer: bool| said.iter().filter(|said| **said == Some(&answer)).count();
+        let results: Vec<Option<&bool>> = others
+            .map(|(_, results)| results.get(&instance.id))
+            .collect();
+        let count = |answer: bool| {
+            results
+                .iter()
+                .filter(|results| **results == Some(&answer))
+                .count()
+        };
         let reaching = count(true);
-        said.is_empty() || (reaching.saturating_mul(2) >= said.len() && reaching > count(false))
+        results.is_empty()
+            || (reaching.saturating_mul(2) >= results.len() && reaching > count(false))
     }
 
     /// True if a replacement could go to a node that requests reach.
-    fn has_refuge(&self, state: &State, instance: &Instance) -> bool {
-        refuges(state, instance).any(|node| {
+    fn has_fallback(&self, state: &State, instance: &Instance) -> bool {
+        fallbacks(state, instance).any(|node| {
             !self.avoided.contains(&node)
                 && representative(state, node).is_none_or(|neighbour| self.is_reached(neighbour))
         })
     }
 }
 
-impl Sightings {
+impl NodeReports {
     /// Keeps a router's newest report.
-    pub fn hear_router(&mut self, node: NodeId, sighting: Sighting<RouterReport>) {
-        self.routers.insert(node, sighting);
-        self.note_router(node);
+    pub fn record_router(&mut self, node: NodeId, report: NodeReport<RouterReport>) {
+        self.routers.insert(node, report);
+        self.update_probing(node);
     }
 
     /// Notes whether the newest report of a router contains any connection results.
-    pub fn note_router(&mut self, node: NodeId) {
+    pub fn update_probing(&mut self, node: NodeId) {
         let newest = self.routers.get(&node);
-        if newest.is_some_and(|sighting| !sighting.report.reached.is_empty()) {
+        if newest.is_some_and(|report| !report.report.reached.is_empty()) {
             self.telling.insert(node);
         } else {
             self.telling.remove(&node);
@@ -220,7 +229,7 @@ impl Sightings {
             return;
         }
         let reach = Reachability::of(state, self, false);
-        let troubled: BTreeSet<NodeId> = reach
+        let affected: BTreeSet<NodeId> = reach
             .suspects()
             .filter_map(|instance| state.instances.get(&instance))
             .filter(|instance| is_routed(instance) && !reach.silent.contains(&instance.node))
@@ -228,7 +237,7 @@ impl Sightings {
             .map(|instance| instance.node)
             .collect();
         self.avoided
-            .extend(troubled.into_iter().map(|node| (node, now)));
+            .extend(affected.into_iter().map(|node| (node, now)));
         self.avoided.retain(|node, at| {
             let node = state.nodes.get(node);
             // A node that has registered since then may have another address.
@@ -241,24 +250,21 @@ impl State {
     /// The instances that each router should check, because another router cannot connect to them, because they
     /// show where a replacement could go, or because they replace a moving instance.
     #[must_use]
-    pub fn questions_to_routers(
-        &self,
-        sightings: &Sightings,
-    ) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
-        let mut questions = self.questions_about_suspects(sightings);
+    pub fn router_probes(&self, reports: &NodeReports) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
+        let mut probes = self.suspect_probes(reports);
         let moving = self
             .instances
             .values()
             .filter(|one| one.is_moving && is_routed(one));
         for replacement in moving.filter_map(|one| self.replacement_of(one)) {
             for router in self.live_routers() {
-                questions
+                probes
                     .entry(router.node.id)
                     .or_default()
                     .insert(replacement.id);
             }
         }
-        questions
+        probes
     }
 
     /// The routed instance that is to replace a moving one: the newest of its type.
@@ -276,7 +282,11 @@ impl State {
 
     /// True if a moving instance must keep its requests, because too few routers have confirmed that they can connect to
     /// its replacement. The ports of a new machine may be closed.
-    pub(crate) fn waits_for_replacement(&self, instance: &Instance, sightings: &Sightings) -> bool {
+    pub(crate) fn waits_for_replacement(
+        &self,
+        instance: &Instance,
+        node_reports: &NodeReports,
+    ) -> bool {
         let Some(replacement) = instance
             .is_moving
             .then(|| self.replacement_of(instance))
@@ -288,7 +298,7 @@ impl State {
             .live_routers()
             .filter(|one| one.node.id != replacement.node);
         let reports = others.map(|router| {
-            sightings
+            node_reports
                 .routers
                 .get(&router.node.id)
                 .map(|one| &one.report)
@@ -296,64 +306,62 @@ impl State {
         // A router of the first protocol version cannot be asked.
         let reports = reports
             .filter(|report| report.is_none_or(|one| one.protocol >= ProtocolVersion::SECOND));
-        let said: Vec<bool> = reports
+        let results: Vec<bool> = reports
             .map(|report| report.is_some_and(|one| one.reached.get(&replacement.id) == Some(&true)))
             .collect();
-        said.iter()
+        results
+            .iter()
             .filter(|is_reached| **is_reached)
             .count()
             .saturating_mul(2)
-            < said.len()
+            < results.len()
     }
 
-    fn questions_about_suspects(
-        &self,
-        sightings: &Sightings,
-    ) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
-        if sightings.telling.is_empty() {
+    fn suspect_probes(&self, reports: &NodeReports) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
+        if reports.telling.is_empty() {
             return BTreeMap::new();
         }
-        let reach = Reachability::of(self, sightings, false);
+        let reach = Reachability::of(self, reports, false);
         let is_live =
             |router: &&NodeId| reach.routers.contains_key(router) || reach.cut_off.contains(router);
-        let said = sightings.telling.iter().filter(is_live);
-        let said = said.filter_map(|router| sightings.routers.get(router));
-        let doubted: BTreeSet<InstanceId> = said
-            .flat_map(|sighting| &sighting.report.reached)
+        let results = reports.telling.iter().filter(is_live);
+        let results = results.filter_map(|router| reports.routers.get(router));
+        let suspect_ids: BTreeSet<InstanceId> = results
+            .flat_map(|report| &report.report.reached)
             .filter(|(_, is_reached)| !**is_reached)
             .map(|(instance, _)| *instance)
             .filter(|instance| self.instances.contains_key(instance))
             .filter(|instance| !reach.overloaded.contains(instance))
             .take(SUSPECTS_MAX)
             .collect();
-        let suspects = doubted.iter().filter_map(|id| self.instances.get(id));
+        let suspects = suspect_ids.iter().filter_map(|id| self.instances.get(id));
         let refuges = suspects.flat_map(|instance| {
-            refuges(self, instance)
+            fallbacks(self, instance)
                 .filter(|node| !reach.avoided.contains(node))
                 .filter_map(|node| representative(self, node))
-                .take(REFUGES_MAX)
+                .take(FALLBACKS_MAX)
         });
-        let asked: BTreeSet<InstanceId> = refuges
+        let to_probe: BTreeSet<InstanceId> = refuges
             .map(|instance| instance.id)
-            .chain(doubted.iter().copied())
+            .chain(suspect_ids.iter().copied())
             .collect();
-        if doubted.is_empty() {
+        if suspect_ids.is_empty() {
             return BTreeMap::new();
         }
         let routers = reach.routers.keys().chain(&reach.cut_off);
-        routers.map(|router| (*router, asked.clone())).collect()
+        routers.map(|router| (*router, to_probe.clone())).collect()
     }
 }
 
 /// Nodes whose heart has not reported for a while although their router has.
-fn silent_hearts(sightings: &Sightings) -> BTreeSet<NodeId> {
-    let newest = sightings.routers.values().map(|sighting| sighting.at).max();
+fn silent_hearts(reports: &NodeReports) -> BTreeSet<NodeId> {
+    let newest = reports.routers.values().map(|report| report.at).max();
     let Some(newest) = newest else {
         return BTreeSet::new();
     };
-    let hearts = sightings.hearts.iter();
+    let hearts = reports.hearts.iter();
     hearts
-        .filter(|(_, sighting)| newest.since(sighting.at) > HEART_SILENCE_MAX)
+        .filter(|(_, report)| newest.since(report.at) > HEART_SILENCE_MAX)
         .map(|(node, _)| *node)
         .collect()
 }
@@ -366,7 +374,7 @@ fn is_routed(instance: &Instance) -> bool {
 }
 
 /// Nodes that could run a replacement for an instance.
-fn refuges<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item = NodeId> + 'a {
+fn fallbacks<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item = NodeId> + 'a {
     let spec = state
         .applications
         .get(&instance.application)

@@ -102,7 +102,7 @@ pub struct Application {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<ServiceName, LostDirectory>,
     /// The settings for the first version. After that, each version has its own, and the current one's are valid.
-    #[serde(default, skip_serializing_if = "Settings::are_none")]
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings<Value>,
     /// The repository that it is deployed from after each push.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -265,7 +265,7 @@ pub struct Version {
     )]
     pub has_sandbox: bool,
     /// The variables that were set by command, which override those of the manifest.
-    #[serde(default, skip_serializing_if = "Settings::are_none")]
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings<Value>,
     /// True once its release commands have run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -293,7 +293,7 @@ impl Application {
     }
 
     /// The order that is copying its files to another node.
-    pub(crate) fn departure(&self) -> Option<&BackupOrder> {
+    pub(crate) fn outgoing_move(&self) -> Option<&BackupOrder> {
         self.orders()
             .find(|order| order.moves.is_some_and(|moves| !moves.has_arrived))
     }
@@ -355,7 +355,7 @@ impl Application {
     }
 
     /// Adds an origin, or marks it as the newest.
-    pub(crate) fn note_origin(&mut self, origin: &Origin) {
+    pub(crate) fn record_origin(&mut self, origin: &Origin) {
         self.origins.retain(|known| known != origin);
         self.origins.push(origin.clone());
         let surplus = self.origins.len().saturating_sub(ORIGINS_MAX);
@@ -386,10 +386,10 @@ impl Application {
     #[must_use]
     pub fn is_standing_by(&self, version: VersionNumber) -> bool {
         let is_warm = self.warm.is_some_and(|warm| warm.version == version);
-        let is_left = self.switch.is_some_and(|switch| {
+        let is_replaced = self.switch.is_some_and(|switch| {
             switch.from == Some(version) && switch.phase >= SwitchPhase::OnlyNew
         });
-        is_warm || is_left
+        is_warm || is_replaced
     }
 
     /// True if a switch leads to a version with the same code, settings and services: a restart, or a rollback of one.
@@ -422,7 +422,7 @@ impl Version {
     /// Its source and its built package, which may be the same.
     pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
         let all = std::iter::once(&self.source).chain(&self.package);
-        all.filter(|package| !package.is_nothing())
+        all.filter(|package| !package.is_empty())
     }
 
     /// True if it uses a database whose server can change at any time, so its processes must reach it by name.

@@ -4,7 +4,7 @@ pub mod archives;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::api::backups::{BackupOccasion, BackupSet, FileConsistency, TestRestore};
+use common::api::backups::{BackupReason, BackupSet, FileConsistency, TestRestore};
 use common::api::services::{BackupPlan, EndedOrder};
 use common::assignment::PackageReference;
 use common::id::{ApplicationName, PluginName, ServiceName, WorkspaceId};
@@ -76,13 +76,13 @@ pub struct Backup {
     pub expires: Option<Timestamp>,
     /// Why it was made, if it is only kept for a week.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub occasion: Option<BackupOccasion>,
+    pub occasion: Option<BackupReason>,
     /// Its name, if it is a restored copy next to the live data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<ServiceName>,
     /// The time and consistency of its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reading: Option<Box<BackupReading>>,
+    pub reading: Option<Box<BackupReadInfo>>,
     /// The set that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set: Option<BackupSet>,
@@ -90,7 +90,7 @@ pub struct Backup {
 
 /// When and how the data of a backup was read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupReading {
+pub struct BackupReadInfo {
     /// The backup has everything that was written before this time.
     pub began: Timestamp,
     /// Only for a directory.
@@ -114,12 +114,12 @@ impl Backup {
 
     /// A backup that has no number yet.
     #[must_use]
-    pub fn new(at: Timestamp, content: PackageReference, place: BackupLocation) -> Self {
+    pub fn new(at: Timestamp, content: PackageReference, location: BackupLocation) -> Self {
         Self {
             number: 0,
             at,
             content,
-            place,
+            place: location,
             by: None,
             restored_size: None,
             expires: None,
@@ -196,7 +196,7 @@ pub struct BackupOrder {
     pub adopts: Option<UnknownObject>,
     /// Why the backup is made, if it will only be kept for a week.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub occasion: Option<BackupOccasion>,
+    pub occasion: Option<BackupReason>,
     /// Set if `restore` becomes a copy with this name next to the live data, instead of replacing it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<ServiceName>,

@@ -152,7 +152,7 @@ const CLUSTER: &str = "the cluster";
 
 impl KnownCertificate {
     /// True if the cluster itself signed it.
-    pub(crate) fn is_of_the_cluster(&self) -> bool {
+    pub(crate) fn is_cluster_signed(&self) -> bool {
         let signer = self.signer.as_ref();
         signer.is_some_and(|signer| signer.starts_with(CLUSTER))
     }
@@ -172,7 +172,7 @@ impl Authority {
 impl Certificates {
     /// True if no certificate or authority was ever recorded.
     #[must_use]
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
@@ -210,8 +210,12 @@ impl Certificates {
         let mut all: BTreeMap<&str, RankedCertificate<'_>> = BTreeMap::new();
         for known in self.known.values() {
             // A certificate of the former authority serves until the present one has signed another.
-            let is_former = signer.is_some() && known.signer.is_some() && known.signer != signer;
-            let ranked = RankedCertificate { known, is_former };
+            let has_old_signer =
+                signer.is_some() && known.signer.is_some() && known.signer != signer;
+            let ranked = RankedCertificate {
+                known,
+                has_old_signer,
+            };
             for name in &known.names {
                 let best = all.entry(name).or_insert(ranked);
                 if best.rank() < ranked.rank() {
@@ -228,13 +232,13 @@ impl Certificates {
 pub(crate) struct RankedCertificate<'state> {
     pub(crate) known: &'state KnownCertificate,
     /// True if another authority has replaced its signer.
-    pub(crate) is_former: bool,
+    pub(crate) has_old_signer: bool,
 }
 
 impl RankedCertificate<'_> {
     /// The rank of a certificate. For each name, the highest is served.
     fn rank(&self) -> (bool, Timestamp) {
-        (!self.is_former, self.known.until)
+        (!self.has_old_signer, self.known.until)
     }
 }
 
@@ -256,9 +260,9 @@ impl<'state> ByName<'state> {
     /// The names that routers serve with this certificate. One for the name itself takes precedence over one for its
     /// wildcard.
     fn names_of(&self, known: &KnownCertificate) -> BTreeSet<String> {
-        let shown = |name: &String| self.0.get(name.as_str());
+        let served = |name: &String| self.0.get(name.as_str());
         let is_best =
-            |name: &&String| shown(name).is_some_and(|best| std::ptr::eq(best.known, known));
+            |name: &&String| served(name).is_some_and(|best| std::ptr::eq(best.known, known));
         known.names.iter().filter(is_best).cloned().collect()
     }
 }

@@ -128,7 +128,7 @@ pub struct ClusterBackup {
 impl ClusterBackups {
     /// True if no backup was ever ordered.
     #[must_use]
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }

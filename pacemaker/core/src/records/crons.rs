@@ -169,8 +169,8 @@ impl CronRecord {
         };
         match policy.overlap {
             Overlap::Allow => self.live.len() >= CRON_LIVE_PER_CRON,
-            Overlap::Replace => self.may_still_go_on(wall, policy),
-            Overlap::Forbid => !self.live.is_empty() || self.may_still_go_on(wall, policy),
+            Overlap::Replace => self.may_still_run(wall, policy),
+            Overlap::Forbid => !self.live.is_empty() || self.may_still_run(wall, policy),
         }
     }
 
@@ -179,12 +179,12 @@ impl CronRecord {
         let policy = self
             .policy
             .filter(|policy| policy.overlap != Overlap::Allow);
-        policy.is_some_and(|policy| self.may_still_go_on(wall, policy))
+        policy.is_some_and(|policy| self.may_still_run(wall, policy))
     }
 
     /// True while the request of a lost run may still be running. If that time is further ahead than a timeout, it
     /// came from a clock that has been set back since, and means nothing.
-    fn may_still_go_on(&self, wall: Timestamp, policy: CronPolicy) -> bool {
+    fn may_still_run(&self, wall: Timestamp, policy: CronPolicy) -> bool {
         let farthest = wall.after(policy.timeout).after(CRON_CLOCK_SLACK);
         self.lost_until
             .is_some_and(|until| wall < until && until <= farthest)

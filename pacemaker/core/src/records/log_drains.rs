@@ -18,7 +18,7 @@ pub struct LogDrains {
 }
 
 impl LogDrains {
-    pub(crate) fn are_none(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.last == 0
     }
 }

@@ -94,14 +94,14 @@ impl NodeRecord {
 /// The properties of a node that are needed for each of its instances. They have their own map, which stays in the
 /// processor's cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeBrief {
+pub struct NodeSummary {
     /// The address at which its instances are reached.
     pub address: IpAddr,
     /// True while it is being drained.
     pub is_draining: bool,
 }
 
-impl From<&NodeRecord> for NodeBrief {
+impl From<&NodeRecord> for NodeSummary {
     fn from(node: &NodeRecord) -> Self {
         Self {
             address: node.node.description.address,

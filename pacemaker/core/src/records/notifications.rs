@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use common::api::notifications::{ChannelKind, Notification};
 use common::id::ChannelId;
 use common::time::Timestamp;
-use common::user::PersonName;
+use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use super::users::Scope;
@@ -30,7 +30,7 @@ pub struct Notifications {
 }
 
 impl Notifications {
-    pub(crate) fn are_none(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -47,7 +47,7 @@ pub struct Subscription {
     /// Its scope.
     pub scope: Scope,
     /// The user whose own channel it is. It is told only what this user may see.
-    pub user: Option<PersonName>,
+    pub user: Option<UserName>,
 }
 
 /// A subscription, and the state of its messages.

@@ -25,9 +25,9 @@ pub struct ApplicationRules {
     /// The target of each domain that only redirects.
     pub redirects: BTreeMap<HostPattern, HostPattern>,
     /// The release that has a share of the visitors.
-    pub trial: Option<Trial>,
+    pub trial: Option<Canary>,
     /// The last such release, if the platform rolled it back and the current one is still the same.
-    pub failed_trial: Option<FailedTrial>,
+    pub failed_trial: Option<FailedCanary>,
 }
 
 /// The visitors that an application accepts.
@@ -43,7 +43,7 @@ pub struct AccessRules {
 
 /// A release with a weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
+pub struct Canary {
     /// The release.
     pub version: VersionNumber,
     /// The current release, which it is compared with.
@@ -56,9 +56,9 @@ pub struct Trial {
 
 /// A release that lost its weight because it was worse than the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailedTrial {
+pub struct FailedCanary {
     /// The release and its weight.
-    pub trial: Trial,
+    pub trial: Canary,
     /// The figures, in words.
     pub reason: String,
     /// When it was rolled back.

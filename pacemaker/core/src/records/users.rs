@@ -8,7 +8,7 @@ use common::id::{ApplicationId, Generation, TokenId, WorkspaceId, WorkspaceStub}
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Timestamp;
-use common::user::PersonName;
+use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use crate::records::settings::Sealed;
@@ -38,9 +38,9 @@ pub struct Grant {
 
 /// Everyone who can log in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct People {
+pub struct Users {
     /// By name.
-    pub persons: BTreeMap<PersonName, Person>,
+    pub persons: BTreeMap<UserName, User>,
     /// By the SHA-256 of the secret.
     pub sessions: BTreeMap<String, Session>,
     /// SHA-256 of used statements of the provider, and until when each would still be valid.
@@ -59,7 +59,7 @@ pub struct People {
 
 /// A user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Person {
+pub struct User {
     /// The user's own roles, without those of groups.
     pub grants: Vec<Grant>,
     /// The groups from the provider at the last login.
@@ -118,7 +118,7 @@ pub struct Session {
     /// The log index at which it began.
     pub id: TokenId,
     /// The user.
-    pub person: PersonName,
+    pub person: UserName,
     /// When it began.
     pub created: Timestamp,
     /// When it expires, by the wall clock.
@@ -135,7 +135,7 @@ pub struct SshKey {
     /// The log index at which it was added.
     pub id: TokenId,
     /// The user.
-    pub person: PersonName,
+    pub person: UserName,
     /// A name for people.
     pub name: String,
     /// The SHA-256 of the public key, as `ssh-keygen -l` prints it.
@@ -163,7 +163,7 @@ pub struct AccessToken {
     pub by: Option<String>,
     /// The user who created it. It never allows more than that user may do, and is revoked when the user is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<PersonName>,
+    pub owner: Option<UserName>,
     /// When it expires, by the wall clock.
     pub expires: Option<Timestamp>,
     /// The last recorded use.

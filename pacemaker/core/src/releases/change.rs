@@ -11,12 +11,12 @@ use super::settings::check;
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
 use crate::limits::{APPLICATIONS_MAX, MESSAGE_MAX_BYTES};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::settings::Value;
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// The new values by name. None unsets a variable.
@@ -38,8 +38,8 @@ impl LogCommand for ChangeSettings {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        AuditNote::named(state, &self.workspace, &self.application, self.in_words())
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        AuditMessage::named(state, &self.workspace, &self.application, self.describe())
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -53,7 +53,7 @@ impl LogCommand for ChangeSettings {
         let workspace = workspace.id;
         let known = state.application_by_name(workspace, &self.application);
         let mut settings = known.map_or_else(Settings::default, |known| known.settings().clone());
-        self.put_into(&mut settings);
+        self.apply_to(&mut settings);
         check(&settings)?;
         let Some(application) = known else {
             if state.applications.len() >= APPLICATIONS_MAX {
@@ -65,7 +65,7 @@ impl LogCommand for ChangeSettings {
             let mut application =
                 Application::new(&state.counters, workspace, self.application.clone());
             application.settings = settings;
-            if !application.settings.are_none() {
+            if !application.settings.is_empty() {
                 change.add_application(application);
             }
             return Ok(Outcome::Done);
@@ -78,7 +78,7 @@ impl LogCommand for ChangeSettings {
             // The first version to become current will have them.
             check_idle(application)?;
             let is_bare = application.is_blank() && application.repository.is_none();
-            if is_bare && settings.are_none() {
+            if is_bare && settings.is_empty() {
                 change.remove_application_record(id);
             } else if let Some(application) = change.application(id) {
                 for version in application.versions.values_mut() {
@@ -92,12 +92,12 @@ impl LogCommand for ChangeSettings {
         let version = Version {
             settings,
             is_released: false,
-            change: Some(self.in_words()),
+            change: Some(self.describe()),
             retreat: None,
             ..version.clone()
         };
         let steps = with_release(&version, &switching_steps());
-        change.repeat(id, &version, JobKind::Promote, &steps)
+        change.redeploy(id, &version, JobKind::Promote, &steps)
     }
 }
 
@@ -123,24 +123,24 @@ impl ChangeSettings {
         Ok(())
     }
 
-    pub(crate) fn put_into(&self, settings: &mut Settings<Value>) {
+    pub(crate) fn apply_to(&self, settings: &mut Settings<Value>) {
         for (instance_type, changes) in &self.changes {
-            let own = match instance_type {
+            let target = match instance_type {
                 None => &mut settings.all,
                 Some(name) => settings.types.entry(name.clone()).or_default(),
             };
             for (name, value) in changes {
                 match value {
-                    Some(value) => own.insert(name.clone(), value.clone()),
-                    None => own.remove(name),
+                    Some(value) => target.insert(name.clone(), value.clone()),
+                    None => target.remove(name),
                 };
             }
         }
-        settings.types.retain(|_, own| !own.is_empty());
+        settings.types.retain(|_, target| !target.is_empty());
     }
 
     /// Describes the changes without their values: "set `A`, `B`; unset `C`".
-    fn in_words(&self) -> String {
+    fn describe(&self) -> String {
         let names = |is_set: bool| {
             let each = self.changes.iter().flat_map(|(instance_type, changes)| {
                 let wanted = changes
@@ -158,7 +158,7 @@ impl ChangeSettings {
         let text: Vec<String> = parts
             .map(|(what, names)| format!("{what} {names}"))
             .collect();
-        head(&text.join("; "), MESSAGE_MAX_BYTES)
+        truncate(&text.join("; "), MESSAGE_MAX_BYTES)
     }
 }
 
@@ -181,12 +181,13 @@ impl State {
         workspace: &WorkspaceStub,
     ) -> Option<ChangeSettings> {
         let source = self.applications.get(&source)?;
-        let own = self
+        let existing = self
             .deployed_to(workspace, &source.name)
             .map(Application::settings);
         let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
         for (instance_type, name, value) in source.settings().iter() {
-            if !own.is_some_and(|own| own.iter().any(|(_, known, _)| known == name)) {
+            if !existing.is_some_and(|existing| existing.iter().any(|(_, known, _)| known == name))
+            {
                 changes
                     .entry(instance_type.cloned())
                     .or_default()

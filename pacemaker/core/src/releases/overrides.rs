@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use common::credentials::usual_variables;
+use common::credentials::default_variables;
 use common::id::ServiceName;
 use common::settings::VariableName;
 
@@ -20,9 +20,9 @@ impl State {
         version: Option<&Version>,
         settings: impl IntoIterator<Item = &'a VariableName>,
     ) -> BTreeMap<VariableName, ServiceName> {
-        let given = self.service_variables(application, version);
+        let provided = self.service_variables(application, version);
         let overriding = settings.into_iter().filter_map(|setting| {
-            let service = given.get(setting.as_str())?;
+            let service = provided.get(setting.as_str())?;
             Some((setting.clone(), (*service).clone()))
         });
         overriding.collect()
@@ -37,20 +37,22 @@ impl State {
     ) -> BTreeMap<String, &'a ServiceName> {
         let services = version.map_or(&application.attached, |version| &version.spec.services);
         let types = version.map_or(&[][..], |version| &version.spec.instance_types);
-        let mut given: BTreeMap<String, &ServiceName> = BTreeMap::new();
+        let mut provided: BTreeMap<String, &ServiceName> = BTreeMap::new();
         for service in services {
             let kind = self.kind_of(application.id, service);
-            let usual = kind.iter().flat_map(|kind| usual_variables(kind.as_str()));
+            let defaults = kind
+                .iter()
+                .flat_map(|kind| default_variables(kind.as_str()));
             // The manifest's own variables take precedence, then the first service of each kind.
             for variable in
-                usual.filter(|name| !types.iter().any(|one| one.env.contains_key(*name)))
+                defaults.filter(|name| !types.iter().any(|one| one.env.contains_key(*name)))
             {
-                given.entry(variable.to_owned()).or_insert(&service.name);
+                provided.entry(variable.to_owned()).or_insert(&service.name);
             }
-            let own = service.env.keys();
-            given.extend(own.map(|variable| (variable.to_string(), &service.name)));
+            let custom = service.env.keys();
+            provided.extend(custom.map(|variable| (variable.to_string(), &service.name)));
         }
-        given
+        provided
     }
 }
 

@@ -4,7 +4,7 @@
 use common::id::{ApplicationId, ServiceName};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{BackupLocation, BackupOrder, UnknownObject};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -26,8 +26,8 @@ impl LogCommand for AdoptBackup {
         Some(Feature::OBJECTS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("added a backup from a bucket to `{}`", self.service),
         ))
@@ -38,23 +38,23 @@ impl LogCommand for AdoptBackup {
         change.state.check_backed_up(application, &self.service)?;
         let backups = application.backups.get(&self.service);
         if backups.is_some_and(|backups| backups.wanted.is_some()) {
-            let why = format!(
+            let reason = format!(
                 "a backup of `{}` is being made or restored: wait until it has finished",
                 self.service
             );
-            return Err(reject(RejectionCode::Busy, why));
+            return Err(reject(RejectionCode::Busy, reason));
         }
         if let BackupLocation::Bucket { key, .. } = &self.object.place
             && change.state.known_objects().contains(key)
         {
-            let why = format!("`{key}` already belongs to a backup");
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = format!("`{key}` already belongs to a backup");
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         let order = BackupOrder {
             adopts: Some(self.object.clone()),
             ..BackupOrder::default()
         };
-        change.give_order(self.application, &self.service, order);
+        change.submit_order(self.application, &self.service, order);
         Ok(Outcome::Done)
     }
 }

@@ -75,7 +75,7 @@ impl State {
         let mut versions = server.versions.values();
         let is_settled = versions.any(|version| now.since(version.created) >= FIRST_BASE_AFTER)
             || backups.is_some_and(|one| one.plan.is_some() || !one.archive.is_blank());
-        let is_running = matches!(self.standing(application, service), ServerState::Running { .. })
+        let is_running = matches!(self.server_state(application, service), ServerState::Running { .. })
             && server.data_node.is_some_and(|node| !self.is_silent(node))
             && !owner.is_held && !server.is_held
             // The empty server that replaces a lost one must not displace the archive.
@@ -145,9 +145,13 @@ impl Application {
         let mut problems = Vec::new();
         for (service, backups) in &self.backups {
             let Archive { failure, gap, .. } = &backups.archive;
-            problems.extend(failure.as_ref().map(|why| {
-                let why = why.lines().next().unwrap_or_default().trim_end_matches('.');
-                format!("Could not archive `{service}` for point-in-time recovery: {why}.")
+            problems.extend(failure.as_ref().map(|reason| {
+                let reason = reason
+                    .lines()
+                    .next()
+                    .unwrap_or_default()
+                    .trim_end_matches('.');
+                format!("Could not archive `{service}` for point-in-time recovery: {reason}.")
             }));
             let recent = gap.filter(|at| now.since(*at) < GAP_REPORTED);
             problems.extend(recent.map(|at| {

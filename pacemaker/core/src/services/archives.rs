@@ -11,19 +11,19 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, MESSAGE_MAX_BYTES, RECOVERY_WINDOW};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::archives::{Archive, Chain, LogHead};
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 pub(super) const FEATURE: Feature = Feature::third("point-in-time recovery");
 
 /// Records what the leader has archived or found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteArchive {
+pub struct RecordArchive {
     /// The application that owns the service.
     pub application: ApplicationId,
     /// The service.
@@ -66,7 +66,7 @@ pub enum ArchiveEvent {
     Found(Vec<Chain>),
 }
 
-impl LogCommand for NoteArchive {
+impl LogCommand for RecordArchive {
     fn needs(&self) -> Option<Feature> {
         let is_new = matches!(
             *self.event,
@@ -79,7 +79,7 @@ impl LogCommand for NoteArchive {
         })
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -88,8 +88,8 @@ impl LogCommand for NoteArchive {
             ArchiveEvent::Base { chain, .. } => chain.files.first(),
             ArchiveEvent::Log { file, .. } => Some(file),
             ArchiveEvent::Gap | ArchiveEvent::Ended | ArchiveEvent::Status(_) => None,
-            ArchiveEvent::Indexed(place) => {
-                change.state.record_object(place);
+            ArchiveEvent::Indexed(location) => {
+                change.state.record_object(location);
                 None
             }
             ArchiveEvent::Found(chains) => {
@@ -162,13 +162,15 @@ impl Archive {
             }
             ArchiveEvent::Gap => (self.head, self.gap) = (None, Some(now)),
             ArchiveEvent::Ended => self.head = None,
-            ArchiveEvent::Indexed(place) => self.index = Some(place.clone()),
+            ArchiveEvent::Indexed(location) => self.index = Some(location.clone()),
             ArchiveEvent::Found(chains) if self.is_behind(chains) => {
                 (self.chains, self.head) = (chains.clone(), None);
             }
             ArchiveEvent::Found(_) => {}
             ArchiveEvent::Status(failure) => {
-                self.failure = failure.as_ref().map(|why| head(why, MESSAGE_MAX_BYTES));
+                self.failure = failure
+                    .as_ref()
+                    .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
             }
         }
     }
@@ -201,6 +203,6 @@ pub(super) fn exceeds_limits(chains: &[Chain]) -> bool {
 }
 
 pub(super) fn bytes_on_pacemakers<'a>(files: impl Iterator<Item = &'a Backup>) -> u64 {
-    let kept = files.filter(|file| file.place == BackupLocation::Pacemakers);
-    kept.map(|file| file.content.size).sum()
+    let stored = files.filter(|file| file.place == BackupLocation::Pacemakers);
+    stored.map(|file| file.content.size).sum()
 }

@@ -11,7 +11,7 @@ use super::backups::check_service;
 use super::renewal::current;
 use crate::applications::check_idle;
 use crate::limits::APPLICATIONS_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::services::ServiceReference;
@@ -34,7 +34,7 @@ impl LogCommand for AddService {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let Self {
             workspace,
             application,
@@ -44,7 +44,7 @@ impl LogCommand for AddService {
             "added the service `{}` (`{}`)",
             service.name, service.plugin
         );
-        AuditNote::named(state, workspace, application, text)
+        AuditMessage::named(state, workspace, application, text)
     }
 
     /// Without a current version, the next deployment creates the service.
@@ -52,8 +52,8 @@ impl LogCommand for AddService {
         let service = &self.service;
         let state = &*change.state;
         let Some(workspace) = state.workspace_by_stub(&self.workspace) else {
-            let why = format!("there is no workspace `{}`", self.workspace);
-            return Err(reject(RejectionCode::WorkspaceNotFound, why));
+            let reason = format!("there is no workspace `{}`", self.workspace);
+            return Err(reject(RejectionCode::WorkspaceNotFound, reason));
         };
         let workspace = workspace.id;
         let known = state.application_by_name(workspace, &self.application);
@@ -79,9 +79,9 @@ impl LogCommand for AddService {
             return Ok(Outcome::Done);
         }
         if state.applications.len() >= APPLICATIONS_MAX {
-            let why =
+            let reason =
                 format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         let mut application =
             Application::new(&state.counters, workspace, self.application.clone());
@@ -110,7 +110,7 @@ impl LogCommand for AttachService {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.service {
             Some(service) => format!(
                 "attached the service `{}` (`{}`)",
@@ -118,17 +118,17 @@ impl LogCommand for AttachService {
             ),
             None => format!("detached the service `{}`", self.name),
         };
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         let version = current(application)?.clone();
-        let (version, words) = match &self.service {
+        let (version, summary) = match &self.service {
             Some(service) => self.attach(change.state, application, version, service)?,
             None => self.detach(application, version)?,
         };
-        let outcome = change.tell_anew(self.application, version, words)?;
+        let outcome = change.begin_renewal(self.application, version, summary)?;
         if let Some(application) = change.application(self.application) {
             application.attached.retain(|one| one.name != self.name);
             application.attached.extend(self.service.clone());
@@ -160,11 +160,11 @@ impl AttachService {
         let name = &self.name;
         check_name(name)?;
         if version.spec.services.iter().any(|one| one.name == *name) {
-            let why = format!(
+            let reason = format!(
                 "`{}` already has a service `{name}`: choose another name for this one (with `pm service attach`, `--named` is its name in the application that it belongs to)",
                 application.name
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         version.spec.services.push(service.clone());
         // An empty database needs its tables, so release commands run again.
@@ -184,21 +184,21 @@ impl AttachService {
         mut version: Version,
     ) -> Result<(Version, String), Rejection> {
         let name = &self.name;
-        let is_there = version.spec.services.iter().any(|one| one.name == *name);
+        let exists = version.spec.services.iter().any(|one| one.name == *name);
         // Versions that were deployed before the service was detached had it by command.
         let deployed = version.repeats.unwrap_or(version.number);
         let detached = application.detached.get(name);
-        let was_attached = is_there && detached.is_some_and(|by| deployed < *by);
+        let was_attached = exists && detached.is_some_and(|by| deployed < *by);
         if !was_attached && application.attached.iter().all(|one| one.name != *name) {
-            let why = match is_there {
+            let reason = match exists {
                 true => "its manifest contains it: remove it there, and deploy",
                 false => "it has no service with this name",
             };
-            let why = format!(
-                "could not detach `{name}` from `{}`: {why}",
+            let reason = format!(
+                "could not detach `{name}` from `{}`: {reason}",
                 application.name
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         version.spec.services.retain(|one| one.name != *name);
         Ok((version, format!("without the service `{name}`")))
@@ -216,18 +216,18 @@ impl Application {
         for service in services {
             let (name, plugin) = (&service.name, &service.plugin);
             if self.going.iter().any(|one| one.name == *name) {
-                let why = format!("`{name}` is still being deleted: try again in a moment");
-                return Err(reject(RejectionCode::Busy, why));
+                let reason = format!("`{name}` is still being deleted: try again in a moment");
+                return Err(reject(RejectionCode::Busy, reason));
             }
             let mut before = self.services.iter();
             let other =
                 |one: &&ServiceSpec| one.name == *name && one.plugin != *plugin && one.has_data();
             if let Some(before) = before.find(other) {
-                let why = format!(
+                let reason = format!(
                     "`{name}` was a `{}`, whose data is kept: choose another name, or delete that first (`pm service delete {} {name}`)",
                     before.plugin, self.name
                 );
-                return Err(reject(RejectionCode::Invalid, why));
+                return Err(reject(RejectionCode::Invalid, reason));
             }
         }
         Ok(())
@@ -236,8 +236,8 @@ impl Application {
     /// True while processes may use another application's service under this name.
     fn uses(&self, name: &ServiceName) -> bool {
         let warm = self.warm.map(|warm| warm.version);
-        let coming = self.switch.map(|switch| switch.to);
-        let numbers = [self.current, warm, coming].into_iter().flatten();
+        let incoming = self.switch.map(|switch| switch.to);
+        let numbers = [self.current, warm, incoming].into_iter().flatten();
         let versions = numbers.filter_map(|number| self.versions.get(&number));
         let mut services = versions.flat_map(|version| &version.spec.services);
         services.any(|one| one.name == *name && one.plugin.as_str() == ATTACHED)
@@ -265,11 +265,12 @@ impl State {
             return Vec::new();
         };
         let workspace = self.workspace_by_stub(to);
-        let there = workspace.and_then(|one| self.application_by_name(one.id, &application.name));
-        if there.is_some_and(|there| !there.versions.is_empty()) {
+        let existing =
+            workspace.and_then(|one| self.application_by_name(one.id, &application.name));
+        if existing.is_some_and(|existing| !existing.versions.is_empty()) {
             return Vec::new();
         }
-        let known = there.map_or(&[][..], |there| &there.attached);
+        let known = existing.map_or(&[][..], |existing| &existing.attached);
         let missing = application.attached.iter().filter(|service| {
             service.plugin.as_str() != ATTACHED && known.iter().all(|one| one.name != service.name)
         });
@@ -289,14 +290,14 @@ impl State {
     ) -> Result<(), Rejection> {
         let other = self.find_application(origin.application)?;
         check_service(other, &origin.service)?;
-        let refuse = |why: &str| {
-            let why = format!("`{}` of `{}` {why}", origin.service, other.name);
-            Err(reject(RejectionCode::Invalid, why))
+        let refuse = |reason: &str| {
+            let reason = format!("`{}` of `{}` {reason}", origin.service, other.name);
+            Err(reject(RejectionCode::Invalid, reason))
         };
         if other.id == application.id {
             return refuse("already belongs to this application");
         }
-        if self.told_of(origin).is_none() {
+        if self.owner_credentials(origin).is_none() {
             return refuse("is not used by the current release of its application");
         }
         let mut services = other.services.iter();
@@ -316,7 +317,7 @@ impl State {
 
     /// The credentials of a service in the application that owns it.
     #[must_use]
-    pub fn told_of(&self, origin: &ServiceReference) -> Option<&Hidden<Value>> {
+    pub fn owner_credentials(&self, origin: &ServiceReference) -> Option<&Hidden<Value>> {
         let application = self.applications.get(&origin.application)?;
         let credentials = application.current_version()?.credentials.as_ref()?;
         credentials.get(origin.service.as_str())
@@ -324,7 +325,7 @@ impl State {
 
     /// The credentials of a service in all versions of an application.
     #[must_use]
-    pub fn all_told(
+    pub fn all_credentials(
         &self,
         application: ApplicationId,
         service: &ServiceSpec,
@@ -333,12 +334,12 @@ impl State {
         let versions = application
             .into_iter()
             .flat_map(|application| application.versions.values());
-        let told = versions.filter_map(|version| {
-            let told = version.credentials.as_ref()?.get(service.name.as_str())?;
-            let provider = told.reveal().get("provider")?.as_str()?;
-            (provider == service.plugin.as_str()).then(|| told.clone())
+        let credentials = versions.filter_map(|version| {
+            let credentials = version.credentials.as_ref()?.get(service.name.as_str())?;
+            let provider = credentials.reveal().get("provider")?.as_str()?;
+            (provider == service.plugin.as_str()).then(|| credentials.clone())
         });
-        told.collect()
+        credentials.collect()
     }
 
     /// Other applications that use services of this one, each with the service.
@@ -365,11 +366,11 @@ impl State {
         let Some((other, origin)) = found else {
             return Ok(());
         };
-        let why = format!(
+        let reason = format!(
             "another application uses `{}` of `{}`: detach it there first (`pm service detach`), and note that the previous release runs for a while longer",
             origin.service, application.name
         );
-        Err(reject(RejectionCode::Busy, why).because_of(other.id))
+        Err(reject(RejectionCode::Busy, reason).because_of(other.id))
     }
 }
 
@@ -377,9 +378,9 @@ impl State {
 fn check_name(name: &ServiceName) -> Result<(), Rejection> {
     match name.as_str() {
         "." | ".." => {
-            let why =
+            let reason =
                 format!("a service cannot be called `{name}`: choose a name that contains letters");
-            Err(reject(RejectionCode::Invalid, why))
+            Err(reject(RejectionCode::Invalid, reason))
         }
         _ => Ok(()),
     }

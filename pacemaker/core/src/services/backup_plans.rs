@@ -1,6 +1,6 @@
 //! The backups that a service has: which are kept, and when the schedule requires the next.
 
-use common::api::backups::{BackupOccasion, FileConsistency};
+use common::api::backups::{BackupReason, FileConsistency};
 use common::api::services::{BackupPlan, BackupView, CopyView};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
 use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -34,8 +34,8 @@ impl LogCommand for PlanBackups {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("changed the backup schedule of `{}`", self.service),
         ))
@@ -44,15 +44,15 @@ impl LogCommand for PlanBackups {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         change.state.check_backed_up(application, &self.service)?;
-        let keeps = 1..=BACKUPS_MAX;
+        let keep_range = 1..=BACKUPS_MAX;
         if self
             .plan
-            .is_some_and(|plan| plan.hours == 0 || !keeps.contains(&plan.keep))
+            .is_some_and(|plan| plan.hours == 0 || !keep_range.contains(&plan.keep))
         {
-            let why = format!(
+            let reason = format!(
                 "a schedule needs at least an hour between backups, and must keep 1 to {BACKUPS_MAX} of them"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         let protocol = change.state.protocol;
         if let Some(backups) = change.backups(self.application, &self.service) {
@@ -81,17 +81,17 @@ impl Backups {
     pub(super) fn prune(&mut self, protocol: ProtocolVersion) {
         let planned = self.plan.map_or(BACKUPS_KEPT, |plan| plan.keep);
         let requested = planned.max(BACKUPS_KEPT);
-        let (mut has_planned, mut has_requested, mut has_for_cluster) = (0, 0, 0);
+        let (mut planned_count, mut requested_count, mut cluster_count) = (0, 0, 0);
         let last_good = self.last_good();
         let last_frozen = self
-            .made()
+            .real_backups()
             .rfind(|one| matches!(one.consistency(), Some(FileConsistency::Frozen(_))))
             .map(|one| one.number);
         // After several deletions, the first backup has the real data, and later ones often that of an empty service.
         let mut finals = self
             .kept
             .iter()
-            .filter(|one| one.occasion == Some(BackupOccasion::Deletion));
+            .filter(|one| one.occasion == Some(BackupReason::Deletion));
         let first_final = finals.next().map(|backup| backup.number);
         let mut occasions = Vec::new();
         self.kept.reverse();
@@ -105,16 +105,16 @@ impl Backups {
                 return same.count() <= BACKUPS_PER_OCCASION_MAX;
             }
             let is_requested = backup.by.is_some() && protocol >= ProtocolVersion::THIRD;
-            let (count, most) = match is_requested {
+            let (count, limit) = match is_requested {
                 _ if backup.expires.is_some() => return true,
                 _ if backup.set.is_some_and(|set| set.is_for_cluster) => {
-                    (&mut has_for_cluster, CLUSTER_SETS_KEPT)
+                    (&mut cluster_count, CLUSTER_SETS_KEPT)
                 }
-                true => (&mut has_requested, requested),
-                false => (&mut has_planned, planned),
+                true => (&mut requested_count, requested),
+                false => (&mut planned_count, planned),
             };
             *count = u32::saturating_add(*count, 1);
-            *count <= most || [last_good, last_frozen].contains(&Some(backup.number))
+            *count <= limit || [last_good, last_frozen].contains(&Some(backup.number))
         });
         self.kept.reverse();
     }
@@ -124,21 +124,21 @@ impl Backups {
         let Some(plan) = self.plan.filter(|_| self.wanted.is_none()) else {
             return false;
         };
-        let is_over = |at: Timestamp, hours: u32| now.since(at) >= BackupPlan::span(hours);
+        let has_elapsed = |at: Timestamp, hours: u32| now.since(at) >= BackupPlan::span(hours);
         let last = self.last_regular();
         let ended = self.ended.as_ref().filter(|ended| ended.failure.is_some());
-        last.is_none_or(|last| is_over(last.at, plan.hours))
-            && ended.is_none_or(|ended| is_over(ended.at, 1))
+        last.is_none_or(|last| has_elapsed(last.at, plan.hours))
+            && ended.is_none_or(|ended| has_elapsed(ended.at, 1))
     }
 
     /// Backups that were made as such, oldest first.
-    pub(super) fn made(&self) -> impl DoubleEndedIterator<Item = &Backup> {
+    pub(super) fn real_backups(&self) -> impl DoubleEndedIterator<Item = &Backup> {
         self.kept.iter().filter(|backup| backup.expires.is_none())
     }
 
     /// The last backup that counts for a schedule. Those for the cluster do not, because fewer of them are kept.
     pub(super) fn last_regular(&self) -> Option<&Backup> {
-        self.made()
+        self.real_backups()
             .rfind(|backup| backup.set.is_none_or(|set| !set.is_for_cluster))
     }
 
@@ -146,7 +146,7 @@ impl Backups {
     pub(super) fn by_preference(&self) -> impl Iterator<Item = &Backup> {
         let newest = self.kept.iter().rev();
         let replaced = newest.filter(|backup| backup.expires.is_some());
-        self.made().rev().chain(replaced)
+        self.real_backups().rev().chain(replaced)
     }
 
     /// Backups as the API shows them, in the order of preference.
@@ -175,10 +175,10 @@ impl Backups {
 impl State {
     /// The contents of backups that pacemakers keep.
     pub(crate) fn backup_contents(&self) -> impl Iterator<Item = &PackageReference> {
-        let kept = self
+        let stored = self
             .backups()
             .filter(|backup| backup.place == BackupLocation::Pacemakers);
-        kept.map(|backup| &backup.content)
+        stored.map(|backup| &backup.content)
     }
 
     /// All backups, including those that are being restored, and those of deleted services.
@@ -219,7 +219,7 @@ impl State {
         self.applications.get(&application).is_some_and(|known| {
             let mut services = known.services.iter();
             let spec = services.find(|one| one.name == *service);
-            spec.is_some_and(|spec| !self.all_told(application, spec).is_empty())
+            spec.is_some_and(|spec| !self.all_credentials(application, spec).is_empty())
                 && known.current.is_some()
                 && self.kind_by_name(known, service).is_some()
                 && self.check_backed_up(known, service).is_ok()
@@ -243,7 +243,7 @@ impl State {
         application: &Application,
         service: &ServiceName,
     ) -> Result<(), Rejection> {
-        application.check_own()?;
+        application.check_not_managed()?;
         check_service(application, service)?;
         let mut services = application.services.iter();
         let Some(spec) = services.find(|one| one.name == *service) else {
@@ -252,14 +252,14 @@ impl State {
         let offer = self.offers.get(&spec.plugin).map(|offer| &offer.plugin);
         let provider = offer.unwrap_or(&spec.plugin).as_str();
         let provider = server(provider).map_or(provider, |server| server.shared);
-        let why = match provider {
+        let reason = match provider {
             BUCKET => "copy it with an S3 client",
             PARAMETERS | PROGRAM => "the cluster has no access to its data",
             ATTACHED => "back it up in the application that it belongs to",
             _ => return Ok(()),
         };
-        let why = format!("`{service}`, a `{}`, has no backups: {why}", spec.plugin);
-        Err(reject(RejectionCode::Invalid, why))
+        let reason = format!("`{service}`, a `{}`, has no backups: {reason}", spec.plugin);
+        Err(reject(RejectionCode::Invalid, reason))
     }
 
     /// Returns a backup, or the latest if no number is given.
@@ -269,19 +269,22 @@ impl State {
         service: &ServiceName,
         number: Option<u64>,
     ) -> Result<Backup, Rejection> {
-        let kept = self.backups_of(application, service);
-        let kept: Vec<&Backup> = kept.into_iter().flat_map(Backups::by_preference).collect();
-        let mut kept_ones = kept.iter().copied();
-        let found = kept_ones.find(|backup| number.is_none_or(|number| backup.number == number));
+        let stored = self.backups_of(application, service);
+        let stored: Vec<&Backup> = stored
+            .into_iter()
+            .flat_map(Backups::by_preference)
+            .collect();
+        let mut candidates = stored.iter().copied();
+        let found = candidates.find(|backup| number.is_none_or(|number| backup.number == number));
         found.cloned().ok_or_else(|| {
-            let numbers: Vec<String> = kept.iter().map(|one| one.number.to_string()).collect();
-            let there_is = match numbers.is_empty() {
+            let numbers: Vec<String> = stored.iter().map(|one| one.number.to_string()).collect();
+            let available = match numbers.is_empty() {
                 true => "there are none: `pm service backup` makes one".to_owned(),
                 false => format!("the existing ones are {}", numbers.join(", ")),
             };
             let which = number.map_or_else(String::new, |number| format!(" {number}"));
-            let why = format!("`{service}` has no backup{which}; {there_is}");
-            reject(RejectionCode::Invalid, why)
+            let reason = format!("`{service}` has no backup{which}; {available}");
+            reject(RejectionCode::Invalid, reason)
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Records the outcome of an order (`backups`): a new backup, replaced data, or a failure.
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::services::{EndedOrder, OrderView, RestoredData};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{
-    Backup, BackupLocation, BackupOrder, BackupReading, Backups, OrderStage,
+    Backup, BackupLocation, BackupOrder, BackupReadInfo, Backups, OrderStage,
 };
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// Records the outcome of an order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteBackup {
+pub struct RecordBackup {
     /// The application that owns the service.
     pub application: ApplicationId,
     /// The service.
@@ -35,13 +35,13 @@ pub struct NoteBackup {
     pub restored_size: Option<u64>,
     /// The time and consistency of a new backup's data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reading: Option<BackupReading>,
+    pub reading: Option<BackupReadInfo>,
 }
 
-impl LogCommand for NoteBackup {
+impl LogCommand for RecordBackup {
     fn needs(&self) -> Option<Feature> {
-        let is_beside = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
-        let is_new = is_beside || self.restored_size.is_some();
+        let is_next_to_live = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
+        let is_new = is_next_to_live || self.restored_size.is_some();
         Some(if self.reading.is_some() {
             Feature::DATA_JOBS
         } else if is_new {
@@ -51,7 +51,7 @@ impl LogCommand for NoteBackup {
         })
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -65,9 +65,9 @@ impl LogCommand for NoteBackup {
         let wanted = wanted.clone();
         let (moves, occasion) = (wanted.moves, wanted.occasion);
         let restores = wanted.restore.is_some() && wanted.copy.is_none();
-        if let Ok(Some((content, place))) = &self.outcome {
-            change.state.check_stored(content, place)?;
-            change.state.record_object(place);
+        if let Ok(Some((content, location))) = &self.outcome {
+            change.state.check_stored(content, location)?;
+            change.state.record_object(location);
         }
         if let Some(moves) = moves {
             if change.state.protocol >= ProtocolVersion::FOURTH
@@ -76,12 +76,12 @@ impl LogCommand for NoteBackup {
             {
                 return Err(stale("the target of the move was removed"));
             }
-            self.note_move(change, moves);
+            self.record_move(change, moves);
             return Ok(Outcome::Done);
         }
         let (now, protocol) = (change.now(), change.state.protocol);
         if restores && self.outcome.is_ok() {
-            change.end_loss(self.application, &self.service);
+            change.clear_loss(self.application, &self.service);
         }
         let Some(backups) = change.backups(self.application, &self.service) else {
             return Ok(Outcome::Done);
@@ -90,14 +90,14 @@ impl LogCommand for NoteBackup {
         if protocol >= ProtocolVersion::FOURTH && restores {
             self.end_restore(change, &wanted);
         }
-        if let (Some(BackupOccasion::Deletion), Err(why)) = (occasion, &self.outcome) {
-            change.fail_deletion(self.application, &self.service, why);
+        if let (Some(BackupReason::Deletion), Err(reason)) = (occasion, &self.outcome) {
+            change.fail_deletion(self.application, &self.service, reason);
         }
         Ok(Outcome::Done)
     }
 }
 
-impl NoteBackup {
+impl RecordBackup {
     /// The note about an order, without details.
     #[must_use]
     pub fn of(
@@ -143,10 +143,10 @@ impl NoteBackup {
     /// Another leader was faster, or the service was removed. What was written for this order is recorded, so that it
     /// is deleted like any other backup. An object that was to be adopted is older, and stays.
     fn give_up(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        if let Ok(Some((_, place))) = &self.outcome
-            && let BackupLocation::Bucket { key, .. } = place
+        if let Ok(Some((_, location))) = &self.outcome
+            && let BackupLocation::Bucket { key, .. } = location
             && key.contains(&format!("/{}-", self.order))
-            && change.state.record_object(place)
+            && change.state.record_object(location)
         {
             return Ok(Outcome::Done);
         }
@@ -156,36 +156,36 @@ impl NoteBackup {
 
 impl Backups {
     /// Records the outcome of the present order.
-    fn end_order(&mut self, note: &NoteBackup, now: Timestamp, protocol: ProtocolVersion) {
+    fn end_order(&mut self, result: &RecordBackup, now: Timestamp, protocol: ProtocolVersion) {
         let wanted = self.wanted.take().unwrap_or_default();
-        let is_third = protocol >= ProtocolVersion::THIRD;
-        let failure = note.outcome.as_ref().err();
-        let failure = failure.map(|why| head(why, MESSAGE_MAX_BYTES));
-        if is_third && wanted.task() == OrderView::BackUp && wanted.adopts.is_none() {
-            self.failure = failure.clone().map(|why| (now, why));
+        let has_protocol_3 = protocol >= ProtocolVersion::THIRD;
+        let failure = result.outcome.as_ref().err();
+        let failure = failure.map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+        if has_protocol_3 && wanted.task() == OrderView::BackUp && wanted.adopts.is_none() {
+            self.failure = failure.clone().map(|reason| (now, reason));
         }
         self.ended = Some(EndedOrder {
-            order: note.order,
+            order: result.order,
             at: now,
             failure,
-            task: is_third.then(|| wanted.task()),
+            task: has_protocol_3.then(|| wanted.task()),
             restored: wanted
                 .restore
                 .as_ref()
-                .filter(|_| protocol >= ProtocolVersion::FOURTH && note.outcome.is_ok())
+                .filter(|_| protocol >= ProtocolVersion::FOURTH && result.outcome.is_ok())
                 .map(|source| RestoredData {
                     backup: (source.place != BackupLocation::Archive).then_some(source.number),
                     at: source.data_time(),
                 }),
         });
-        let Ok(stored) = note.outcome.clone() else {
+        let Ok(stored) = result.outcome.clone() else {
             return;
         };
         if let Some(restored) = wanted.restore.as_ref().filter(|one| !one.is_stored()) {
             // This data is now live.
             self.kept.retain(|kept| kept.number != restored.number);
         }
-        let Some((content, place)) = stored else {
+        let Some((content, location)) = stored else {
             return;
         };
         let has_replaced = wanted.restore.is_some() || wanted.import.is_some();
@@ -193,17 +193,17 @@ impl Backups {
         let adopted = wanted.adopts.map(|object| object.at);
         let backup = Backup {
             by: wanted.by,
-            restored_size: note.restored_size,
-            expires: (is_temporary && is_third).then(|| now.after(REPLACED_DATA_KEPT)),
+            restored_size: result.restored_size,
+            expires: (is_temporary && has_protocol_3).then(|| now.after(REPLACED_DATA_KEPT)),
             occasion: wanted.occasion,
             copy: wanted.copy,
-            reading: note.reading.clone().map(Box::new),
+            reading: result.reading.clone().map(Box::new),
             set: wanted.set.filter(|_| !has_replaced),
-            ..Backup::new(adopted.unwrap_or(now), content, place)
+            ..Backup::new(adopted.unwrap_or(now), content, location)
         };
         if has_replaced && backup.is_stored() {
             // The import was copied from its place next to the live data.
-            self.discarded.insert(note.order);
+            self.discarded.insert(result.order);
         }
         self.add(backup);
         if adopted.is_none() {

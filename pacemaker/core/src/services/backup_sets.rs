@@ -10,7 +10,7 @@ use common::id::{ApplicationId, ServiceName};
 use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{BackupOrder, LastSet, OrderStage};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -39,8 +39,8 @@ impl LogCommand for BackUpSet {
         Some(Feature::DATA_JOBS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             "backed up all services",
         ))
@@ -97,8 +97,8 @@ impl LogCommand for RestoreSet {
         Some(Feature::DATA_JOBS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             "restored a set of backups",
         ))
@@ -109,7 +109,10 @@ impl LogCommand for RestoreSet {
         let application = state.find_application(id)?;
         let mut sets: BTreeMap<u64, Vec<_>> = BTreeMap::new();
         for (service, backups) in &application.backups {
-            for (set, backup) in backups.made().filter_map(|one| Some((one.set?, one))) {
+            for (set, backup) in backups
+                .real_backups()
+                .filter_map(|one| Some((one.set?, one)))
+            {
                 let order = BackupOrder {
                     restore: Some(backup.clone()),
                     set: Some(set),
@@ -156,7 +159,7 @@ impl Transition<'_> {
             .find_map(|(_, order)| order.set)
             .map_or(0, |set| set.number);
         for (service, order) in orders {
-            self.give_order(id, &service, order);
+            self.submit_order(id, &service, order);
         }
         if let Some(application) = self.application(id) {
             let last = application.last_set.get_or_insert_default();

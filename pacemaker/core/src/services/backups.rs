@@ -9,7 +9,7 @@
 //! next to the live data (`replaced`). A backup becomes due by a schedule (`backup_plans`), at night (`nightly`), or
 //! before a deletion (`final_backups`), and is then tested (`test_restores`).
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::services::OrderView;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, PluginName, ServiceName};
@@ -17,7 +17,7 @@ use common::job::JobKind;
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, BackupOrder};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
@@ -56,7 +56,7 @@ pub enum BackupTask {
     /// Make a backup.
     Make,
     /// Make a backup that is kept for a week.
-    MakeFor(BackupOccasion),
+    MakeFor(BackupReason),
     /// Replace the service's data with this backup, or with the latest if none is given.
     Restore(Option<u64>),
     /// Move the tables of an import into the live data. They were loaded next to it under this number.
@@ -76,14 +76,14 @@ impl LogCommand for OrderBackup {
         })
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match self.task {
             BackupTask::Make | BackupTask::MakeFor(_) => format!("backed up `{}`", self.service),
             BackupTask::Restore(_) => format!("restored a backup of `{}`", self.service),
             // The import was already added when it began.
             BackupTask::Import(_) => return None,
         };
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Repeating the request while the same action is running changes nothing.
@@ -122,7 +122,7 @@ impl LogCommand for OrderBackup {
             state.check_restorable(known, service)?;
             change.place_lost_data(*application, service)?;
         }
-        change.give_order(*application, service, order);
+        change.submit_order(*application, service, order);
         Ok(Outcome::Done)
     }
 }
@@ -147,17 +147,17 @@ impl Application {
         if repeated == *wanted {
             return Ok(false);
         }
-        let doing = wanted.in_words();
-        let why = format!(
-            "`{service}` is busy: {doing}. Try again when it has finished, or abort its job, which `pm job list` shows"
+        let action = wanted.describe();
+        let reason = format!(
+            "`{service}` is busy: {action}. Try again when it has finished, or abort its job, which `pm job list` shows"
         );
-        Err(reject(RejectionCode::Busy, why))
+        Err(reject(RejectionCode::Busy, reason))
     }
 }
 
 impl Transition<'_> {
     /// Gives an order its number and its author, and makes it the present one.
-    pub(super) fn give_order(
+    pub(super) fn submit_order(
         &mut self,
         id: ApplicationId,
         service: &ServiceName,
@@ -165,15 +165,15 @@ impl Transition<'_> {
     ) {
         let by = self.by.clone();
         // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
-        let is_third = self.state.protocol >= ProtocolVersion::THIRD;
-        let least = if is_third { self.now().0 } else { 0 };
+        let has_protocol_3 = self.state.protocol >= ProtocolVersion::THIRD;
+        let minimum = if has_protocol_3 { self.now().0 } else { 0 };
         let kind = match order.task() {
             OrderView::BackUp => JobKind::Backup,
             OrderView::Restore => JobKind::Restore,
             OrderView::Move => JobKind::Move,
         };
         if let Some(backups) = self.backups(id, service) {
-            backups.orders = backups.orders.saturating_add(1).max(least);
+            backups.orders = backups.orders.saturating_add(1).max(minimum);
             backups.wanted = Some(BackupOrder {
                 order: backups.orders,
                 by,
@@ -186,7 +186,7 @@ impl Transition<'_> {
 }
 
 impl BackupOrder {
-    fn in_words(&self) -> &'static str {
+    fn describe(&self) -> &'static str {
         match (&self.restore, self.import) {
             (Some(_), _) => "a backup is being restored",
             (None, Some(_)) => "an import is being moved into place",
@@ -228,15 +228,15 @@ impl State {
     pub fn check_stored(
         &self,
         content: &PackageReference,
-        place: &BackupLocation,
+        location: &BackupLocation,
     ) -> Result<(), Rejection> {
-        match place {
+        match location {
             BackupLocation::Bucket { number, .. } if !self.buckets.known.contains_key(number) => {
                 Err(stale("backups are now kept in another bucket"))
             }
             BackupLocation::Pacemakers if self.package(&content.digest).is_none() => {
-                let why = format!("package {} is not in the store", content.digest);
-                Err(reject(RejectionCode::PackageNotFound, why))
+                let reason = format!("package {} is not in the store", content.digest);
+                Err(reject(RejectionCode::PackageNotFound, reason))
             }
             BackupLocation::Pacemakers
             | BackupLocation::Bucket { .. }
@@ -269,10 +269,10 @@ impl State {
         if !self.is_moving(application, service) {
             return Ok(());
         }
-        let why = format!(
+        let reason = format!(
             "`{service}` is being moved to another machine or upgraded: wait until it has finished"
         );
-        Err(reject(RejectionCode::Busy, why))
+        Err(reject(RejectionCode::Busy, reason))
     }
 
     /// The kind of an application's service with this name.
@@ -300,11 +300,11 @@ impl State {
             self.kind_by_name(other, &of.service),
         ];
         if kinds[0].is_none() || kinds[0] != kinds[1] {
-            let why = format!(
+            let reason = format!(
                 "`{service}` of `{}` and `{}` of `{}` are not services of the same kind",
                 application.name, of.service, other.name
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         self.stored_backup(of.application, &of.service, number)
     }
@@ -320,11 +320,11 @@ impl State {
         if backup.is_stored() {
             return Ok(backup);
         }
-        let why = format!(
+        let reason = format!(
             "backup {} is next to the live data, and can only be restored in its place",
             backup.number
         );
-        Err(reject(RejectionCode::Invalid, why))
+        Err(reject(RejectionCode::Invalid, reason))
     }
 }
 
@@ -341,13 +341,13 @@ pub(super) fn check_service(
         .iter()
         .map(|one| one.name.as_str())
         .collect();
-    let it_has = match known.is_empty() {
+    let available = match known.is_empty() {
         true => "none".to_owned(),
         false => known.join(", "),
     };
-    let why = format!(
-        "`{}` has no service `{service}`; it has {it_has}",
+    let reason = format!(
+        "`{}` has no service `{service}`; it has {available}",
         application.name
     );
-    Err(reject(RejectionCode::Invalid, why))
+    Err(reject(RejectionCode::Invalid, reason))
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{BackupLocation, Bucket, Buckets};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -31,7 +31,7 @@ pub struct KeepBackups {
 
 /// Records that the leader has deleted objects that belonged to no backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteRemovedObjects {
+pub struct RecordRemovedObjects {
     /// The bucket's number.
     pub bucket: u32,
     /// The names of the objects.
@@ -41,7 +41,7 @@ pub struct NoteRemovedObjects {
 impl Buckets {
     /// True if there has never been a bucket.
     #[must_use]
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.last == 0
     }
 }
@@ -63,8 +63,8 @@ impl LogCommand for KeepBackups {
         )
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(match &self.bucket {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(match &self.bucket {
             Some(bucket) => format!("set the location of backups to {}", bucket.url),
             None => "set the location of backups to the pacemakers".to_owned(),
         }))
@@ -107,12 +107,12 @@ impl LogCommand for KeepBackups {
     }
 }
 
-impl LogCommand for NoteRemovedObjects {
+impl LogCommand for RecordRemovedObjects {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::OBJECTS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -152,13 +152,15 @@ impl State {
     /// The objects that contain backups, each with the number of its bucket.
     #[must_use]
     pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
-        let own = self.cluster_backups.kept.iter();
-        let mut needed: BTreeSet<_> = own.map(|one| (one.bucket, one.object.as_str())).collect();
+        let cluster_backups = self.cluster_backups.kept.iter();
+        let mut needed: BTreeSet<_> = cluster_backups
+            .map(|one| (one.bucket, one.object.as_str()))
+            .collect();
         let indexes = self
             .all_backups()
             .filter_map(|(.., backups)| backups.archive.index.as_ref());
-        for place in self.backups().map(|backup| &backup.place).chain(indexes) {
-            if let BackupLocation::Bucket { number, key } = place {
+        for location in self.backups().map(|backup| &backup.place).chain(indexes) {
+            if let BackupLocation::Bucket { number, key } = location {
                 needed.insert((*number, key.as_str()));
             }
         }
@@ -175,8 +177,8 @@ impl State {
     }
 
     /// Records the object that a backup was written to. Returns false if there is none, or if it was already known.
-    pub(crate) fn record_object(&mut self, place: &BackupLocation) -> bool {
-        let BackupLocation::Bucket { number, key } = place else {
+    pub(crate) fn record_object(&mut self, location: &BackupLocation) -> bool {
+        let BackupLocation::Bucket { number, key } = location else {
             return false;
         };
         let is_known = self.buckets.known.contains_key(number);
@@ -189,10 +191,10 @@ impl State {
 
     /// Records the objects of all backups. Before [`ProtocolVersion::THIRD`], they were not recorded.
     pub(crate) fn record_objects_of_backups(&mut self) {
-        let places: Vec<BackupLocation> =
+        let locations: Vec<BackupLocation> =
             self.backups().map(|backup| backup.place.clone()).collect();
-        for place in places {
-            self.record_object(&place);
+        for location in locations {
+            self.record_object(&location);
         }
     }
 

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::backups::check_service;
 use crate::applications::check_idle;
 use crate::instances::has_no_process;
-use crate::limits::DELETED_APPLICATIONS_TOLD;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::limits::DELETED_APPLICATIONS_MAX;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::services::Rotation;
@@ -69,8 +69,8 @@ impl DeleteService {
     pub fn check<'a>(&self, state: &'a State) -> Result<&'a Application, Rejection> {
         let application = state.find_application(self.application)?;
         check_idle(application)?;
-        let is_it = |one: &ServiceSpec| one.name == self.service;
-        if !application.attached.iter().any(is_it) {
+        let is_target = |one: &ServiceSpec| one.name == self.service;
+        if !application.attached.iter().any(is_target) {
             check_service(application, &self.service)?;
         }
         state.check_unborrowed(application, Some(&self.service))?;
@@ -83,11 +83,11 @@ impl DeleteService {
                 && (is_known || instances.any(|one| !has_no_process(one.seen.state)))
         };
         if let Some(version) = application.versions.values().find(is_in_use) {
-            let why = format!(
+            let reason = format!(
                 "release {} of `{}` uses `{}`: deploy a release without it first, or use `pm service detach`. The previous release runs for a while longer",
                 version.number, application.name, self.service
             );
-            return Err(reject(RejectionCode::Busy, why));
+            return Err(reject(RejectionCode::Busy, reason));
         }
         Ok(application)
     }
@@ -98,8 +98,8 @@ impl LogCommand for DeleteService {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("deleted the service `{}` and its data", self.service),
         ))
@@ -111,12 +111,12 @@ impl LogCommand for DeleteService {
         let has_directory = services.any(|one| one.name == self.service && one.is_directory());
         change.keep_final_backups(self.application, |name| *name == self.service);
         if let Some(application) = change.application(self.application) {
-            let (gone, kept) = std::mem::take(&mut application.services)
+            let (removed, remaining) = std::mem::take(&mut application.services)
                 .into_iter()
                 .partition(|one| one.name == self.service);
-            application.services = kept;
+            application.services = remaining;
             application.attached.retain(|one| one.name != self.service);
-            application.going.extend::<Vec<ServiceSpec>>(gone);
+            application.going.extend::<Vec<ServiceSpec>>(removed);
             application.backups.remove(&self.service);
             for version in application.versions.values_mut() {
                 let mut services = version.spec.services.iter();
@@ -126,7 +126,7 @@ impl LogCommand for DeleteService {
                 }
             }
             // The application only existed for its first deployment.
-            let has_settings = !application.settings().are_none();
+            let has_settings = !application.settings().is_empty();
             if application.is_blank() && !has_settings && application.repository.is_none() {
                 change.remove_application_record(self.application);
             }
@@ -147,7 +147,7 @@ impl LogCommand for RecordCleanup {
         })
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -181,8 +181,8 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
-        let mut going = application.going.iter();
-        let has_directory = going.any(|one| one.name == *service && one.is_directory());
+        let mut removing = application.going.iter();
+        let has_directory = removing.any(|one| one.name == *service && one.is_directory());
         let directory = has_directory.then(|| application.directory(service));
         application.going.retain(|one| one.name != *service);
         application.staying.remove(service);
@@ -198,8 +198,8 @@ impl Transition<'_> {
         let node = application.data_node.and_then(|node| self.node(node));
         if let Some((node, directory)) = node.zip(directory) {
             node.deleted_directories.push((id, directory));
-            let told = node.deleted_directories.len();
-            let surplus = told.saturating_sub(DELETED_APPLICATIONS_TOLD);
+            let count = node.deleted_directories.len();
+            let surplus = count.saturating_sub(DELETED_APPLICATIONS_MAX);
             node.deleted_directories.drain(..surplus);
             node.assignment_generation = index;
         }
@@ -207,10 +207,10 @@ impl Transition<'_> {
 }
 
 impl State {
-    /// The cleanups for applications that have changed since `noticed`, and for those whose services they use.
+    /// The cleanups for applications that have changed since `since`, and for those whose services they use.
     #[must_use]
-    pub fn cleanups(&self, noticed: Generation) -> Vec<ServiceCleanup> {
-        let next = Generation(noticed.0.saturating_add(1));
+    pub fn cleanups(&self, since: Generation) -> Vec<ServiceCleanup> {
+        let next = Generation(since.0.saturating_add(1));
         let changed = self.changed_applications.range((next, ApplicationId(0))..);
         let changed: Vec<&Application> = changed
             .filter_map(|(_, id)| self.applications.get(id))
@@ -227,10 +227,10 @@ impl State {
     #[must_use]
     pub fn wants_cleanup(&self, cleanup: &ServiceCleanup) -> bool {
         let application = self.applications.get(&cleanup.application);
-        let is_it = |one: &ServiceCleanup| {
+        let is_target = |one: &ServiceCleanup| {
             one.service.name == cleanup.service.name && one.task == cleanup.task
         };
-        application.is_some_and(|application| self.cleanups_of(application).iter().any(is_it))
+        application.is_some_and(|application| self.cleanups_of(application).iter().any(is_target))
     }
 
     fn cleanups_of(&self, application: &Application) -> Vec<ServiceCleanup> {
@@ -240,13 +240,13 @@ impl State {
             service: service.clone(),
             task,
         };
-        let going = application.going.iter();
-        let mut cleanups: Vec<ServiceCleanup> = going
+        let removing = application.going.iter();
+        let mut cleanups: Vec<ServiceCleanup> = removing
             .map(|service| cleanup(service, CleanupKind::Remove))
             .collect();
         for (name, rotation) in &application.rotations {
             let service = application.services.iter().find(|one| one.name == *name);
-            if let Some(service) = service.filter(|_| self.is_forgotten(application, *rotation)) {
+            if let Some(service) = service.filter(|_| self.can_revoke(application, *rotation)) {
                 cleanups.push(cleanup(service, CleanupKind::Retire(rotation.number)));
             }
         }
@@ -254,16 +254,16 @@ impl State {
     }
 
     /// True if no process can still have an earlier password.
-    fn is_forgotten(&self, application: &Application, rotation: Rotation) -> bool {
-        let is_told = application.job.is_none()
+    fn can_revoke(&self, application: &Application, rotation: Rotation) -> bool {
+        let is_rolled_out = application.job.is_none()
             && rotation.retired < rotation.number
             && application.current >= Some(rotation.since);
         let earlier = application.versions.range(..rotation.since);
         let mut earlier = earlier.flat_map(|(_, version)| self.instances_of(version));
-        is_told
+        is_rolled_out
             && earlier.all(|instance| has_no_process(instance.seen.state))
             && self.borrowers(application.id).all(|(other, _)| {
-                other.job.is_none() && other.warm.is_none() && !self.is_misled(other.id)
+                other.job.is_none() && other.warm.is_none() && !self.is_outdated(other.id)
             })
     }
 }

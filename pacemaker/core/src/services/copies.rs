@@ -4,11 +4,11 @@
 //! second half.
 
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::{Copies, copies};
+use common::manifest::service::{ExportedData, exported_data};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::COPIES_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -32,12 +32,12 @@ impl LogCommand for CopyBackup {
         Some(Feature::TEMPORARY_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!(
             "restored a backup of `{}` as the copy `{}`",
             self.service, self.name
         );
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -53,7 +53,7 @@ impl LogCommand for CopyBackup {
             ..BackupOrder::default()
         };
         if application.is_new_order(service, &order)? {
-            change.give_order(self.application, service, order);
+            change.submit_order(self.application, service, order);
         }
         Ok(Outcome::Done)
     }
@@ -66,13 +66,13 @@ impl CopyBackup {
         let application = state.find_application(self.application)?;
         let kind = state.kind_by_name(application, service);
         let all = application.backups.iter().flat_map(|(of, backups)| {
-            let named = backups.kept.iter().filter(|backup| backup.copy.is_some());
-            named.map(move |backup| (of, backup))
+            let copies = backups.kept.iter().filter(|backup| backup.copy.is_some());
+            copies.map(move |backup| (of, backup))
         });
         let mut taken = all
             .clone()
             .filter(|(_, backup)| backup.copy.as_ref() == Some(name));
-        let why = if kind.is_some_and(|kind| copies(kind.as_str()) == Copies::All) {
+        let reason = if kind.is_some_and(|kind| exported_data(kind.as_str()) == ExportedData::All) {
             format!("`{service}` cannot have copies: restore its backup into another application")
         } else if application.services.iter().any(|one| one.name == *name) {
             format!("`{name}` is the name of a service: choose another one for the copy")
@@ -88,6 +88,6 @@ impl CopyBackup {
         } else {
             return Ok(());
         };
-        Err(reject(RejectionCode::Invalid, why))
+        Err(reject(RejectionCode::Invalid, reason))
     }
 }

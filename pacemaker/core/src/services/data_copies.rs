@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::data_copies::{CopyKind, DataCopy};
 use common::assignment::PackageReference;
 use common::id::{NodeId, ServiceName};
@@ -32,18 +32,16 @@ impl State {
             return copies;
         };
         // Uploads, recoveries of an earlier time and replaced data are not what the service had last.
-        let own = backups
+        let stored = backups
             .kept
             .iter()
             .rev()
             .filter(|backup| match backup.occasion {
                 None => backup.expires.is_none(),
-                Some(BackupOccasion::Import | BackupOccasion::Clone | BackupOccasion::Deletion) => {
-                    true
-                }
-                Some(BackupOccasion::Upload | BackupOccasion::Recovery) => false,
+                Some(BackupReason::Import | BackupReason::Clone | BackupReason::Deletion) => true,
+                Some(BackupReason::Upload | BackupReason::Recovery) => false,
             });
-        copies.extend(own.map(|backup| {
+        copies.extend(stored.map(|backup| {
             let has_failed = backups
                 .failed_test()
                 .is_some_and(|test| test.backup == backup.number);
@@ -85,7 +83,7 @@ impl State {
                 ..
             }) => Ok(Backup::new(
                 at,
-                PackageReference::nothing(),
+                PackageReference::empty(),
                 BackupLocation::Archive,
             )),
             best => self.backup(application.id, service, best.and_then(|copy| copy.backup)),

@@ -3,13 +3,13 @@
 //! The work itself is an order (`backups`) or a recovery. Its job runs next to the application's deployments, and ends
 //! when the work has ended, in whichever way.
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::services::OrderView;
 use common::id::{ApplicationId, JobId, NodeId, ServiceName};
 use common::job::{JobFailure, JobKind, JobState, StepName};
 use common::protocol::ProtocolVersion;
 
-use super::backup_results::NoteBackup;
+use super::backup_results::RecordBackup;
 use super::backups::DueBackup;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::VersionTarget;
@@ -46,11 +46,11 @@ impl State {
         application: ApplicationId,
         service: &ServiceName,
     ) -> Option<JobId> {
-        let named = self
+        let matching = self
             .data_jobs
             .iter()
             .filter(|(_, one)| one.service == *service);
-        named.map(|(id, _)| *id).rfind(|id| {
+        matching.map(|(id, _)| *id).rfind(|id| {
             self.jobs
                 .get(id)
                 .is_some_and(|record| record.job.application == application)
@@ -138,7 +138,7 @@ impl Transition<'_> {
         let subject = || {
             let (application, service) = self
                 .state
-                .as_service(self.state.applications.get(&id)?, name)?;
+                .owning_service(self.state.applications.get(&id)?, name)?;
             let version = application
                 .current
                 .or_else(|| application.versions.keys().next_back().copied())?;
@@ -258,7 +258,7 @@ impl Transition<'_> {
             .filter_map(|job| self.state.order_of_job(job));
         let orders = orders.filter(|due| {
             // If a final backup fails after the loss, the deletion continues.
-            due.order.occasion != Some(BackupOccasion::Deletion)
+            due.order.occasion != Some(BackupReason::Deletion)
                 && self
                     .state
                     .node_of_data(due.application, &due.service)
@@ -271,8 +271,8 @@ impl Transition<'_> {
 
     /// Ends an order as failed, unless it has ended. What it has loaded is deleted.
     pub(super) fn cancel_order(&mut self, due: &DueBackup, reason: &str) {
-        let (note, order) = (NoteBackup::of(due, Err(reason.to_owned())), &due.order);
-        if note.apply(self).is_ok()
+        let (result, order) = (RecordBackup::of(due, Err(reason.to_owned())), &due.order);
+        if result.apply(self).is_ok()
             && order.task() == OrderView::Restore
             && !order.is_switching()
             && let Some(backups) = self.backups(due.application, &due.service)

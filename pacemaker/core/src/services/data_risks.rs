@@ -9,7 +9,7 @@ use common::node::Role;
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::applications::Application;
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 
 /// The way to get backups off the machines.
 const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, and `pm cluster backup --every 1d` the cluster's own";
@@ -34,7 +34,7 @@ impl State {
             };
             return Some(format!(
                 "{backups}, so everything is lost with node {node}. {}.",
-                self.way_to_second_copy(application, service, node)
+                self.second_copy_advice(application, service, node)
             ));
         };
         let mut risk = format!(
@@ -52,7 +52,7 @@ impl State {
     /// The services whose backups are all on the machine that has their data. One without backups is new, or its users
     /// want none.
     #[must_use]
-    pub fn problems_of_copies(&self) -> Vec<String> {
+    pub fn copy_problems(&self) -> Vec<String> {
         let mut by_remedy: BTreeMap<(NodeId, String), Vec<String>> = BTreeMap::new();
         for (application, service, _) in self.all_backups() {
             if let [live, others @ ..] = &self.copies_of(application, service)[..]
@@ -62,13 +62,13 @@ impl State {
                 && self.schedule_of(application, service).is_some()
             {
                 let names = by_remedy
-                    .entry((node, self.way_to_second_copy(application, service, node)))
+                    .entry((node, self.second_copy_advice(application, service, node)))
                     .or_default();
                 names.push(format!("`{service}` of `{}`", application.name));
             }
         }
         let problems = by_remedy.into_iter().map(|((node, remedy), names)| {
-            let names = head(&names.join(", "), MESSAGE_MAX_BYTES);
+            let names = truncate(&names.join(", "), MESSAGE_MAX_BYTES);
             format!("All copies of {names} are on node {node}, including the backups. {remedy}.")
         });
         problems.collect()
@@ -76,7 +76,7 @@ impl State {
 
     /// One sentence for each service whose live data is elsewhere, but whose backups are all on this node.
     pub(crate) fn backups_only_on(&self, node: NodeId) -> Vec<String> {
-        let concerned = self.all_backups().filter(|(application, service, _)| {
+        let affected = self.all_backups().filter(|(application, service, _)| {
             let (stored, current): (Vec<_>, Vec<_>) = self
                 .copies_of(application, service)
                 .into_iter()
@@ -86,7 +86,7 @@ impl State {
                 && !any_survives(&stored)
                 && (current.is_empty() || any_survives(&current))
         });
-        concerned
+        affected
             .map(|(application, service, _)| {
                 format!(
                     "The backups of `{service}` of `{}` are only on this node. {USE_A_BUCKET}.",
@@ -97,7 +97,7 @@ impl State {
     }
 
     /// The command that makes a copy that survives this node.
-    fn way_to_second_copy(
+    fn second_copy_advice(
         &self,
         application: &Application,
         service: &ServiceName,

@@ -27,7 +27,7 @@ impl State {
         let application = self.applications.get(&application);
         let services = application.into_iter().flat_map(|one| &one.backups);
         let failing = services.filter_map(|(service, backups)| {
-            let (at, failure) = backups.trouble(self.schedule_of(application?, service), now)?;
+            let (at, failure) = backups.problem(self.schedule_of(application?, service), now)?;
             Some(FailingBackup {
                 service: service.clone(),
                 at,
@@ -48,11 +48,11 @@ impl State {
                 _ => format!("{} --workspace {workspace}", application.name),
             };
             let failing = self.failing_backups(application.id, now).into_iter();
-            let failing = failing.map(move |one| one.in_words(&typed, now));
+            let failing = failing.map(move |one| one.describe(&typed, now));
             let problems = failing.chain(application.problems_of_archives(now));
             let problems = problems
                 .chain(self.unproven_backups(application, now))
-                .chain(application.torn_volumes());
+                .chain(application.inconsistent_volumes());
             problems.map(|problem| format!("{}: {problem}", application.name))
         });
         all.chain(self.problem_of_cluster_backups()).collect()
@@ -67,7 +67,7 @@ impl State {
             let plan = self.schedule_of(application, name)?;
             let backups = application.backups.get(name);
             let is_known = backups.is_some_and(|backups| {
-                backups.proven.is_some() || backups.trouble(Some(plan), now).is_some()
+                backups.proven.is_some() || backups.problem(Some(plan), now).is_some()
             });
             (!is_known && application.age_of(name, now) >= PROVEN_WITHIN).then(|| {
                 let workspace = self.workspaces.get(&application.workspace);
@@ -84,12 +84,12 @@ impl State {
 
 impl Application {
     /// Volumes often contain a database server, whose files only work if they are of one moment. No test notices that.
-    fn torn_volumes(&self) -> Option<String> {
+    fn inconsistent_volumes(&self) -> Option<String> {
         let (service, backups) = self
             .backups
             .iter()
             .find(|(service, _)| service.as_str() == VOLUMES)?;
-        let last = backups.made().next_back()?;
+        let last = backups.real_backups().next_back()?;
         let live = last
             .consistency()
             .filter(|one| matches!(one, FileConsistency::Live(_)))?;
@@ -103,22 +103,22 @@ impl Application {
 
 impl Backups {
     /// When and why the last backup or its test failed; or, if one is overdue, when the last one was made.
-    fn trouble(
+    fn problem(
         &self,
         plan: Option<BackupPlan>,
         now: Timestamp,
     ) -> Option<(Timestamp, Option<String>)> {
-        if let Some((at, why)) = &self.failure {
-            return Some((*at, Some(why.clone())));
+        if let Some((at, reason)) = &self.failure {
+            return Some((*at, Some(reason.clone())));
         }
         if let Some(test) = self.failed_test() {
-            let why = test.failure.as_deref().unwrap_or_default();
+            let reason = test.failure.as_deref().unwrap_or_default();
             return Some((
                 test.at,
-                Some(format!("it could not be restored in a test: {why}")),
+                Some(format!("it could not be restored in a test: {reason}")),
             ));
         }
-        let (plan, last) = plan.zip(self.made().next_back())?;
+        let (plan, last) = plan.zip(self.real_backups().next_back())?;
         // Backups of large services take hours.
         let latest = last
             .at

@@ -6,7 +6,7 @@
 //! ```
 //! So a mistake is undone with the usual commands: deploy the application again, and restore.
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
 use common::job::{JobFailure, JobKind};
 use common::protocol::ProtocolVersion;
@@ -14,13 +14,13 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{FINAL_BACKUPS_MAX, MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupOrder, Backups, FinalBackup};
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// Drops the backups of deleted services that have been kept long enough.
@@ -32,7 +32,7 @@ impl LogCommand for ExpireFinalBackups {
         Some(Feature::TEMPORARY_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -61,7 +61,7 @@ impl State {
     }
 
     /// The services that are backed up before their application is deleted.
-    fn finally_backed_up(&self, application: &Application) -> Vec<ServiceName> {
+    fn final_backup_services(&self, application: &Application) -> Vec<ServiceName> {
         let names = application.services.iter().map(|one| &one.name);
         let names = names.filter(|name| self.needs_final_backup(application.id, name));
         names.cloned().collect()
@@ -69,7 +69,7 @@ impl State {
 
     /// True if the deletion of an application begins with backups. Refuses it while they cannot be ordered.
     pub(crate) fn check_final_backups(&self, application: &Application) -> Result<bool, Rejection> {
-        let services = self.finally_backed_up(application);
+        let services = self.final_backup_services(application);
         for service in &services {
             self.check_not_moving(application, service)?;
             let backups = application.backups.get(service);
@@ -92,7 +92,7 @@ impl State {
 
 fn final_order() -> BackupOrder {
     BackupOrder {
-        occasion: Some(BackupOccasion::Deletion),
+        occasion: Some(BackupReason::Deletion),
         ..BackupOrder::default()
     }
 }
@@ -102,7 +102,7 @@ impl Application {
     pub(crate) fn awaited_backups(&self) -> impl Iterator<Item = &ServiceName> {
         self.backups.iter().filter_map(|(service, backups)| {
             let occasion = backups.wanted.as_ref()?.occasion;
-            (occasion == Some(BackupOccasion::Deletion)).then_some(service)
+            (occasion == Some(BackupReason::Deletion)).then_some(service)
         })
     }
 }
@@ -110,14 +110,14 @@ impl Application {
 impl Backups {
     /// The backups that outlive their service: the newest, and those from earlier deletions. Deleting a new, empty
     /// service must not drop the backup of the one before.
-    fn outliving(&self, now: Timestamp) -> Vec<Backup> {
-        let is_final = |backup: &Backup| backup.occasion == Some(BackupOccasion::Deletion);
+    fn surviving_backups(&self, now: Timestamp) -> Vec<Backup> {
+        let is_final = |backup: &Backup| backup.occasion == Some(BackupReason::Deletion);
         let mut all = self.kept.iter();
         let newest = all.rfind(|backup| backup.expires.is_none() || is_final(backup));
         let newest = newest
             .filter(|backup| !is_final(backup))
             .map(|backup| Backup {
-                occasion: Some(BackupOccasion::Deletion),
+                occasion: Some(BackupReason::Deletion),
                 expires: Some(now.after(REPLACED_DATA_KEPT)),
                 ..backup.clone()
             });
@@ -130,14 +130,14 @@ impl Transition<'_> {
     /// Orders a backup of each service of an application that is about to be deleted.
     pub(crate) fn order_final_backups(&mut self, id: ApplicationId) {
         let application = self.state.applications.get(&id);
-        let services = application.map(|one| self.state.finally_backed_up(one));
+        let services = application.map(|one| self.state.final_backup_services(one));
         for service in services.unwrap_or_default() {
-            self.give_order(id, &service, final_order());
+            self.submit_order(id, &service, final_order());
         }
     }
 
     /// Ends a deletion whose backup failed, unless the data has turned out to be gone anyway.
-    pub(super) fn fail_deletion(&mut self, id: ApplicationId, service: &ServiceName, why: &str) {
+    pub(super) fn fail_deletion(&mut self, id: ApplicationId, service: &ServiceName, reason: &str) {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
@@ -152,14 +152,14 @@ impl Transition<'_> {
             code: "backup_failed".to_owned(),
             message: format!(
                 "could not make a final backup of `{service}`: {}. To delete `{}` anyway, add `--no-backup`",
-                head(why, MESSAGE_MAX_BYTES).trim_end_matches('.'),
+                truncate(reason, MESSAGE_MAX_BYTES).trim_end_matches('.'),
                 application.name
             ),
             output_tail: String::new(),
             instance: None,
         };
         let job = job.job.id;
-        self.end_undone(job, Some(failure));
+        self.end_and_undo(job, Some(failure));
     }
 
     /// Keeps the last backup of each selected service, which is about to be removed from its application.
@@ -174,15 +174,15 @@ impl Transition<'_> {
         else {
             return;
         };
-        let mut kept = Vec::new();
+        let mut retained = Vec::new();
         for (service, backups) in application
             .backups
             .iter()
             .filter(|(name, _)| is_selected(name))
         {
-            kept.extend(
+            retained.extend(
                 backups
-                    .outliving(now)
+                    .surviving_backups(now)
                     .into_iter()
                     .map(|backup| FinalBackup {
                         workspace: application.workspace,
@@ -194,7 +194,7 @@ impl Transition<'_> {
             );
         }
         let all = &mut self.state.final_backups;
-        all.extend(kept);
+        all.extend(retained);
         all.drain(..all.len().saturating_sub(FINAL_BACKUPS_MAX));
     }
 

@@ -15,12 +15,12 @@ use common::node::Role;
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
-use super::backup_results::NoteBackup;
+use super::backup_results::RecordBackup;
 use super::backups::check_service;
 use crate::applications::{check_busy, check_idle};
-use crate::instances::{Level, has_no_process, is_worn, stands};
+use crate::instances::{Level, has_no_process, has_reached, keeps_failing};
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::suits;
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupOrder};
@@ -28,7 +28,7 @@ use crate::records::instances::{Exposure, Instance};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::services::Move;
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// The state of an application on the node that its files moved to.
@@ -58,8 +58,8 @@ impl LogCommand for MoveFiles {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("moved the service `{}` to node {}", self.service, self.node),
         ))
@@ -74,12 +74,12 @@ impl LogCommand for MoveFiles {
         check_busy(owner)?;
         owner.check_standby_gone()?;
         state.check_not_lost(application, &self.service)?;
-        let refuse = |why: String| Err(reject(RejectionCode::Invalid, why));
+        let refuse = |reason: String| Err(reject(RejectionCode::Invalid, reason));
         let mut orders = owner.backups.values();
         if owner.upgrade.is_some() || orders.any(|backups| backups.wanted.is_some()) {
             let name = &owner.name;
-            let why = format!("`{name}` is being backed up, restored, moved or upgraded");
-            return Err(reject(RejectionCode::Busy, why));
+            let reason = format!("`{name}` is being backed up, restored, moved or upgraded");
+            return Err(reject(RejectionCode::Busy, reason));
         }
         let Some((from, version)) = owner.data_node.zip(owner.current_version()) else {
             return refuse(format!(
@@ -88,19 +88,19 @@ impl LogCommand for MoveFiles {
             ));
         };
         let node = state.nodes.get(&self.node).ok_or_else(|| {
-            let why = format!("there is no node {}", self.node);
-            reject(RejectionCode::NodeNotFound, why)
+            let reason = format!("there is no node {}", self.node);
+            reject(RejectionCode::NodeNotFound, reason)
         })?;
-        let name = state.node_in_words(self.node);
+        let name = state.describe_node(self.node);
         if from == self.node {
             return refuse(format!("`{}` is already on {name}", self.service));
         }
         if state.is_silent(from) {
-            let why = format!(
+            let reason = format!(
                 "its machine does not respond: start {} again, or remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)",
-                state.node_in_words(from)
+                state.describe_node(from)
             );
-            return Err(reject(RejectionCode::NotOffered, why));
+            return Err(reject(RejectionCode::NotOffered, reason));
         }
         let suits_all = version.spec.instance_types.iter().all(|spec| {
             let mut spec = spec.clone();
@@ -108,11 +108,11 @@ impl LogCommand for MoveFiles {
             suits(&node.node.description, &spec)
         });
         if !node.takes_instances() || !suits_all {
-            let why = format!(
+            let reason = format!(
                 "{name} cannot run `{}`: `pm node show {}` shows its state and what it has",
                 owner.name, self.node
             );
-            return Err(reject(RejectionCode::NotOffered, why));
+            return Err(reject(RejectionCode::NotOffered, reason));
         }
         state.check_can_follow(application, owner)?;
         let (has_standby, owner, service) =
@@ -155,9 +155,9 @@ impl State {
         let mut directories = owner.services.iter().filter(|one| one.is_directory());
         let found = directories.find(|one| server.is_some() || one.name == *name);
         found.map(|one| (owner, &one.name)).ok_or_else(|| {
-            let why =
+            let reason =
                 format!("`{name}` is not on a machine of the cluster, but on a separate server");
-            reject(RejectionCode::Invalid, why)
+            reject(RejectionCode::Invalid, reason)
         })
     }
 
@@ -171,14 +171,14 @@ impl State {
         let application = self.applications.get(&application)?;
         let (owner, _) = self.owner_of_files(application, service).ok()?;
         let node = owner.data_node?;
-        Some((node, self.node_in_words(node)))
+        Some((node, self.describe_node(node)))
     }
 
     /// True while the files of a service, or of its server, are moving to another node or being upgraded.
     pub(super) fn is_moving(&self, application: &Application, service: &ServiceName) -> bool {
         let server = self.server_of(application.id, service);
         let is_moving = |one: &Application| {
-            one.departure().is_some() || one.is_held && !one.has_holding_order()
+            one.outgoing_move().is_some() || one.is_held && !one.has_holding_order()
         };
         is_moving(application) || server.is_some_and(is_moving)
     }
@@ -196,7 +196,7 @@ impl State {
                 .is_some_and(|node| self.is_draining(node))
             && application.current_version().is_some_and(|version| {
                 version.directories().next().is_some()
-                    && self.redirected(application, version).is_none()
+                    && self.updated_credentials(application, version).is_none()
             });
         self.move_command(application).filter(|_| is_stuck).map_or(Ok(()), |command| {
 let reason = format!("`{}` cannot get the new address while its files are on a node that is being drained: run {command} first", application.name);
@@ -214,29 +214,29 @@ Err(reject(RejectionCode::Busy, reason))
     /// The state of an application on the node that its files moved to. Once a part of it runs, it has arrived,
     /// because that part may already have changed the files.
     #[must_use]
-    pub fn arrival(&self, application: ApplicationId) -> MoveProgress {
+    pub fn arrival_progress(&self, application: ApplicationId) -> MoveProgress {
         let application = self.applications.get(&application);
         let Some((application, version)) =
             application.and_then(|one| Some((one, one.current_version()?)))
         else {
             return MoveProgress::Running;
         };
-        if stands(self, application, version.number, Level::Healthy) {
+        if has_reached(self, application, version.number, Level::Healthy) {
             return MoveProgress::Running;
         }
         let instances = self.instances_of(version).filter(|one| one.assigned);
         let instances: Vec<&Instance> = instances.collect();
-        let Some(failing) = instances.iter().find(|one| is_worn(one)) else {
+        let Some(failing) = instances.iter().find(|one| keeps_failing(one)) else {
             return MoveProgress::Starting;
         };
         if self.has_running_instance(application.id) {
             return MoveProgress::Running;
         }
         let failure = failing.seen.failure.as_ref();
-        let why = failure.map_or("it keeps exiting", |failure| &failure.message);
-        let node = self.node_in_words(failing.node);
+        let reason = failure.map_or("it keeps exiting", |failure| &failure.message);
+        let node = self.describe_node(failing.node);
         MoveProgress::Failed(format!(
-            "`{}` does not start on {node}: {why}",
+            "`{}` does not start on {node}: {reason}",
             application.name
         ))
     }
@@ -266,17 +266,17 @@ Err(reject(RejectionCode::Busy, reason))
             return Ok(());
         }
         let title = kind.map_or("", |kind| kind.title);
-        let why = format!(
+        let reason = format!(
             "the data needs {title} {version}, but {} has {title} {}: install the same version there, and restart the agent",
-            self.node_in_words(node.node.id),
+            self.describe_node(node.node.id),
             offered.join(", "),
         );
-        Err(reject(RejectionCode::NotOffered, why))
+        Err(reject(RejectionCode::NotOffered, reason))
     }
 
     /// True if nothing of an application is running.
     #[must_use]
-    pub fn is_still(&self, application: ApplicationId) -> bool {
+    pub fn is_stopped(&self, application: ApplicationId) -> bool {
         let application = self.applications.get(&application);
         let versions = application
             .into_iter()
@@ -303,15 +303,15 @@ Err(reject(RejectionCode::Busy, reason))
     }
 }
 
-impl NoteBackup {
+impl RecordBackup {
     /// Records the outcome of a step of a move, and begins the next one.
-    pub(super) fn note_move(&self, change: &mut Transition<'_>, moves: Move) {
+    pub(super) fn record_move(&self, change: &mut Transition<'_>, moves: Move) {
         let now = change.now();
         let id = self.application;
         let must_run = change.state.protocol >= ProtocolVersion::THIRD && !moves.has_arrived;
         if must_run && matches!(self.outcome, Ok(None)) {
             if change.state.protocol >= ProtocolVersion::FOURTH {
-                change.bring_files(id, moves.to, |wanted| wanted.stage = None);
+                change.rebind_files(id, moves.to, |wanted| wanted.stage = None);
             }
             if let Some(application) = change.application(id) {
                 application.is_held = false;
@@ -328,24 +328,24 @@ impl NoteBackup {
         }
         // A running application may have changed the files.
         let stays = moves.has_arrived
-            && (change.state.arrival(id) == MoveProgress::Running
+            && (change.state.arrival_progress(id) == MoveProgress::Running
                 || !change.state.nodes.contains_key(&moves.from));
-        let back = (moves.has_arrived && !stays).then(|| {
+        let revert_message = (moves.has_arrived && !stays).then(|| {
             format!(
                 ". It runs on {} again",
-                change.state.node_in_words(moves.from)
+                change.state.describe_node(moves.from)
             )
         });
         match &self.outcome {
-            Ok(Some((content, place))) => change.bring_files(id, moves.to, |wanted| {
-                wanted.restore = Some(Backup::new(now, content.clone(), place.clone()));
+            Ok(Some((content, location))) => change.rebind_files(id, moves.to, |wanted| {
+                wanted.restore = Some(Backup::new(now, content.clone(), location.clone()));
             }),
             Ok(None) => {}
             Err(_) if stays => {}
-            Err(_) => change.bring_files(id, moves.from, |_| {}),
+            Err(_) => change.rebind_files(id, moves.from, |_| {}),
         }
         let is_packed = matches!(self.outcome, Ok(Some(_)));
-        let tells_task = change.state.protocol >= ProtocolVersion::THIRD;
+        let has_protocol_3 = change.state.protocol >= ProtocolVersion::THIRD;
         if let Some(application) = change.application(id).filter(|_| !is_packed) {
             application
                 .backups
@@ -358,11 +358,11 @@ impl NoteBackup {
             backups.ended = Some(EndedOrder {
                 order: self.order,
                 at: now,
-                failure: failure.map(|why| {
-                    let why = head(why, MESSAGE_MAX_BYTES);
-                    why + back.as_deref().unwrap_or_default()
+                failure: failure.map(|reason| {
+                    let reason = truncate(reason, MESSAGE_MAX_BYTES);
+                    reason + revert_message.as_deref().unwrap_or_default()
                 }),
-                task: tells_task.then_some(OrderView::Move),
+                task: has_protocol_3.then_some(OrderView::Move),
                 restored: None,
             });
         }
@@ -389,7 +389,7 @@ impl Transition<'_> {
     }
 
     /// Binds an application to a node, and records that in its order.
-    fn bring_files(&mut self, id: ApplicationId, to: NodeId, note: impl Fn(&mut BackupOrder)) {
+    fn rebind_files(&mut self, id: ApplicationId, to: NodeId, update: impl Fn(&mut BackupOrder)) {
         let key = self.state.nodes.get(&to);
         let key = key.map(|node| node.node.description.key.clone());
         let Some(application) = self.application(id) else {
@@ -397,14 +397,14 @@ impl Transition<'_> {
         };
         application.data_node = Some(to);
         for version in application.versions.values_mut() {
-            version.follow_data(key.as_deref());
+            version.pin_to_data_node(key.as_deref());
         }
         let wanted = application.backups.values_mut();
         wanted
             .filter_map(|backups| backups.wanted.as_mut())
             // A pending backup must not be replaced by this order.
             .filter(|wanted| wanted.moves.is_some())
-            .for_each(note);
+            .for_each(update);
         let versions = application.versions.values();
         let all: Vec<_> = versions
             .flat_map(|version| version.instances.iter().copied())

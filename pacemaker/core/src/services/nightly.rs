@@ -5,7 +5,7 @@
 use common::api::services::BackupPlan;
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::{Copies, copies};
+use common::manifest::service::{ExportedData, exported_data};
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 
@@ -24,11 +24,11 @@ const FIRST_BACKUP_AFTER: Span = Span::seconds(10 * 60);
 const HOUR: Span = Span::seconds(3_600);
 const DAY: Span = Span::seconds(24 * 3_600);
 /// Backups are spread over four hours from 01:00, so that they do not all load the machines at once.
-const NIGHT_BEGINS: Span = HOUR;
-const NIGHT_LASTS: Span = Span::seconds(4 * 3_600);
+const NIGHT_START: Span = HOUR;
+const NIGHT_LENGTH: Span = Span::seconds(4 * 3_600);
 
 /// The end of the message about a backup that does not fit. Such a backup is not repeated before the next night.
-pub const NO_ROOM: &str = "store backups in a bucket (`pm cluster bucket`)";
+pub const NO_SPACE: &str = "store backups in a bucket (`pm cluster bucket`)";
 
 /// The disk space that nightly backups take on each pacemaker, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Application {
             .backups
             .get(service)
             .into_iter()
-            .flat_map(Backups::made);
+            .flat_map(Backups::real_backups);
         let first = versions
             .map(|version| version.created)
             .chain(backups.map(|backup| backup.at))
@@ -76,7 +76,7 @@ impl Backups {
 
     /// The nightly backups that pacemakers store, oldest first.
     fn nightly(&self) -> impl DoubleEndedIterator<Item = &Backup> {
-        self.made().filter(|backup| {
+        self.real_backups().filter(|backup| {
             self.plan.is_none() && backup.by.is_none() && backup.place == BackupLocation::Pacemakers
         })
     }
@@ -87,7 +87,8 @@ impl Backups {
         let failed = failed.and_then(|ended| Some((ended.at, ended.failure.as_ref()?)));
         self.wanted.is_none()
             && self.last_regular().is_none_or(|last| last.at < slot)
-            && failed.is_none_or(|(at, why)| now.since(at) >= HOUR && !why.ends_with(NO_ROOM))
+            && failed
+                .is_none_or(|(at, reason)| now.since(at) >= HOUR && !reason.ends_with(NO_SPACE))
     }
 }
 
@@ -101,7 +102,7 @@ impl State {
         let backups = application.backups.get(service);
         let kind = self.kind_by_name(application, service);
         let has_nightly = self.protocol >= ProtocolVersion::THIRD
-            && kind.is_some_and(|kind| copies(kind.as_str()) != Copies::All)
+            && kind.is_some_and(|kind| exported_data(kind.as_str()) != ExportedData::All)
             && self.check_backed_up(application, service).is_ok();
         if has_nightly {
             backups.map_or(Some(NIGHTLY), Backups::schedule)
@@ -200,10 +201,10 @@ fn last_slot(
     let digits = digest
         .get(digest.len().saturating_sub(12)..)
         .unwrap_or_default();
-    let chance = u64::from_str_radix(digits, 16).unwrap_or_default();
-    let slot = NIGHT_BEGINS
+    let hash = u64::from_str_radix(digits, 16).unwrap_or_default();
+    let slot = NIGHT_START
         .0
-        .saturating_add(chance.checked_rem(NIGHT_LASTS.0).unwrap_or_default());
+        .saturating_add(hash.checked_rem(NIGHT_LENGTH.0).unwrap_or_default());
     let local = now
         .0
         .saturating_add_signed(i64::from(utc_offset).saturating_mul(1_000));

@@ -12,7 +12,7 @@ use crate::state::State;
 impl State {
     /// The machine or server without which an order cannot proceed, and what to do about it.
     #[must_use]
-    pub fn obstacle_to(&self, due: &DueBackup) -> Option<String> {
+    pub fn blocker_of(&self, due: &DueBackup) -> Option<String> {
         let application = self
             .applications
             .get(&due.application)
@@ -21,10 +21,10 @@ impl State {
             let silent = [moves.from, moves.to]
                 .into_iter()
                 .find(|node| !moves.has_arrived && self.is_silent(*node))?;
-            return Some(format!("{} does not respond", self.node_in_words(silent)));
+            return Some(format!("{} does not respond", self.describe_node(silent)));
         }
         self.silent_machine(application, &due.service).or_else(|| {
-            match self.standing(due.application, &due.service) {
+            match self.server_state(due.application, &due.service) {
                 ServerState::Waiting(reason) | ServerState::Failed(reason) => Some(reason),
                 ServerState::Absent | ServerState::Running { .. } => None,
             }
@@ -41,10 +41,10 @@ impl State {
         let node = owner.data_node.filter(|node| {
             self.is_node(*node) && self.is_silent(*node) && owner.replication.is_none()
         })?;
-        let (application, service) = self.as_service(application, service)?;
+        let (application, service) = self.owning_service(application, service)?;
         Some(format!(
             "the data of `{service}` is on {}, which does not respond: start that machine, or if it is lost for good, run `pm node remove {node}` and then `pm service restore {} {service}`",
-            self.node_in_words(node),
+            self.describe_node(node),
             self.typed(application.id)
         ))
     }
@@ -70,13 +70,13 @@ impl State {
                 (_, None) => starting(),
             };
         };
-        if let Some(obstacle) = self.obstacle_to(&due) {
-            return format!("waiting: {obstacle}");
+        if let Some(blocker) = self.blocker_of(&due) {
+            return format!("waiting: {blocker}");
         }
         match (due.order.moves, due.order.stage, &due.order.restore) {
             _ if self.waits_for_set(&due) => "waiting for other services of the set".to_owned(),
             (Some(moves), ..) if moves.has_arrived => starting(),
-            (_, Some(OrderStage::Holding), _) if !self.is_still(due.application) => {
+            (_, Some(OrderStage::Holding), _) if !self.is_stopped(due.application) => {
                 format!("waiting for the processes that use `{service}` to stop")
             }
             (Some(moves), None, _) => format!(

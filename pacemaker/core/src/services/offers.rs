@@ -4,12 +4,14 @@ use common::api::offers::OfferView;
 use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, PluginName, ServiceName, WorkspaceStub};
 use common::job::{JobKind, StepName};
-use common::manifest::service::{self, ATTACHED, KINDS, PROGRAM, Server, free, server, servers};
+use common::manifest::service::{
+    self, ATTACHED, KINDS, PROGRAM, Server, server, serverless, servers,
+};
 use serde::{Deserialize, Serialize};
 
 use super::Source;
 use crate::limits::OFFERS_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -45,8 +47,8 @@ impl LogCommand for ChangeOffer {
         }
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::cluster(match &self.offer {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(match &self.offer {
             Some(Offer {
                 storage: Some(storage),
                 ..
@@ -77,25 +79,25 @@ impl LogCommand for ChangeOffer {
             change.state.offers.remove(name);
             return Ok(Outcome::Done);
         };
-        if free().any(|free| free == name.as_str()) {
-            let why = format!("`{name}` needs no offer: choose another name");
-            return Err(reject(RejectionCode::Invalid, why));
+        if serverless().any(|free| free == name.as_str()) {
+            let reason = format!("`{name}` needs no offer: choose another name");
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         let plugin = offer.plugin.as_str();
         if service::kind(plugin).is_none() && offer.storage.is_none() {
             let known: Vec<&str> = KINDS.iter().map(|kind| kind.plugin).collect();
             let known = known.join(", ");
-            let why = format!(
+            let reason = format!(
                 "`{plugin}` is not a kind of service that can be offered: choose one of {known}"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         let before = change.state.offers.get(name);
         if before.is_some_and(|before| before.plugin != offer.plugin) && !users.is_empty() {
-            let why = format!(
+            let reason = format!(
                 "applications already use `{name}` with another plugin: create an offer with another name"
             );
-            return Err(reject(RejectionCode::Busy, why));
+            return Err(reject(RejectionCode::Busy, reason));
         }
         offer.check_storage(before.filter(|_| !users.is_empty() && !self.is_moved))?;
         let elsewhere = before.filter(|before| {
@@ -103,19 +105,19 @@ impl LogCommand for ChangeOffer {
         });
         if let Some(before) = elsewhere.filter(|_| !self.is_moved) {
             // Their next versions would get empty databases.
-            let why = format!(
+            let reason = format!(
                 "applications have their data at {}:{}. Offer the other server under another name, or move the data there first and add --moved",
                 before.hostname, before.port
             );
-            return Err(reject(RejectionCode::Busy, why));
+            return Err(reject(RejectionCode::Busy, reason));
         }
         if plugin != PROGRAM && offer.storage.is_none() {
             check_text("a hostname", &offer.hostname)?;
             check_text("a username", &offer.username)?;
         }
         if before.is_none() && change.state.offers.len() >= OFFERS_MAX {
-            let why = format!("the cluster has {OFFERS_MAX} offers, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            let reason = format!("the cluster has {OFFERS_MAX} offers, which is the limit");
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         change.keep_on_server(name, offer);
         change.state.offers.insert(name.clone(), offer.clone());
@@ -133,8 +135,9 @@ impl Transition<'_> {
         });
         let staying = applications.flat_map(|application| {
             let services = application.services.iter().chain(&application.going);
-            let there = services.filter(move |service| state.is_on(name, application, service));
-            there.map(|service| (application.id, service.name.clone()))
+            let hosted =
+                services.filter(move |service| state.uses_offer(name, application, service));
+            hosted.map(|service| (application.id, service.name.clone()))
         });
         let staying: Vec<(ApplicationId, ServiceName)> = staying.collect();
         for (application, service) in staying {
@@ -179,12 +182,12 @@ impl State {
         service: &ServiceSpec,
     ) -> Result<(), Rejection> {
         let plugin = &service.plugin;
-        if free().any(|free| free == plugin.as_str()) {
+        if serverless().any(|free| free == plugin.as_str()) {
             return Ok(());
         }
         let stays = application.is_some_and(|one| one.staying.contains(&service.name));
-        let is_for_here = |offer: &Offer| stays || offer.is_for(workspace);
-        if self.offers.get(plugin).is_some_and(is_for_here) {
+        let is_allowed = |offer: &Offer| stays || offer.is_for(workspace);
+        if self.offers.get(plugin).is_some_and(is_allowed) {
             return Ok(());
         }
         // A manifest cannot request another application's data. Only `pm service attach` can add it.
@@ -194,21 +197,21 @@ impl State {
         }
         // The node of an existing server may be temporarily down.
         let has_server = application.is_some_and(|one| one.servers.contains_key(&service.name));
-        let own = server(plugin.as_str());
-        if own.is_some_and(|own| has_server || self.can_run(own)) {
+        let managed = server(plugin.as_str());
+        if managed.is_some_and(|managed| has_server || self.can_run(managed)) {
             return Ok(());
         }
         let offers = self.offers.iter();
         let offers = offers.filter(|(_, offer)| offer.is_for(workspace));
-        let mut names: Vec<&str> = free().collect();
+        let mut names: Vec<&str> = serverless().collect();
         names.extend(offers.map(|(name, _)| name.as_str()));
         let possible = servers().filter(|server| self.can_run(server));
         names.extend(possible.flat_map(|server| [server.shared, server.managed]));
         names.sort_unstable();
         names.dedup();
-        let next = match own {
+        let next = match managed {
             Some(Server { title, package, .. }) => {
-                let offer = match own.is_some_and(|own| own.shared == plugin.as_str()) {
+                let offer = match managed.is_some_and(|managed| managed.shared == plugin.as_str()) {
                     true => format!(
                         "ask an administrator to offer it (`pm service offer add {plugin} --host HOST --user USER`), or "
                     ),
@@ -257,7 +260,12 @@ impl State {
     }
 
     /// True for a service that is on the server of an offer.
-    fn is_on(&self, offer: &PluginName, application: &Application, service: &ServiceSpec) -> bool {
+    fn uses_offer(
+        &self,
+        offer: &PluginName,
+        application: &Application,
+        service: &ServiceSpec,
+    ) -> bool {
         service.plugin == *offer
             && matches!(self.source_of(application.id, service), Source::Offered(_))
     }
@@ -265,18 +273,18 @@ impl State {
     /// The applications with a service from an offer. Those whose deletion waits for its server are left out, because
     /// that may be gone for good.
     fn users_of(&self, offer: &PluginName) -> Vec<String> {
-        let has_it = |application: &&Application| {
-            let is_of_it = |service: &ServiceSpec| self.is_on(offer, application, service);
+        let has_service = |application: &&Application| {
+            let uses_offer = |service: &ServiceSpec| self.uses_offer(offer, application, service);
             let versions = application.versions.values();
             let mut wanted = versions.flat_map(|version| &version.spec.services);
-            let is_going = self.running_job(application).is_some_and(|record| {
+            let is_removing = self.running_job(application).is_some_and(|record| {
                 let needs_server =
                     matches!(record.step(), Some(FINAL_BACKUP_STEP | StepName::Services));
                 record.job.kind == JobKind::Delete && needs_server
             });
-            !is_going && (application.services.iter().any(is_of_it) || wanted.any(is_of_it))
+            !is_removing && (application.services.iter().any(uses_offer) || wanted.any(uses_offer))
         };
-        let users = self.applications.values().filter(has_it);
+        let users = self.applications.values().filter(has_service);
         users
             .map(|application| application.name.to_string())
             .collect()
@@ -296,7 +304,7 @@ impl State {
             let applications = self.applications.values();
             let services = applications.flat_map(|application| {
                 let services = application.services.iter();
-                services.filter(move |service| self.is_on(name, application, service))
+                services.filter(move |service| self.uses_offer(name, application, service))
             });
             let services = services.count();
             OfferView {

@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::upgrades::UPGRADES;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -27,7 +27,7 @@ pub struct DeleteOldData {
 
 /// Records that old data has been deleted from its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct NoteOldDataDeleted {
+pub struct RecordOldDataDeleted {
     /// The application that represents the server.
     pub server: ApplicationId,
     /// The number of the data.
@@ -39,16 +39,16 @@ impl LogCommand for DeleteOldData {
         Some(UPGRADES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("deleted the data of `{}` before its upgrade", self.service);
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let server = change.state.upgradable(self.application, &self.service)?;
         if server.last_upgrade().is_none() {
-            let why = format!("`{}` has no data from before an upgrade", self.service);
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = format!("`{}` has no data from before an upgrade", self.service);
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         let id = server.id;
         if let Some(server) = change.application(id) {
@@ -60,12 +60,12 @@ impl LogCommand for DeleteOldData {
     }
 }
 
-impl LogCommand for NoteOldDataDeleted {
+impl LogCommand for RecordOldDataDeleted {
     fn needs(&self) -> Option<Feature> {
         Some(UPGRADES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -89,15 +89,15 @@ impl Application {
 impl State {
     /// Old data that must be deleted, as the commands that record this. It stays while an upgrade or a move may use it.
     #[must_use]
-    pub fn expired_old_data(&self, now: Timestamp) -> Vec<NoteOldDataDeleted> {
+    pub fn expired_old_data(&self, now: Timestamp) -> Vec<RecordOldDataDeleted> {
         let servers = self.applications.values();
         let idle = servers.filter(|server| {
-            server.upgrade.is_none() && !server.is_held && server.departure().is_none()
+            server.upgrade.is_none() && !server.is_held && server.outgoing_move().is_none()
         });
         let expired = idle.flat_map(|server| {
             let all = server.old_data.iter();
             let expired = all.filter(|old| old.kept.is_none_or(|kept| kept.expires <= now));
-            expired.map(|old| NoteOldDataDeleted {
+            expired.map(|old| RecordOldDataDeleted {
                 server: server.id,
                 number: old.number,
             })

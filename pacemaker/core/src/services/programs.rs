@@ -4,22 +4,22 @@ use common::assignment::MissingProgram;
 use common::id::NodeId;
 use common::manifest::service::servers;
 
-use crate::node_reports::Sightings;
-use crate::nodes::{data_in_words, workspace_flag};
+use crate::node_reports::NodeReports;
+use crate::nodes::{describe_data, workspace_flag};
 use crate::state::State;
 
 impl State {
     /// One sentence for each server that cannot start again, with the commands that help.
     #[must_use]
-    pub fn problems_of_programs(&self, sightings: &Sightings) -> Vec<String> {
-        let all = sightings.hearts.iter().flat_map(|(node, heart)| {
+    pub fn problems_of_programs(&self, reports: &NodeReports) -> Vec<String> {
+        let all = reports.hearts.iter().flat_map(|(node, heart)| {
             let missing = heart.report.missing_programs.iter();
-            missing.filter_map(|missing| self.missing_in_words(*node, missing))
+            missing.filter_map(|missing| self.describe_missing(*node, missing))
         });
         all.collect()
     }
 
-    fn missing_in_words(&self, node: NodeId, missing: &MissingProgram) -> Option<String> {
+    fn describe_missing(&self, node: NodeId, missing: &MissingProgram) -> Option<String> {
         let server = self.applications.get(&missing.server)?;
         let server = (server.data_node == Some(node)).then_some(server)?;
         let runtime = &server
@@ -48,8 +48,8 @@ impl State {
         };
         Some(format!(
             "The server of {} cannot start again, because {needed} is no longer installed on {}. Before the next reboot, run {help}.",
-            data_in_words(&data),
-            self.node_in_words(node)
+            describe_data(&data),
+            self.describe_node(node)
         ))
     }
 }

@@ -5,7 +5,7 @@
 //! ```
 //! A recovery never touches the live data, so it runs next to the orders of `backups`.
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::api::recovery::{ArchiveView, RecoveryView, RecoveryWindow};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::job::JobKind;
@@ -18,12 +18,12 @@ use super::archive_plans::ArchiveGoal;
 use super::archives::FEATURE;
 use super::backups::check_service;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::archives::Archive;
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// Orders a backup of the data that a service had at an earlier time.
@@ -39,7 +39,7 @@ pub struct OrderRecovery {
 
 /// Records the outcome of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteRecovery {
+pub struct RecordRecovery {
     /// The recovery.
     pub order: OrderRecovery,
     /// The backup, which has no number yet, or the reason for a failure.
@@ -51,21 +51,21 @@ impl LogCommand for OrderRecovery {
         Some(FEATURE)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!(
             "recovered `{}` as of {} into a backup",
             self.service, self.to
         );
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Repeating the request while the same time is being recovered changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (service, to, now) = (&self.service, self.to, change.now());
         let view = change.state.archive_view(self.application, service, now)?;
-        let refuse = |why: String| Err(reject(RejectionCode::Invalid, why));
-        if let Some(why) = view.unavailable {
-            return refuse(why);
+        let refuse = |reason: String| Err(reject(RejectionCode::Invalid, reason));
+        if let Some(reason) = view.unavailable {
+            return refuse(reason);
         }
         if to > now {
             return refuse(format!(
@@ -81,11 +81,11 @@ impl LogCommand for OrderRecovery {
         match backups.and_then(|backups| backups.archive.pending_recovery()) {
             Some(pending) if pending.to == to => return Ok(Outcome::Done),
             Some(pending) => {
-                let why = format!(
+                let reason = format!(
                     "`{service}` is being recovered to {}: try again when that has finished",
                     pending.to
                 );
-                return Err(reject(RejectionCode::Busy, why));
+                return Err(reject(RejectionCode::Busy, reason));
             }
             None => {}
         }
@@ -103,12 +103,12 @@ impl LogCommand for OrderRecovery {
     }
 }
 
-impl LogCommand for NoteRecovery {
+impl LogCommand for RecordRecovery {
     fn needs(&self) -> Option<Feature> {
         Some(FEATURE)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -128,22 +128,27 @@ impl LogCommand for NoteRecovery {
 }
 
 impl Backups {
-    fn end_recovery(&mut self, mut recovery: RecoveryView, note: &NoteRecovery, now: Timestamp) {
-        match &note.outcome {
+    fn end_recovery(
+        &mut self,
+        mut recovery: RecoveryView,
+        result: &RecordRecovery,
+        now: Timestamp,
+    ) {
+        match &result.outcome {
             Ok(backup) => {
                 self.last = self.last.saturating_add(1);
                 let backup = Backup {
                     number: self.last,
                     by: recovery.by.clone(),
                     expires: Some(now.after(REPLACED_DATA_KEPT)),
-                    occasion: Some(BackupOccasion::Recovery),
+                    occasion: Some(BackupReason::Recovery),
                     ..Backup::clone(backup)
                 };
                 // Last, whatever its time, because earlier recoveries must make room for it.
                 self.kept.push(backup);
                 recovery.backup = Some(self.last);
             }
-            Err(why) => recovery.failure = Some(head(why, MESSAGE_MAX_BYTES)),
+            Err(reason) => recovery.failure = Some(truncate(reason, MESSAGE_MAX_BYTES)),
         }
         self.archive.recovery = Some(recovery);
     }
@@ -188,7 +193,7 @@ impl State {
         if let Some(last) = windows.last_mut() {
             last.is_open = goal == Some(ArchiveGoal::Archive) && archive.head.is_some();
         }
-        let why = match goal {
+        let reason = match goal {
             None if self.protocol < ProtocolVersion::THIRD => "upgrade all pacemakers first",
             None if owner.borrowed.contains_key(service) => {
                 "recover it in the application that it belongs to"
@@ -197,7 +202,7 @@ impl State {
             Some(ArchiveGoal::Release) => "backups are turned off",
             Some(_) => "the archive has not begun yet; it begins a few minutes after the server",
         };
-        let unavailable = format!("point-in-time recovery is not available: {why}");
+        let unavailable = format!("point-in-time recovery is not available: {reason}");
         Ok(ArchiveView {
             latest: windows.last().map(|last| {
                 if last.is_open && archive.failure.is_none() {
@@ -235,7 +240,7 @@ impl State {
     #[must_use]
     pub fn replay_nodes(&self, order: &OrderRecovery, major: u32) -> Vec<NodeId> {
         let (kind, major) = (server(POSTGRES), major.to_string());
-        let able = self.nodes.values().filter(|node| {
+        let capable = self.nodes.values().filter(|node| {
             let mut runtimes = node.node.description.runtimes.iter();
             let has_programs = runtimes.any(|(name, versions)| {
                 kind.is_some_and(|kind| kind.runtime == name.as_str())
@@ -243,13 +248,14 @@ impl State {
             });
             has_programs && node.takes_commands()
         });
-        let mut able: Vec<NodeId> = able.map(|node| node.node.id).collect();
-        let own = self.server_of(order.application, &order.service);
-        let own = own.and_then(|server| server.data_node);
-        able.sort_by_key(|node| Some(*node) != own);
+        let mut capable: Vec<NodeId> = capable.map(|node| node.node.id).collect();
+        let server_node = self.server_of(order.application, &order.service);
+        let server_node = server_node.and_then(|server| server.data_node);
+        capable.sort_by_key(|node| Some(*node) != server_node);
         // An upgrade uses programs that were installed after the agent described its node.
-        let undescribed = own.filter(|node| !able.contains(node) && !self.is_silent(*node));
-        able.extend(undescribed);
-        able
+        let undescribed =
+            server_node.filter(|node| !capable.contains(node) && !self.is_silent(*node));
+        capable.extend(undescribed);
+        capable
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use common::application::InstanceTypeSpec;
-use common::application::image::Ability;
+use common::application::image::Capability;
 use common::assignment::ServiceCredentials;
 use common::credentials::FORWARDED;
 use common::id::{ApplicationId, Generation, ServiceName, VersionNumber};
@@ -19,7 +19,7 @@ use super::backups::check_service;
 use super::{ServerState, Source};
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::has_ability;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -41,12 +41,12 @@ impl LogCommand for RenewServices {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.rotate {
             Some(service) => format!("changed the password of `{service}`"),
             None => "updated the addresses of its services".to_owned(),
         };
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -57,7 +57,7 @@ impl LogCommand for RenewServices {
         }
         if let Some(credentials) = change
             .state
-            .redirected(application, version)
+            .updated_credentials(application, version)
             .filter(|_| self.rotate.is_none() && !application.needs_release)
         {
             let number = version.number;
@@ -66,16 +66,16 @@ impl LogCommand for RenewServices {
             }
             return Ok(Outcome::Done);
         }
-        let words = match &self.rotate {
+        let summary = match &self.rotate {
             Some(service) => format!("another password for `{service}`"),
-            None if change.state.lacks_failover(self.application, version) => {
+            None if change.state.needs_failover(self.application, version) => {
                 "its database has a standby".to_owned()
             }
             None => "its services are elsewhere".to_owned(),
         };
-        let outcome = change.tell_anew(self.application, version.clone(), words)?;
+        let outcome = change.begin_renewal(self.application, version.clone(), summary)?;
         // A version that is kept for a rollback has the old password, or the old addresses of its services.
-        change.cool(self.application);
+        change.stop_warm(self.application);
         if let Some(application) = change.application(self.application) {
             application.needs_release = false;
         }
@@ -98,22 +98,22 @@ impl LogCommand for RenewServices {
 
 impl Transition<'_> {
     /// Begins a release of the current version that first creates its services again.
-    pub(crate) fn tell_anew(
+    pub(crate) fn begin_renewal(
         &mut self,
         id: ApplicationId,
         version: Version,
-        words: String,
+        summary: String,
     ) -> Result<Outcome, Rejection> {
         let version = Version {
             credentials: None,
-            change: Some(words),
+            change: Some(summary),
             retreat: None,
             ..version
         };
         let first = (!version.spec.services.is_empty()).then_some(StepName::Services);
         let others = with_release(&version, &switching_steps());
         let steps: Vec<StepName> = first.into_iter().chain(others).collect();
-        self.repeat(id, &version, JobKind::Promote, &steps)
+        self.redeploy(id, &version, JobKind::Promote, &steps)
     }
 }
 
@@ -127,9 +127,9 @@ impl State {
     ) -> Result<(), Rejection> {
         check_service(application, service)?;
         let mut services = version.spec.services.iter();
-        let refuse = |why: &str| {
-            let why = format!("the password of `{service}` cannot be changed: {why}");
-            Err(reject(RejectionCode::Invalid, why))
+        let refuse = |reason: &str| {
+            let reason = format!("the password of `{service}` cannot be changed: {reason}");
+            Err(reject(RejectionCode::Invalid, reason))
         };
         let Some(spec) = services.find(|one| one.name == *service) else {
             return refuse("the current release does not use it");
@@ -156,7 +156,7 @@ impl State {
 
     /// The credentials of a version with the present addresses of its managed servers, if its processes need no release
     /// for that, because they reach their databases by name. Backups and exports still need the addresses.
-    pub(super) fn redirected(
+    pub(super) fn updated_credentials(
         &self,
         application: &Application,
         version: &Version,
@@ -164,11 +164,11 @@ impl State {
         let has_network = |node| {
             self.nodes
                 .get(&node)
-                .is_some_and(|one| has_ability(&one.node.description, Ability::Network))
+                .is_some_and(|one| has_ability(&one.node.description, Capability::Network))
         };
         let mut types = version.spec.instance_types.iter();
         let uses_names = (version.has_failover() || types.all(InstanceTypeSpec::wants_network))
-            && !self.lacks_failover(application.id, version)
+            && !self.needs_failover(application.id, version)
             && self
                 .instances_of(version)
                 .all(|instance| has_network(instance.node));
@@ -176,19 +176,19 @@ impl State {
             .credentials
             .clone()
             .filter(|_| uses_names && application.borrowed.is_empty())?;
-        self.add_present_addresses(application.id, &mut all)?;
+        self.add_current_addresses(application.id, &mut all)?;
         Some(all)
     }
 
     /// Points credentials to where their managed servers run now. None if they are malformed.
-    pub(crate) fn add_present_addresses(
+    pub(crate) fn add_current_addresses(
         &self,
         id: ApplicationId,
         all: &mut ServiceCredentials,
     ) -> Option<()> {
         for (name, credentials) in all {
             if let Ok(name) = ServiceName::parse(name)
-                && let ServerState::Running { address, port } = self.standing(id, &name)
+                && let ServerState::Running { address, port } = self.server_state(id, &name)
             {
                 let mut known = credentials.reveal().as_object()?.clone();
                 known.insert(
@@ -202,19 +202,19 @@ impl State {
     }
 
     /// True if a database has got a standby since this version received its credentials.
-    fn lacks_failover(&self, id: ApplicationId, version: &Version) -> bool {
+    fn needs_failover(&self, id: ApplicationId, version: &Version) -> bool {
         let mut all = version.credentials.iter().flatten();
-        all.any(|(name, told)| {
-            !fails_over(told.reveal())
+        all.any(|(name, known)| {
+            !fails_over(known.reveal())
                 && ServiceName::parse(name).is_ok_and(|name| self.wants_standby(id, &name))
         })
     }
 
     /// Applications that may have an outdated address or password of a service: those that have changed since
-    /// `noticed`, and those that share services with them.
+    /// `since`, and those that share services with them.
     #[must_use]
-    pub fn misled(&self, noticed: Generation) -> BTreeSet<ApplicationId> {
-        let next = Generation(noticed.0.saturating_add(1));
+    pub fn maybe_outdated(&self, since: Generation) -> BTreeSet<ApplicationId> {
+        let next = Generation(since.0.saturating_add(1));
         let changed = self.changed_applications.range((next, ApplicationId(0))..);
         let changed = changed.filter_map(|(_, id)| self.applications.get(id));
         // The server has changed, or the application that uses it is ready for a release.
@@ -222,28 +222,28 @@ impl State {
             let serves = one.serves.as_ref();
             serves.map_or(one.id, |serves| serves.application)
         });
-        let mut concerned: BTreeSet<ApplicationId> = owners.collect();
-        let borrowers = concerned.iter().flat_map(|id| self.borrowers(*id));
+        let mut affected: BTreeSet<ApplicationId> = owners.collect();
+        let borrowers = affected.iter().flat_map(|id| self.borrowers(*id));
         let borrowers: Vec<ApplicationId> = borrowers.map(|(one, _)| one.id).collect();
-        concerned.extend(borrowers);
-        concerned.retain(|id| self.is_misled(*id));
-        concerned
+        affected.extend(borrowers);
+        affected.retain(|id| self.is_outdated(*id));
+        affected
     }
 
     /// True for an application whose current version has an outdated address or password.
     #[must_use]
-    pub fn is_misled(&self, id: ApplicationId) -> bool {
+    pub fn is_outdated(&self, id: ApplicationId) -> bool {
         // A release would only wait for the restore, and keep the application busy.
         let application = self
             .applications
             .get(&id)
-            .filter(|one| !self.lacks_data(one));
+            .filter(|one| !self.is_missing_data(one));
         let version = application.and_then(Application::current_version);
         let Some(credentials) = version.and_then(|version| version.credentials.as_ref()) else {
             return false;
         };
         if application.is_some_and(|one| one.needs_release)
-            || version.is_some_and(|version| self.lacks_failover(id, version))
+            || version.is_some_and(|version| self.needs_failover(id, version))
         {
             return true;
         }
@@ -252,24 +252,25 @@ impl State {
             .flat_map(|version| &version.spec.services);
         let mut services =
             services.map(|service| (service, credentials.get(service.name.as_str())));
-        services.any(|(service, told)| match self.source_of(id, service) {
+        services.any(|(service, known)| match self.source_of(id, service) {
             Source::Borrowed(origin) => {
-                let is = self.told_of(&origin).map(essence);
-                is.is_some() && is != told.map(essence)
+                let is = self.owner_credentials(&origin).map(without_provider);
+                is.is_some() && is != known.map(without_provider)
             }
             Source::Own(_) => {
-                let ServerState::Running { address, port } = self.standing(id, &service.name)
+                let ServerState::Running { address, port } = self.server_state(id, &service.name)
                 else {
                     return false;
                 };
-                let told = told.map(|told| {
-                    told.reveal()
+                let known = known.map(|known| {
+                    known
+                        .reveal()
                         .get(FORWARDED)
-                        .unwrap_or_else(|| told.reveal())
+                        .unwrap_or_else(|| known.reveal())
                 });
-                let told = |key: &str| told.and_then(|told| told.get(key));
-                told("hostname").and_then(Value::as_str) != Some(&address.to_string())
-                    || told("port").and_then(Value::as_u64) != Some(u64::from(port))
+                let known = |key: &str| known.and_then(|known| known.get(key));
+                known("hostname").and_then(Value::as_str) != Some(&address.to_string())
+                    || known("port").and_then(Value::as_u64) != Some(u64::from(port))
             }
             Source::Free | Source::Offered(_) | Source::Gone => false,
         })
@@ -277,7 +278,7 @@ impl State {
 }
 
 /// Credentials without the name of their provider.
-fn essence(credentials: &Hidden<Value>) -> Value {
+fn without_provider(credentials: &Hidden<Value>) -> Value {
     let mut credentials = credentials.reveal().clone();
     if let Some(credentials) = credentials.as_object_mut() {
         credentials.remove("provider");
@@ -288,7 +289,7 @@ fn essence(credentials: &Hidden<Value>) -> Value {
 pub(super) fn current(application: &Application) -> Result<&Version, Rejection> {
     check_idle(application)?;
     application.current_version().ok_or_else(|| {
-        let why = format!("`{}` has no current release: deploy one", application.name);
-        reject(RejectionCode::VersionState, why)
+        let reason = format!("`{}` has no current release: deploy one", application.name);
+        reject(RejectionCode::VersionState, reason)
     })
 }

@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{BackupLocation, BackupOrder};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -32,8 +32,8 @@ impl LogCommand for DeleteBackup {
         Some(Feature::REPLACED_DATA)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        Some(AuditNote::application(
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
             self.application,
             format!("deleted backup {} of `{}`", self.number, self.service),
         ))
@@ -53,10 +53,10 @@ impl LogCommand for DeleteBackup {
             .as_ref()
             .and_then(|wanted| wanted.restore.as_ref());
         if restored.is_some_and(|restored| restored.number == self.number) {
-            let why = format!("backup {} of `{service}` is being restored", self.number);
-            return Err(reject(RejectionCode::Busy, why));
+            let reason = format!("backup {} of `{service}` is being restored", self.number);
+            return Err(reject(RejectionCode::Busy, reason));
         }
-        backups.kept.retain(|kept| kept.number != self.number);
+        backups.kept.retain(|stored| stored.number != self.number);
         // The alarm about a backup that failed its test ends with that backup.
         backups
             .tested
@@ -75,8 +75,8 @@ impl State {
         let all = self
             .all_backups()
             .flat_map(|(application, service, backups)| {
-                let kept = backups.kept.iter();
-                let expired = kept.filter(|backup| backup.expires.is_some_and(|at| at <= now));
+                let stored = backups.kept.iter();
+                let expired = stored.filter(|backup| backup.expires.is_some_and(|at| at <= now));
                 expired.map(|backup| DeleteBackup {
                     application: application.id,
                     service: service.clone(),

@@ -19,7 +19,7 @@ use common::id::{
 use common::instance::InstanceState;
 use common::job::JobKind;
 use common::manifest::runtime::LATEST;
-use common::manifest::service::{ATTACHED, FILESYSTEM, Server, free, server};
+use common::manifest::service::{ATTACHED, FILESYSTEM, Server, server, serverless};
 use common::secret::Hidden;
 use common::settings::VariableName;
 use common::time::Span;
@@ -31,7 +31,7 @@ use crate::applications::deploy::Deploy;
 use crate::jobs::abort::AbortJob;
 use crate::jobs::steps_of_deployment;
 use crate::limits::APPLICATIONS_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -114,7 +114,7 @@ impl LogCommand for MakeServer {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -127,13 +127,13 @@ impl LogCommand for MakeServer {
             return Ok(Outcome::Done);
         }
         let Some(server) = server(self.plugin.as_str()) else {
-            let why = format!("the cluster cannot run a server for `{}`", self.plugin);
-            return Err(reject(RejectionCode::Invalid, why));
+            let reason = format!("the cluster cannot run a server for `{}`", self.plugin);
+            return Err(reject(RejectionCode::Invalid, reason));
         };
         if known.is_none() && state.applications.len() >= APPLICATIONS_MAX {
-            let why =
+            let reason =
                 format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         let name = match known {
             Some(known) => known.name.clone(),
@@ -155,12 +155,12 @@ impl LogCommand for MakeServer {
             application.settings.all.insert(name, password);
         }
         let steps = steps_of_deployment(&spec, true, state.protocol);
-        let nothing = PackageReference::nothing();
+        let no_package = PackageReference::empty();
         let deploy = Deploy {
             workspace: change.state.stub_of(application.workspace)?,
             spec: Box::new(spec),
             manifest: String::new(),
-            source: nothing.digest.clone(),
+            source: no_package.digest.clone(),
             promote: true,
             cron_key: None,
             revision: None,
@@ -168,7 +168,7 @@ impl LogCommand for MakeServer {
             package: None,
             settings_of: None,
         };
-        let (mut application, mut version) = deploy.draft(application, nothing, None, change);
+        let (mut application, mut version) = deploy.draft(application, no_package, None, change);
         change.state.bind_to_files(&mut application, &mut version)?;
         let target = change.add_version(application, version, BTreeSet::new());
         if let Some(owner) = change.application(self.application) {
@@ -185,7 +185,7 @@ impl LogCommand for RemoveServer {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -212,7 +212,7 @@ impl State {
     #[must_use]
     pub fn source_of(&self, application: ApplicationId, service: &ServiceSpec) -> Source {
         let plugin = &service.plugin;
-        if free().any(|free| free == plugin.as_str()) {
+        if serverless().any(|free| free == plugin.as_str()) {
             return Source::Free;
         }
         if plugin.as_str() == ATTACHED {
@@ -220,15 +220,15 @@ impl State {
             let origin = application.and_then(|one| one.borrowed.get(&service.name));
             return origin.cloned().map_or(Source::Gone, Source::Borrowed);
         }
-        let own = server(plugin.as_str());
-        let has_own = self.server_of(application, &service.name).is_some();
+        let managed = server(plugin.as_str());
+        let has_server = self.server_of(application, &service.name).is_some();
         let offer = self.offers.get(plugin);
         match (
-            own,
+            managed,
             offer.filter(|one| self.may_have(application, &service.name, one)),
         ) {
-            (Some(own), None) => Source::Own(own),
-            (Some(own), Some(_)) if has_own => Source::Own(own),
+            (Some(managed), None) => Source::Own(managed),
+            (Some(managed), Some(_)) if has_server => Source::Own(managed),
             (_, Some(offer)) => Source::Offered(offer.clone()),
             (None, None) => Source::Gone,
         }
@@ -256,18 +256,18 @@ impl State {
 
     /// The state of a service's managed server.
     #[must_use]
-    pub fn standing(&self, application: ApplicationId, service: &ServiceName) -> ServerState {
+    pub fn server_state(&self, application: ApplicationId, service: &ServiceName) -> ServerState {
         let Some(server) = self.server_of(application, service) else {
             return ServerState::Absent;
         };
-        if let Some(why) = self.barrier_to(application, service) {
-            return ServerState::Waiting(format!("its data is missing: {why}"));
+        if let Some(reason) = self.unusable_reason(application, service) {
+            return ServerState::Waiting(format!("its data is missing: {reason}"));
         }
         let name = &server.name;
         let versions = server.versions.values();
         let mut failure = None;
         for instance in versions.flat_map(|version| self.instances_of(version)) {
-            let brief = self.brief(instance.node);
+            let summary = self.node_summary(instance.node);
             let is_up = match &server.replication {
                 None => {
                     instance.seen.state == InstanceState::Running
@@ -282,8 +282,8 @@ impl State {
                         )
                 }
             };
-            if is_up && let Some((brief, port)) = brief.zip(instance.seen.port) {
-                let address = brief.address;
+            if is_up && let Some((summary, port)) = summary.zip(instance.seen.port) {
+                let address = summary.address;
                 return ServerState::Running { address, port };
             }
             failure = failure.or(instance.seen.failure.as_ref());
@@ -291,9 +291,9 @@ impl State {
         if server.job.is_none() && server.current.is_none() {
             let jobs = self.jobs(Some(server.id), None, 1);
             let failure = jobs.first().and_then(|job| job.failure.as_ref());
-            let why = failure.map_or("the reason is unknown", |failure| &failure.message);
+            let reason = failure.map_or("the reason is unknown", |failure| &failure.message);
             return ServerState::Failed(format!(
-                "its server could not be started: {why} (`pm logs {name}` has its output)"
+                "its server could not be started: {reason} (`pm logs {name}` has its output)"
             ));
         }
         ServerState::Waiting(match failure {
@@ -328,8 +328,8 @@ impl State {
     pub(super) fn stub_of(&self, workspace: WorkspaceId) -> Result<WorkspaceStub, Rejection> {
         let workspace = self.workspaces.get(&workspace);
         workspace.map(|one| one.stub.clone()).ok_or_else(|| {
-            let why = "the workspace of the application does not exist";
-            reject(RejectionCode::WorkspaceNotFound, why)
+            let reason = "the workspace of the application does not exist";
+            reject(RejectionCode::WorkspaceNotFound, reason)
         })
     }
 
@@ -365,18 +365,18 @@ impl State {
         names
             .find(|name| free(owner.workspace, name))
             .ok_or_else(|| {
-                let why = format!(
+                let reason = format!(
                     "could not name the server of `{service}`: `{label}.{}` is taken or too long",
                     owner.name
                 );
-                reject(RejectionCode::Invalid, why)
+                reject(RejectionCode::Invalid, reason)
             })
     }
 }
 
 impl Application {
     /// Refuses to change a managed server separately from its service.
-    pub(crate) fn check_own(&self) -> Result<(), Rejection> {
+    pub(crate) fn check_not_managed(&self) -> Result<(), Rejection> {
         let Some(serves) = &self.serves else {
             return Ok(());
         };

@@ -23,7 +23,7 @@ impl Offer {
             return Ok(());
         };
         check_text("a path", mount_point)?;
-        let refuse = |why: String| Err(reject(RejectionCode::Invalid, why));
+        let refuse = |reason: String| Err(reject(RejectionCode::Invalid, reason));
         if self.plugin.as_str() != FILESYSTEM || !self.hostname.is_empty() {
             return refuse(format!(
                 "a path needs the plugin `{FILESYSTEM}`, and no host"
@@ -36,11 +36,11 @@ impl Offer {
         }
         match in_use.and_then(|before| before.storage.as_ref()) {
             Some(before) if before.mount_point != *mount_point => {
-                let why = format!(
+                let reason = format!(
                     "applications have their files in {}. Offer the other path under another name, or move the files there first and add --moved",
                     before.mount_point
                 );
-                Err(reject(RejectionCode::Busy, why))
+                Err(reject(RejectionCode::Busy, reason))
             }
             Some(_) | None => Ok(()),
         }
@@ -94,10 +94,10 @@ impl State {
         else {
             return Ok(());
         };
-        let why = format!(
+        let reason = format!(
             "there is nothing to move: `{name}` is on shared storage, which every node mounts at {}. To move instances off a node, use `pm node drain`",
             directory.mount_point.display()
         );
-        Err(reject(RejectionCode::Invalid, why))
+        Err(reject(RejectionCode::Invalid, reason))
     }
 }

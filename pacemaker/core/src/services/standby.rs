@@ -23,16 +23,16 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
 use crate::records::replication::{Replication, StandbyPhase};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
-pub use self::decision::{Instruction, ServerSightings};
+pub use self::decision::{Instruction, ServerNodeReports};
 
 const STANDBY: Feature = Feature::third("the standby of a database");
 
@@ -88,9 +88,9 @@ impl LogCommand for SetStandby {
         Some(STANDBY)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.is_wanted { "added" } else { "removed" };
-        Some(AuditNote::application(
+        Some(AuditMessage::application(
             self.application,
             format!("{verb} the standby of `{}`", self.service),
         ))
@@ -99,16 +99,16 @@ impl LogCommand for SetStandby {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (state, service) = (&*change.state, &self.service);
         let owner = state.find_application(self.application)?;
-        owner.check_own()?;
+        owner.check_not_managed()?;
         check_service(owner, service)?;
         let server = state
             .server_of(owner.id, service)
             .filter(|_| state.has_archive(owner.id, service));
         let Some(server) = server else {
-            let why = format!(
+            let reason = format!(
                 "`{service}` cannot have a standby, because it is not a PostgreSQL that the cluster runs"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         };
         change.want_standby(server.id, self.is_wanted);
         Ok(Outcome::Done)
@@ -120,8 +120,8 @@ impl LogCommand for StepReplication {
         Some(STANDBY)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        state.step_in_words(self)
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        state.describe_step(self)
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -133,7 +133,7 @@ impl LogCommand for StepReplication {
         let (Some(mut record), Some(mut primary)) = (current.cloned(), server.data_node) else {
             return Err(stale("the roles of the servers have changed"));
         };
-        let has_new_roles = record.take(&self.step, &mut primary)?;
+        let has_new_roles = record.apply_step(&self.step, &mut primary)?;
         if record.members().any(|node| !change.state.is_node(node)) {
             return Err(stale("the node was removed"));
         }
@@ -151,10 +151,14 @@ impl LogCommand for StepReplication {
 
 impl Replication {
     /// Takes a step. Returns true if it changes a role.
-    fn take(&mut self, step: &ReplicationStep, primary: &mut NodeId) -> Result<bool, Rejection> {
+    fn apply_step(
+        &mut self,
+        step: &ReplicationStep,
+        primary: &mut NodeId,
+    ) -> Result<bool, Rejection> {
         match (step, self.standby, self.phase) {
             (ReplicationStep::Place(node), ..) if self.is_wanted && node != primary => {
-                self.seat(Some(*node));
+                self.replace_standby(Some(*node));
             }
             (ReplicationStep::Pair, Some(_), StandbyPhase::Joining) => {
                 self.phase = StandbyPhase::Pairing;
@@ -166,18 +170,18 @@ impl Replication {
             }
             (ReplicationStep::Adopt(node, epoch), ..) => {
                 if node != primary {
-                    self.seat(Some(std::mem::replace(primary, *node)));
+                    self.replace_standby(Some(std::mem::replace(primary, *node)));
                     self.retired.remove(node);
                 }
                 (self.epoch, self.phase) = (*epoch, StandbyPhase::Joining);
             }
-            _ => return self.note(step).map(|()| false),
+            _ => return self.record_step(step).map(|()| false),
         }
         Ok(true)
     }
 
     /// Takes a step that changes no role.
-    fn note(&mut self, step: &ReplicationStep) -> Result<(), Rejection> {
+    fn record_step(&mut self, step: &ReplicationStep) -> Result<(), Rejection> {
         match (step, self.phase) {
             (ReplicationStep::Confirm, StandbyPhase::Pairing) => self.phase = StandbyPhase::InSync,
             (ReplicationStep::Forget(node), _) => self.retired.retain(|retired| retired != node),
@@ -185,7 +189,9 @@ impl Replication {
                 self.destination = None;
             }
             (ReplicationStep::Report(trouble), _) => {
-                self.trouble = trouble.as_deref().map(|why| head(why, MESSAGE_MAX_BYTES));
+                self.trouble = trouble
+                    .as_deref()
+                    .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
             }
             (ReplicationStep::Finish, _) if !self.is_wanted && self.retired.is_empty() => {}
             _ => return Err(stale("the standby is in another phase")),
@@ -194,7 +200,7 @@ impl Replication {
     }
 
     /// Retires the standby, and lets a node take its place.
-    fn seat(&mut self, node: Option<NodeId>) {
+    fn replace_standby(&mut self, node: Option<NodeId>) {
         self.retired
             .extend(std::mem::replace(&mut self.standby, node));
         self.retired.retain(|retired| Some(*retired) != node);
@@ -213,11 +219,11 @@ impl Application {
         if self.replication.as_ref().is_none_or(|one| one.is_wanted) {
             return Ok(());
         }
-        let why = format!(
+        let reason = format!(
             "the standby of `{}` is still being removed: wait, or if its machine is lost, run `pm node remove`",
             self.name
         );
-        Err(reject(RejectionCode::Busy, why))
+        Err(reject(RejectionCode::Busy, reason))
     }
 }
 
@@ -277,7 +283,7 @@ impl Transition<'_> {
             is_wanted,
             ..*record.unwrap_or_default()
         };
-        record.seat(None);
+        record.replace_standby(None);
         self.next_epoch(&mut record);
         if record.destination.take().is_some() {
             self.end_switchover(id, Some("the standby was removed"));
@@ -294,7 +300,7 @@ impl Transition<'_> {
         self.state
             .check_destination(self.state.find_application(id)?, node)?;
         if let Some(server) = self.application(id) {
-            if let Some(orders) = server.orders_of_directory() {
+            if let Some(orders) = server.directory_backups() {
                 orders.orders = orders.orders.saturating_add(1);
             }
             if let Some(record) = &mut server.replication {
@@ -319,9 +325,9 @@ impl Transition<'_> {
         let at = self.now();
         if let Some(orders) = self
             .application(id)
-            .and_then(Application::orders_of_directory)
+            .and_then(Application::directory_backups)
         {
-            let failure = failure.map(|why| head(why, MESSAGE_MAX_BYTES));
+            let failure = failure.map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
             orders.ended = Some(EndedOrder {
                 order: orders.orders,
                 at,
@@ -337,10 +343,10 @@ impl Transition<'_> {
         let servers = self.state.applications.values();
         let pairs = servers
             .filter_map(|one| Some((one.id, one.data_node?, one.replication.as_deref()?.clone())));
-        let concerned = pairs.filter(|(_, primary, record)| {
+        let affected = pairs.filter(|(_, primary, record)| {
             *primary == node || record.members().any(|one| one == node)
         });
-        for (id, mut primary, mut record) in concerned.collect::<Vec<_>>() {
+        for (id, mut primary, mut record) in affected.collect::<Vec<_>>() {
             let had_role = primary == node || record.standby == Some(node);
             if primary == node {
                 // Without a successor, the data is lost. Outdated copies stay on their disks, but do not run.
@@ -374,8 +380,9 @@ impl Transition<'_> {
             .applications
             .get(&id)
             .and_then(|server| server.replication.as_deref());
-        let mut former: Vec<NodeId> = before.into_iter().flat_map(Replication::members).collect();
-        former.retain(|node| *node != primary && !missing.contains(node));
+        let mut old_nodes: Vec<NodeId> =
+            before.into_iter().flat_map(Replication::members).collect();
+        old_nodes.retain(|node| *node != primary && !missing.contains(node));
         let quantity = if record.as_ref().is_some_and(|one| one.standby.is_some()) {
             2
         } else {
@@ -399,7 +406,7 @@ impl Transition<'_> {
         (server.data_node, server.replication) = (Some(primary), record.map(Box::new));
         for version in server.versions.values_mut() {
             if key.is_some() {
-                version.follow_data(key.as_deref());
+                version.pin_to_data_node(key.as_deref());
             }
             version
                 .quantities
@@ -413,7 +420,7 @@ impl Transition<'_> {
         let instances = || self.state.instances_of(version).filter(|one| one.assigned);
         missing.retain(|node| instances().all(|one| one.node != *node));
         let surplus: Vec<InstanceId> = instances()
-            .filter(|one| former.contains(&one.node))
+            .filter(|one| old_nodes.contains(&one.node))
             .map(|one| one.id)
             .collect();
         let target = VersionTarget {

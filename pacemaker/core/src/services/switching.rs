@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
 use crate::instances::is_type_settled;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::backups::OrderStage;
 use crate::records::outcome::{Outcome, Rejection, stale};
@@ -21,7 +21,7 @@ use crate::transition::Transition;
 
 /// Records that an order has copied the bulk of its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteLoaded {
+pub struct RecordLoaded {
     /// The application that has the order.
     pub application: ApplicationId,
     /// The service.
@@ -32,7 +32,7 @@ pub struct NoteLoaded {
     pub is_undone: bool,
 }
 
-impl NoteLoaded {
+impl RecordLoaded {
     /// The note about an order.
     #[must_use]
     pub fn of(due: &DueBackup) -> Self {
@@ -45,12 +45,12 @@ impl NoteLoaded {
     }
 }
 
-impl LogCommand for NoteLoaded {
+impl LogCommand for RecordLoaded {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::DATA_JOBS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -161,20 +161,20 @@ impl Transition<'_> {
         else {
             return;
         };
-        let is_over = state.lacks_data(application)
+        let is_done = state.is_missing_data(application)
             || application.current_version().is_none_or(|version| {
                 let mut types = version.spec.instance_types.iter();
                 types.all(|spec| {
-                    let is_coming = version.goal == VersionGoal::Running
+                    let is_starting = version.goal == VersionGoal::Running
                         && version.quantity(&spec.name) > 0
                         && state.has_feasible_node(spec, &[])
                         && !state
                             .instances_of(version)
                             .any(|one| one.assigned && one.instance_type == spec.name);
-                    !is_coming && is_type_settled(state, application, version, spec)
+                    !is_starting && is_type_settled(state, application, version, spec)
                 })
             });
-        if is_over && let Some(application) = self.application(id) {
+        if is_done && let Some(application) = self.application(id) {
             application.is_resuming = false;
         }
     }

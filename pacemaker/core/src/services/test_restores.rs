@@ -12,18 +12,18 @@ use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 /// Up to this size, restoring everything takes seconds, so each backup is tested in full.
 const SMALL_BYTES: u64 = 100 << 20;
-/// A full test is due after this time, and waits for an idle machine for `IDLE_PATIENCE`: together, a week.
+/// A full test is due after this time, and waits for an idle machine for `IDLE_TIMEOUT`: together, a week.
 const FULL_INTERVAL: Span = Span::seconds(6 * 24 * 3_600);
-const IDLE_PATIENCE: Span = Span::seconds(24 * 3_600);
+const IDLE_TIMEOUT: Span = Span::seconds(24 * 3_600);
 /// A failed test is repeated after this time, because its cause may have been a full disk.
 const RETRY_INTERVAL: Span = Span::seconds(6 * 3_600);
 
@@ -44,7 +44,7 @@ pub struct DueTest {
 
 /// Records the result of a test restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteTestRestore {
+pub struct RecordTestRestore {
     /// The application that owns the service.
     pub application: ApplicationId,
     /// The service.
@@ -53,12 +53,12 @@ pub struct NoteTestRestore {
     pub test: TestRestore,
 }
 
-impl LogCommand for NoteTestRestore {
+impl LogCommand for RecordTestRestore {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::TEMPORARY_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -70,7 +70,7 @@ impl LogCommand for NoteTestRestore {
         {
             return Err(stale(format!("`{}` was deleted", self.service)));
         }
-        let shortened = |text: &String| head(text, MESSAGE_MAX_BYTES);
+        let shortened = |text: &String| truncate(text, MESSAGE_MAX_BYTES);
         let test = TestRestore {
             contents: self.test.contents.as_ref().map(shortened),
             failure: self.test.failure.as_ref().map(shortened),
@@ -107,7 +107,7 @@ impl Backups {
 
     /// The test that the newest backup needs, and whether it can wait.
     fn next_test(&self, has_schema: bool, now: Timestamp) -> Option<(&Backup, TestDepth, bool)> {
-        let newest = self.made().next_back()?;
+        let newest = self.real_backups().next_back()?;
         let is_untested = self
             .tested
             .as_ref()
@@ -126,9 +126,9 @@ impl Backups {
         let due = match &self.proven {
             Some(proven) if proven.backup == newest.number => return None,
             Some(proven) => proven.at.after(FULL_INTERVAL),
-            None => self.made().next()?.at,
+            None => self.real_backups().next()?.at,
         };
-        (now >= due).then_some((newest, TestDepth::Full, now < due.after(IDLE_PATIENCE)))
+        (now >= due).then_some((newest, TestDepth::Full, now < due.after(IDLE_TIMEOUT)))
     }
 }
 

@@ -3,14 +3,14 @@
 use common::id::{ApplicationId, ServiceName};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
 
 /// Records who exported data from a service, or imported data into it, which the state itself does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteTransfer {
+pub struct RecordTransfer {
     /// The application that owns the service.
     pub application: ApplicationId,
     /// The service.
@@ -19,20 +19,20 @@ pub struct NoteTransfer {
     pub is_import: bool,
 }
 
-impl LogCommand for NoteTransfer {
+impl LogCommand for RecordTransfer {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        let done = if self.is_import {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let action = if self.is_import {
             "imported data into"
         } else {
             "exported data from"
         };
-        Some(AuditNote::application(
+        Some(AuditMessage::application(
             self.application,
-            format!("{done} `{}`", self.service),
+            format!("{action} `{}`", self.service),
         ))
     }
 

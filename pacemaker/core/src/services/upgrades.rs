@@ -3,7 +3,7 @@
 //! ```text
 //! UpgradeServer ─► Check ─► BackUp ─► Switch ─► Start ─► the old data is kept for a week (`old_data`)
 //! ```
-//! The leader carries out each step, and records it with `NoteUpgrade`. During `Switch`, the server is held as during a
+//! The leader carries out each step, and records it with `RecordUpgrade`. During `Switch`, the server is held as during a
 //! move. Its node replaces the data in one atomic step, so the server may be released whatever the outcome is. The
 //! version in which it then responds says whether the upgrade succeeded.
 
@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 use super::backups::{BackupTask, OrderBackup, check_service};
 use crate::applications::check_busy;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
 use crate::records::services::ServiceReference;
 use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeStep};
 use crate::state::State;
-use crate::text::head;
+use crate::text::truncate;
 use crate::transition::Transition;
 
 pub(super) const UPGRADES: Feature = Feature::third("upgrading a managed server");
@@ -41,7 +41,7 @@ pub struct UpgradeServer {
 
 /// Records the outcome of a step of an upgrade, and begins the next one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteUpgrade {
+pub struct RecordUpgrade {
     /// The application that represents the server.
     pub server: ApplicationId,
     /// The number of the upgrade.
@@ -70,14 +70,14 @@ impl LogCommand for UpgradeServer {
         Some(UPGRADES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.undo {
             "undid the upgrade of"
         } else {
             "upgraded"
         };
         let text = format!("{verb} the server of `{}`", self.service);
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -86,19 +86,19 @@ impl LogCommand for UpgradeServer {
         let last = server.last_upgrade().filter(|(_, view)| now < view.expires);
         let undoes = last.filter(|_| self.undo).map(|(number, _)| number);
         if self.undo && undoes.is_none() {
-            let why = format!(
+            let reason = format!(
                 "`{service}` has no data to go back to: it is only kept for a week after an upgrade"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         let node = server.data_node;
         let Some(node) = node.filter(|node| !change.state.is_silent(*node)) else {
-            let why = format!("the machine of `{}` does not respond", server.name);
-            return Err(reject(RejectionCode::NotOffered, why));
+            let reason = format!("the machine of `{}` does not respond", server.name);
+            return Err(reject(RejectionCode::NotOffered, reason));
         };
         let id = server.id;
         if let Some(server) = change.application(id)
-            && let Some(orders) = server.orders_of_directory()
+            && let Some(orders) = server.directory_backups()
         {
             // A cluster that was recovered from an older copy must not reuse the number of old data.
             orders.orders = orders.orders.saturating_add(1).max(now.0);
@@ -118,12 +118,12 @@ impl LogCommand for UpgradeServer {
     }
 }
 
-impl LogCommand for NoteUpgrade {
+impl LogCommand for RecordUpgrade {
     fn needs(&self) -> Option<Feature> {
         Some(UPGRADES)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -136,8 +136,8 @@ impl LogCommand for NoteUpgrade {
             return Err(stale("this step of the upgrade has ended"));
         };
         let failure = match (self.step, &self.outcome) {
-            (UpgradeStep::Switch, UpgradeOutcome::Failed(why)) => {
-                upgrade.failure = Some(head(why, MESSAGE_MAX_BYTES));
+            (UpgradeStep::Switch, UpgradeOutcome::Failed(reason)) => {
+                upgrade.failure = Some(truncate(reason, MESSAGE_MAX_BYTES));
                 upgrade.step = UpgradeStep::Start;
                 None
             }
@@ -149,10 +149,10 @@ impl LogCommand for NoteUpgrade {
                 change.finish_upgrade(self.server, &upgrade, outcome);
                 return Ok(Outcome::Done);
             }
-            (_, UpgradeOutcome::Failed(why)) => Some(why.clone()),
+            (_, UpgradeOutcome::Failed(reason)) => Some(reason.clone()),
             _ if change.state.has_order(&serves) => {
-                let why = "another operation on the data is in progress";
-                return Err(reject(RejectionCode::Busy, why));
+                let reason = "another operation on the data is in progress";
+                return Err(reject(RejectionCode::Busy, reason));
             }
             (_, UpgradeOutcome::Possible(versions)) => {
                 upgrade.versions = *versions;
@@ -209,13 +209,14 @@ impl Transition<'_> {
         let before = upgrade.failure.as_deref();
         let (is_swapped, failure) = match outcome {
             UpgradeOutcome::Serving(version) if *version != to => {
-                let why = before.unwrap_or("the data was not replaced");
-                let why = format!("PostgreSQL {version} runs again with its data, because {why}");
-                (false, Some(why))
+                let reason = before.unwrap_or("the data was not replaced");
+                let reason =
+                    format!("PostgreSQL {version} runs again with its data, because {reason}");
+                (false, Some(reason))
             }
-            UpgradeOutcome::Failed(why) => {
+            UpgradeOutcome::Failed(reason) => {
                 let first = before.map(|before| format!("{before}; then "));
-                (true, Some(first.unwrap_or_default() + why))
+                (true, Some(first.unwrap_or_default() + reason))
             }
             UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => {
                 (true, None)
@@ -238,11 +239,11 @@ impl Transition<'_> {
             return;
         };
         server.upgrade = None;
-        if let Some(orders) = server.orders_of_directory() {
+        if let Some(orders) = server.directory_backups() {
             orders.ended = Some(EndedOrder {
                 order,
                 at,
-                failure: failure.map(|why| head(&why, MESSAGE_MAX_BYTES)),
+                failure: failure.map(|reason| truncate(&reason, MESSAGE_MAX_BYTES)),
                 // Older clients know no value for upgrades.
                 task: None,
                 restored: None,
@@ -253,7 +254,7 @@ impl Transition<'_> {
 
 impl Application {
     /// The record in which clients find the outcome of a move or an upgrade of a server.
-    pub(super) fn orders_of_directory(&mut self) -> Option<&mut Backups> {
+    pub(super) fn directory_backups(&mut self) -> Option<&mut Backups> {
         let directory = self.services.first()?.name.clone();
         Some(self.backups.entry(directory).or_default())
     }
@@ -280,9 +281,9 @@ impl State {
         if backups.is_some_and(|backups| backups.last > last) {
             return None;
         }
-        let why = backups.and_then(|backups| backups.ended.as_ref()?.failure.as_deref());
-        let why = why.unwrap_or("it was canceled");
-        Some(format!("could not make a backup first: {why}"))
+        let reason = backups.and_then(|backups| backups.ended.as_ref()?.failure.as_deref());
+        let reason = reason.unwrap_or("it was canceled");
+        Some(format!("could not make a backup first: {reason}"))
     }
 
     /// The managed server of a service, if it has major versions and is idle.
@@ -292,37 +293,38 @@ impl State {
         service: &ServiceName,
     ) -> Result<&Application, Rejection> {
         let owner = self.find_application(application)?;
-        owner.check_own()?;
+        owner.check_not_managed()?;
         check_service(owner, service)?;
         let mut services = owner.services.iter().filter(|one| one.name == *service);
         let kind = services.find_map(|one| server(one.plugin.as_str()));
         let Some((kind, managed)) = kind.zip(self.server_of(application, service)) else {
-            let why = format!(
+            let reason = format!(
                 "`{service}` has no managed server of its own; an offered server is upgraded by its administrator"
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         };
         if kind.reads_older {
-            let why = format!(
+            let reason = format!(
                 "{} reads the data of older versions, so there is nothing to convert: make a backup and install the new `{}`, which is used from the server's next start on",
                 kind.title, kind.package
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         if managed.wanted_standby().is_some() {
-            let why = format!(
+            let reason = format!(
                 "a standby cannot follow an upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
                 owner.name
             );
-            return Err(reject(RejectionCode::Invalid, why));
+            return Err(reject(RejectionCode::Invalid, reason));
         }
         self.check_not_lost(owner, service)?;
         check_busy(managed)?;
         managed.check_standby_gone()?;
         let mut orders = managed.backups.values();
         if managed.upgrade.is_some() || orders.any(|one| one.wanted.is_some()) {
-            let why = format!("`{service}` is being upgraded or moved: wait until it has finished");
-            return Err(reject(RejectionCode::Busy, why));
+            let reason =
+                format!("`{service}` is being upgraded or moved: wait until it has finished");
+            return Err(reject(RejectionCode::Busy, reason));
         }
         Ok(managed)
     }

@@ -1,12 +1,12 @@
 //! Files that users upload in order to restore them. Each is one more backup for a week.
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::REPLACED_DATA_KEPT;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -32,9 +32,9 @@ impl LogCommand for AddUpload {
         Some(Feature::TEMPORARY_BACKUPS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("uploaded a backup of `{}`", self.service);
-        Some(AuditNote::application(self.application, text))
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -46,7 +46,7 @@ impl LogCommand for AddUpload {
             by: change.by.clone(),
             restored_size: self.restored_size,
             expires: Some(now.after(REPLACED_DATA_KEPT)),
-            occasion: Some(BackupOccasion::Upload),
+            occasion: Some(BackupReason::Upload),
             ..Backup::new(now, self.content.clone(), self.place.clone())
         };
         if let Some(backups) = change.backups(self.application, &self.service) {

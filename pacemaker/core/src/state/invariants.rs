@@ -13,7 +13,7 @@ use common::routing_table::Route;
 use crate::limits::{JOBS_PER_APPLICATION_MAX, ONCE_KEYS_MAX, VERSIONS_PER_APPLICATION_MAX};
 use crate::records::applications::Application;
 use crate::records::instances::{Exposure, Instance};
-use crate::records::nodes::NodeBrief;
+use crate::records::nodes::NodeSummary;
 use crate::state::State;
 
 impl State {
@@ -21,41 +21,41 @@ impl State {
     #[must_use]
     pub fn invariants(&self) -> Vec<String> {
         [
-            self.broken_links(),
-            self.broken_instances(),
-            self.broken_jobs(),
-            self.broken_applications(),
-            self.broken_derivations(),
-            self.broken_bounds(),
-            self.broken_orders(),
-            self.broken_crons(),
+            self.link_violations(),
+            self.instance_violations(),
+            self.job_violations(),
+            self.application_violations(),
+            self.derived_violations(),
+            self.limit_violations(),
+            self.index_violations(),
+            self.all_cron_violations(),
         ]
         .concat()
     }
 
     /// Checks that both ends of every reference agree.
-    fn broken_links(&self) -> Vec<String> {
-        let mut broken = Vec::new();
+    fn link_violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         for instance in self.instances.values() {
             let id = instance.id;
             let node = self.nodes.get(&instance.node);
             if !node.is_some_and(|node| node.instances.contains(&id)) {
-                broken.push(format!("instance {id} is not on its node's list"));
+                violations.push(format!("instance {id} is not on its node's list"));
             }
             let version = self
                 .applications
                 .get(&instance.application)
                 .and_then(|application| application.versions.get(&instance.version));
             if !version.is_some_and(|version| version.instances.contains(&id)) {
-                broken.push(format!("instance {id} is not on its release's list"));
+                violations.push(format!("instance {id} is not on its release's list"));
             }
             if version.is_none_or(|version| version.package.is_none()) {
-                broken.push(format!("instance {id} has no package"));
+                violations.push(format!("instance {id} has no package"));
             }
         }
         for digest in self.referenced_packages() {
             if !self.packages.contains_key(&digest) {
-                broken.push(format!("package {digest} is needed, but not in the store"));
+                violations.push(format!("package {digest} is needed, but not in the store"));
             }
         }
         for (number, key) in self.needed_objects() {
@@ -63,7 +63,7 @@ impl State {
             if self.protocol >= ProtocolVersion::THIRD
                 && !recorded.is_some_and(|all| all.contains(key))
             {
-                broken.push(format!("backup {key} of bucket {number} is not recorded"));
+                violations.push(format!("backup {key} of bucket {number} is not recorded"));
             }
         }
         let listed: BTreeSet<_> = self
@@ -79,22 +79,22 @@ impl State {
             .collect();
         for id in listed {
             if !self.instances.contains_key(id) {
-                broken.push(format!("instance {id} is listed, but does not exist"));
+                violations.push(format!("instance {id} is listed, but does not exist"));
             }
         }
         for node in self.nodes.values() {
             for job in &node.builds {
                 let builder = self.jobs.get(job).and_then(|record| record.builder);
                 if builder != Some(node.node.id) {
-                    broken.push(format!("job {job} is not built where it is listed"));
+                    violations.push(format!("job {job} is not built where it is listed"));
                 }
             }
         }
-        broken
+        violations
     }
 
-    fn broken_instances(&self) -> Vec<String> {
-        let mut broken = Vec::new();
+    fn instance_violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         let mut ports: BTreeMap<(NodeId, u16), u32> = BTreeMap::new();
         for instance in self.instances.values() {
             if let Some(port) = instance.seen.port {
@@ -102,19 +102,19 @@ impl State {
                 *count = count.saturating_add(1);
             }
             if instance.exposure == Exposure::In && !may_be_exposed(instance) {
-                broken.push(format!(
+                violations.push(format!(
                     "instance {} is in the table, but does not serve: {instance:?}",
                     instance.id
                 ));
             }
             if instance.quiet && instance.wants_process() {
-                broken.push(format!(
+                violations.push(format!(
                     "instance {} is marked as quiet, but should run",
                     instance.id
                 ));
             }
             if !instance.assigned && instance.goal == InstanceGoal::Running {
-                broken.push(format!(
+                violations.push(format!(
                     "instance {} is unassigned, but should run",
                     instance.id
                 ));
@@ -122,16 +122,16 @@ impl State {
         }
         for ((node, port), count) in ports {
             if count > 1 {
-                broken.push(format!(
+                violations.push(format!(
                     "{count} instances share port {port} of node {node}"
                 ));
             }
         }
-        broken
+        violations
     }
 
-    fn broken_jobs(&self) -> Vec<String> {
-        let mut broken = Vec::new();
+    fn job_violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         for record in self.jobs.values() {
             let job = &record.job;
             let owner = self.applications.get(&job.application);
@@ -141,42 +141,42 @@ impl State {
                     || (job.kind == JobKind::Run && owner.runs.contains(&job.id))
             });
             if !job.state.is_final() && !is_owned {
-                broken.push(format!(
+                violations.push(format!(
                     "job {} is running, but its application is idle",
                     job.id
                 ));
             }
             if job.state.is_final() && (job.finished.is_none() || record.builder.is_some()) {
-                broken.push(format!("job {} is only partly ended", job.id));
+                violations.push(format!("job {} is only partly ended", job.id));
             }
             if (job.state == JobState::Failed) != job.failure.is_some() {
-                broken.push(format!("job {} has failed without a reason", job.id));
+                violations.push(format!("job {} has failed without a reason", job.id));
             }
             let mut is_past = false;
             for step in &job.steps {
                 if is_past && step.state == JobState::Succeeded {
-                    broken.push(format!("job {} has skipped a step", job.id));
+                    violations.push(format!("job {} has skipped a step", job.id));
                 }
                 is_past |= step.state != JobState::Succeeded;
             }
         }
-        broken
+        violations
     }
 
-    fn broken_applications(&self) -> Vec<String> {
-        let mut broken = Vec::new();
+    fn application_violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         for application in self.applications.values() {
             let id = application.id;
             let warm = application.warm.map(|warm| warm.version);
-            let named = [
+            let referenced = [
                 application.current,
                 application.previous,
                 application.exclusive_owner,
                 warm,
             ];
-            for number in named.into_iter().flatten() {
+            for number in referenced.into_iter().flatten() {
                 if !application.versions.contains_key(&number) {
-                    broken.push(format!(
+                    violations.push(format!(
                         "application {id} refers to release {number}, which does not exist"
                     ));
                 }
@@ -187,26 +187,26 @@ impl State {
                     .get(&job)
                     .is_none_or(|record| record.job.state.is_final())
             {
-                broken.push(format!(
+                violations.push(format!(
                     "application {id} is busy with job {job}, which has ended"
                 ));
             }
             if application.switch.is_some() && application.job.is_none() {
-                broken.push(format!("application {id} is switching without a job"));
+                violations.push(format!("application {id} is switching without a job"));
             }
             if warm.is_some() && warm == application.current {
-                broken.push(format!("application {id} keeps its current release warm"));
+                violations.push(format!("application {id} keeps its current release warm"));
             }
             for (name, versions) in self.exclusive_runners(application) {
                 // Types that have just become exclusive, because they keep a path, are still stopping.
                 if versions.len() > 1 && application.carry_over.stopping.is_empty() {
-                    broken.push(format!(
+                    violations.push(format!(
                         "exclusive type `{name}` of application {id} should run in several releases: {versions:?}"
                     ));
                 }
             }
         }
-        broken
+        violations
     }
 
     /// The versions in which instances of each exclusive type should run.
@@ -235,14 +235,14 @@ impl State {
     }
 
     /// Checks that derived data equals what would be computed from scratch.
-    fn broken_derivations(&self) -> Vec<String> {
-        let mut broken = Vec::new();
+    fn derived_violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         for application in self.applications.values() {
             let fresh: BTreeMap<String, Route> = self.routes_of(application);
-            let kept = self.table.get(&application.id).cloned().unwrap_or_default();
-            if fresh != kept {
-                broken.push(format!(
-                    "the routes of application {} are {kept:?}, but should be {fresh:?}",
+            let cached = self.table.get(&application.id).cloned().unwrap_or_default();
+            if fresh != cached {
+                violations.push(format!(
+                    "the routes of application {} are {cached:?}, but should be {fresh:?}",
                     application.id
                 ));
             }
@@ -256,13 +256,13 @@ impl State {
             })
             .collect();
         if claims != self.claims {
-            broken.push("the claims differ from those of the kept releases".to_owned());
+            violations.push("the claims differ from those of the kept releases".to_owned());
         }
-        broken
+        violations
     }
 
     /// Checks that the lists of changes and the cached data match the records.
-    fn broken_orders(&self) -> Vec<String> {
+    fn index_violations(&self) -> Vec<String> {
         let is_touched = |generation: &Generation| *generation > Generation(0);
         let applications: BTreeSet<_> = self
             .applications
@@ -281,37 +281,37 @@ impl State {
             .iter()
             .map(|(id, changed)| (*changed, *id))
             .collect();
-        let mut broken = Vec::new();
-        for (id, brief) in &self.briefs {
-            if self.nodes.get(id).map(NodeBrief::from) != Some(*brief) {
-                broken.push(format!("the cached data of node {id} is outdated"));
+        let mut violations = Vec::new();
+        for (id, summary) in &self.briefs {
+            if self.nodes.get(id).map(NodeSummary::from) != Some(*summary) {
+                violations.push(format!("the cached data of node {id} is outdated"));
             }
         }
         for node in self.nodes.values() {
             if node
                 .starting
-                .is_some_and(|kept| kept != self.count_starting_on(node))
+                .is_some_and(|cached| cached != self.count_starting_on(node))
             {
-                broken.push(format!(
+                violations.push(format!(
                     "node {} has the wrong number of starting instances",
                     node.node.id
                 ));
             }
         }
-        for (what, is_sound) in [
+        for (name, is_valid) in [
             ("applications", applications == self.changed_applications),
             ("nodes", nodes == self.changed_nodes),
             ("routes", routes == self.changed_routes),
         ] {
-            if !is_sound {
-                broken.push(format!("the order of the changes to {what} is wrong"));
+            if !is_valid {
+                violations.push(format!("the order of the changes to {name} is wrong"));
             }
         }
-        broken
+        violations
     }
 
-    fn broken_bounds(&self) -> Vec<String> {
-        let mut broken = Vec::new();
+    fn limit_violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         let newest = self
             .instances
             .values()
@@ -322,11 +322,11 @@ impl State {
             .max()
             .unwrap_or(Generation(0));
         if newest > self.applied {
-            broken.push(format!("generation {newest} is newer than the log"));
+            violations.push(format!("generation {newest} is newer than the log"));
         }
         for application in self.applications.values() {
             if application.versions.len() > VERSIONS_PER_APPLICATION_MAX {
-                broken.push(format!(
+                violations.push(format!(
                     "application {} keeps too many releases",
                     application.id
                 ));
@@ -339,16 +339,16 @@ impl State {
                 .count();
             // The job that ended last is pruned when the next one begins.
             if finished > JOBS_PER_APPLICATION_MAX.saturating_add(1) {
-                broken.push(format!(
+                violations.push(format!(
                     "application {} keeps too many jobs",
                     application.id
                 ));
             }
         }
         if self.once.len() > ONCE_KEYS_MAX || self.once.len() != self.once_order.len() {
-            broken.push("too many idempotency keys are kept".to_owned());
+            violations.push("too many idempotency keys are kept".to_owned());
         }
-        broken
+        violations
     }
 }
 

@@ -5,23 +5,23 @@ use std::collections::BTreeSet;
 use common::digest::Digest;
 use common::rights::UserRole;
 use common::time::{Span, Timestamp};
-use common::user::PersonName;
+use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use super::administrators::Administrator;
 use super::rights::Rights;
 use super::tokens::ADMINISTRATOR;
-use crate::limits::{GRANTS_MAX, GROUPS_MAX, PEOPLE_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::limits::{GRANTS_MAX, GROUPS_MAX, USERS_MAX};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::users::{Grant, Invitation, People, Person, Provider, Scope};
+use crate::records::users::{Grant, Invitation, Provider, Scope, User, Users};
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
 
-impl People {
+impl Users {
     /// True if nobody has ever logged in. Then it is not serialized, so that older programs can read the rest.
-    pub(crate) fn are_none(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -29,9 +29,9 @@ impl People {
 /// Invites a user, or invites a user again who has lost the password. The old password stays valid until a new one is
 /// chosen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InvitePerson {
+pub struct InviteUser {
     /// The user.
-    pub person: PersonName,
+    pub person: UserName,
     /// SHA-256 of the invitation's secret.
     pub hash: Digest,
     /// How long it is valid.
@@ -40,17 +40,17 @@ pub struct InvitePerson {
     pub grant: Option<Grant>,
 }
 
-impl LogCommand for InvitePerson {
+impl LogCommand for InviteUser {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let given = self.grant.map_or_else(String::new, |grant| {
-            format!(" with {}", state.grants_in_words(&[grant]))
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let with_grant = self.grant.map_or_else(String::new, |grant| {
+            format!(" with {}", state.describe_grants(&[grant]))
         });
-        Some(AuditNote::access(format!(
-            "invited the user `{}`{given}",
+        Some(AuditMessage::access(format!(
+            "invited the user `{}`{with_grant}",
             self.person
         )))
     }
@@ -59,45 +59,45 @@ impl LogCommand for InvitePerson {
         let (now, by) = (change.now(), change.by.clone());
         let known = change.state.people.persons.get(&self.person).cloned();
         if known.is_none() {
-            change.state.check_new_person(&self.person)?;
+            change.state.check_new_user(&self.person)?;
         }
-        let mut person = known.unwrap_or_else(|| Person::new(now, by));
-        person.invitation = Some(Invitation {
+        let mut user = known.unwrap_or_else(|| User::new(now, by));
+        user.invitation = Some(Invitation {
             hash: self.hash.clone(),
             expires: now.after(self.ttl),
         });
         if let Some(grant) = self.grant {
-            change.state.give(&mut person.grants, grant)?;
-            if !person.grants.contains(&Grant::ALL) {
-                let administrator = Administrator::Person(&self.person);
+            change.state.add_grant(&mut user.grants, grant)?;
+            if !user.grants.contains(&Grant::ALL) {
+                let administrator = Administrator::User(&self.person);
                 change.state.check_administrators_without(&administrator)?;
             }
         }
-        let persons = &mut change.state.people.persons;
-        persons.insert(self.person.clone(), person);
+        let users = &mut change.state.people.persons;
+        users.insert(self.person.clone(), user);
         Ok(Outcome::Done)
     }
 }
 
 /// Removes a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RemovePerson {
+pub struct RemoveUser {
     /// The user.
-    pub person: PersonName,
+    pub person: UserName,
     /// True if tokens that the user created for programs stay valid.
     pub keeps_tokens: bool,
 }
 
-impl LogCommand for RemovePerson {
+impl LogCommand for RemoveUser {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let person = state.people.persons.get(&self.person)?;
-        let had = state.grants_in_words(&person.grants);
-        Some(AuditNote::access(format!(
-            "removed the user `{}`, who had {had}",
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let user = state.people.persons.get(&self.person)?;
+        let roles = state.describe_grants(&user.grants);
+        Some(AuditMessage::access(format!(
+            "removed the user `{}`, who had {roles}",
             self.person
         )))
     }
@@ -105,26 +105,26 @@ impl LogCommand for RemovePerson {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &mut *change.state;
         let name = &self.person;
-        let person = state.people.persons.get(name);
-        let person = person.ok_or_else(|| no_person(name))?;
-        state.check_administrators_without(&Administrator::Person(name))?;
+        let user = state.people.persons.get(name);
+        let user = user.ok_or_else(|| no_user(name))?;
+        state.check_administrators_without(&Administrator::User(name))?;
         // No token may gain rights by this.
         let rights = Rights {
-            grants: state.grants_of(person),
+            grants: state.grants_of(user),
             within: None,
         };
         let owned = state.tokens.iter().filter(|(_, token)| {
             let is_own = token.owner.as_ref() == Some(name);
             self.keeps_tokens && is_own && state.allows(&rights, token.role, token.scope)
         });
-        let kept: BTreeSet<String> = owned.map(|(hash, _)| hash.clone()).collect();
+        let owned_hashes: BTreeSet<String> = owned.map(|(hash, _)| hash.clone()).collect();
         state.people.persons.remove(name);
         let sessions = &mut state.people.sessions;
         sessions.retain(|_, session| session.person != *name);
         state.people.ssh_keys.retain(|_, key| key.person != *name);
-        state
-            .tokens
-            .retain(|hash, token| token.owner.as_ref() != Some(name) || kept.contains(hash));
+        state.tokens.retain(|hash, token| {
+            token.owner.as_ref() != Some(name) || owned_hashes.contains(hash)
+        });
         for token in state.tokens.values_mut() {
             if token.owner.as_ref() == Some(name) {
                 token.owner = None;
@@ -139,7 +139,7 @@ impl LogCommand for RemovePerson {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grantee {
     /// A user.
-    Person(PersonName),
+    Person(UserName),
     /// Everyone whom the provider lists in this group.
     Group(String),
 }
@@ -160,28 +160,28 @@ impl LogCommand for SetRole {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        let people = &state.people;
-        let (whom, grants) = match &self.of {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let users = &state.people;
+        let (grantee, grants) = match &self.of {
             Grantee::Person(name) => {
-                let person = people.persons.get(name);
-                (format!("`{name}`"), person.map(|person| &person.grants))
+                let user = users.persons.get(name);
+                (format!("`{name}`"), user.map(|user| &user.grants))
             }
-            Grantee::Group(name) => (format!("the group `{name}`"), people.groups.get(name)),
+            Grantee::Group(name) => (format!("the group `{name}`"), users.groups.get(name)),
         };
         let mut grants = grants.into_iter().flatten();
         let before = grants.find(|grant| grant.scope == self.scope);
-        let place = state.scope_in_words(self.scope);
-        Some(AuditNote::access(match (self.role, before) {
+        let scope = state.describe_scope(self.scope);
+        Some(AuditMessage::access(match (self.role, before) {
             (Some(role), Some(before)) => format!(
-                "gave {whom} the role `{role}`{place} instead of `{}`",
+                "gave {grantee} the role `{role}`{scope} instead of `{}`",
                 before.role
             ),
-            (Some(role), None) => format!("gave {whom} the role `{role}`{place}"),
+            (Some(role), None) => format!("gave {grantee} the role `{role}`{scope}"),
             (None, Some(before)) => {
-                format!("removed the role `{}`{place} from {whom}", before.role)
+                format!("removed the role `{}`{scope} from {grantee}", before.role)
             }
-            (None, None) => format!("removed no role from {whom}"),
+            (None, None) => format!("removed no role from {grantee}"),
         }))
     }
 
@@ -190,8 +190,8 @@ impl LogCommand for SetRole {
         let scope = self.scope;
         let mut grants = match &self.of {
             Grantee::Person(name) => {
-                let person = state.people.persons.get(name);
-                person.ok_or_else(|| no_person(name))?.grants.clone()
+                let user = state.people.persons.get(name);
+                user.ok_or_else(|| no_user(name))?.grants.clone()
             }
             Grantee::Group(name) => {
                 check_text("a group's name", name)?;
@@ -199,7 +199,7 @@ impl LogCommand for SetRole {
             }
         };
         match self.role {
-            Some(role) => state.give(&mut grants, Grant { role, scope })?,
+            Some(role) => state.add_grant(&mut grants, Grant { role, scope })?,
             None if grants.iter().any(|grant| grant.scope == scope) => {
                 grants.retain(|grant| grant.scope != scope);
             }
@@ -210,10 +210,10 @@ impl LogCommand for SetRole {
         match &self.of {
             Grantee::Person(name) => {
                 if !grants.contains(&Grant::ALL) {
-                    state.check_administrators_without(&Administrator::Person(name))?;
+                    state.check_administrators_without(&Administrator::User(name))?;
                 }
-                if let Some(person) = state.people.persons.get_mut(name) {
-                    person.grants = grants;
+                if let Some(user) = state.people.persons.get_mut(name) {
+                    user.grants = grants;
                 }
             }
             Grantee::Group(name) if grants.is_empty() => {
@@ -249,7 +249,7 @@ impl LogCommand for SetProvider {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let name = |provider: Option<&Provider>| {
             provider
                 .map_or("passwords only", |provider| &provider.issuer)
@@ -257,7 +257,7 @@ impl LogCommand for SetProvider {
         };
         let before = name(state.people.provider.as_ref());
         let after = name(self.provider.as_ref());
-        Some(AuditNote::access(format!(
+        Some(AuditMessage::access(format!(
             "changed the login provider from {before} to {after}"
         )))
     }
@@ -268,7 +268,7 @@ impl LogCommand for SetProvider {
     }
 }
 
-impl Person {
+impl User {
     /// True while an invitation is valid.
     pub(super) fn is_invited(&self, now: Timestamp) -> bool {
         let invitation = self.invitation.as_ref();
@@ -292,7 +292,7 @@ impl Person {
 }
 
 /// The refusal for a user that does not exist.
-pub(super) fn no_person(name: &PersonName) -> Rejection {
+pub(super) fn no_user(name: &UserName) -> Rejection {
     reject(
         RejectionCode::PersonNotFound,
         format!("there is no user `{name}`: `pm user list` lists them"),
@@ -302,19 +302,19 @@ pub(super) fn no_person(name: &PersonName) -> Rejection {
 impl State {
     /// Everyone who can log in, with their roles.
     #[must_use]
-    pub fn people(&self) -> &People {
+    pub fn users(&self) -> &Users {
         &self.people
     }
 
     /// The roles of a user, including those of groups.
     #[must_use]
-    pub fn grants_of(&self, person: &Person) -> Vec<Grant> {
-        let groups = person.groups.iter();
-        let of_groups = groups
+    pub fn grants_of(&self, user: &User) -> Vec<Grant> {
+        let groups = user.groups.iter();
+        let group_grants = groups
             .filter_map(|group| self.people.groups.get(group))
             .flatten();
         let mut grants = Vec::new();
-        for grant in person.grants.iter().chain(of_groups) {
+        for grant in user.grants.iter().chain(group_grants) {
             if !grants.contains(grant) {
                 grants.push(*grant);
             }
@@ -323,7 +323,7 @@ impl State {
     }
 
     /// Refuses a user beyond the limit, and a name that would be ambiguous in the audit log.
-    pub(super) fn check_new_person(&self, name: &PersonName) -> Result<(), Rejection> {
+    pub(super) fn check_new_user(&self, name: &UserName) -> Result<(), Rejection> {
         let mut tokens = self.tokens.values();
         let is_taken = tokens.any(|token| token.name.eq_ignore_ascii_case(name.as_str()));
         if is_taken || name.as_str() == ADMINISTRATOR {
@@ -334,18 +334,18 @@ impl State {
                 ),
             ));
         }
-        if self.people.persons.len() >= PEOPLE_MAX {
+        if self.people.persons.len() >= USERS_MAX {
             return Err(reject(
                 RejectionCode::LimitExceeded,
-                format!("the cluster has {PEOPLE_MAX} users, which is the limit: remove some"),
+                format!("the cluster has {USERS_MAX} users, which is the limit: remove some"),
             ));
         }
         Ok(())
     }
 
     /// Adds a role. There is one for each scope, and none for deleted scopes.
-    fn give(&self, grants: &mut Vec<Grant>, grant: Grant) -> Result<(), Rejection> {
-        grants.retain(|one| one.scope != grant.scope && self.has_place(one.scope));
+    fn add_grant(&self, grants: &mut Vec<Grant>, grant: Grant) -> Result<(), Rejection> {
+        grants.retain(|one| one.scope != grant.scope && self.has_scope(one.scope));
         if grants.len() >= GRANTS_MAX {
             return Err(reject(
                 RejectionCode::LimitExceeded,

@@ -1,7 +1,7 @@
 //! Ensures that someone can always manage roles.
 
 use common::id::TokenId;
-use common::user::PersonName;
+use common::user::UserName;
 
 use crate::records::cluster::TokenRole;
 use crate::records::outcome::{Rejection, RejectionCode, reject};
@@ -16,7 +16,7 @@ pub(super) enum Administrator<'a> {
     /// A token that neither expires nor depends on a user.
     Token(TokenId),
     /// A user with a password, because the login provider may be unavailable.
-    Person(&'a PersonName),
+    User(&'a UserName),
 }
 
 impl State {
@@ -26,14 +26,15 @@ impl State {
             let lasts = token.expires.is_none() && token.owner.is_none();
             lasts && token.grant() == Grant::ALL
         });
-        let persons =
-            self.people.persons.iter().filter(|(_, person)| {
-                person.password.is_some() && person.grants.contains(&Grant::ALL)
-            });
+        let users = self
+            .people
+            .persons
+            .iter()
+            .filter(|(_, user)| user.password.is_some() && user.grants.contains(&Grant::ALL));
         first
             .into_iter()
             .chain(tokens.map(|token| Administrator::Token(token.id)))
-            .chain(persons.map(|(name, _)| Administrator::Person(name)))
+            .chain(users.map(|(name, _)| Administrator::User(name)))
     }
 
     /// True while the cluster's first token is valid.

@@ -25,18 +25,18 @@ impl State {
         last.is_some_and(|change| change.within == Some(workspace))
     }
 
-    /// Changes for which `sees` returns true, newest first.
+    /// Changes for which `is_visible` returns true, newest first.
     pub fn changes(
         &self,
         filter: ChangeFilter,
         limit: usize,
-        sees: impl Fn(&Self, UserRole, Scope) -> bool,
+        is_visible: impl Fn(&Self, UserRole, Scope) -> bool,
     ) -> Vec<ChangeView> {
         let wanted = filter.application.map(Scope::Application);
         let found = self.changes.iter().rev().filter(|change| {
             filter.before.is_none_or(|before| change.index < before)
                 && wanted.is_none_or(|wanted| change.place == wanted)
-                && sees(self, change.role(), change.place)
+                && is_visible(self, change.role(), change.place)
         });
         let views = found.take(limit).map(|change| ChangeView {
             id: change.index,

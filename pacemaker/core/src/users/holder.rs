@@ -2,7 +2,7 @@
 
 use common::id::TokenId;
 use common::time::Timestamp;
-use common::user::PersonName;
+use common::user::UserName;
 
 use super::rights::Rights;
 use super::tokens::ADMINISTRATOR;
@@ -18,7 +18,7 @@ pub struct Holder {
     /// The name in the audit log.
     pub name: String,
     /// The user who has logged in, or who created the token.
-    pub person: Option<PersonName>,
+    pub user: Option<UserName>,
     /// True for a user, false for a program.
     pub is_login: bool,
     /// What the holder may do.
@@ -41,7 +41,7 @@ impl State {
             return Some(Holder {
                 token: Some(token.id),
                 name: token.name.clone(),
-                person: token.owner.clone(),
+                user: token.owner.clone(),
                 is_login: false,
                 rights: Rights {
                     grants: vec![token.grant()],
@@ -67,7 +67,7 @@ impl State {
         (self.token_role(hash)? == TokenRole::Administrator).then(|| Holder {
             token: None,
             name: ADMINISTRATOR.to_owned(),
-            person: None,
+            user: None,
             is_login: false,
             rights: Rights::of(Grant::ALL),
             expires: None,
@@ -76,11 +76,11 @@ impl State {
     }
 
     /// A user who has logged in, with all of the user's rights.
-    fn user(&self, name: &PersonName, login: TokenId) -> Option<Holder> {
+    fn user(&self, name: &UserName, login: TokenId) -> Option<Holder> {
         Some(Holder {
             token: Some(login),
             name: name.to_string(),
-            person: Some(name.clone()),
+            user: Some(name.clone()),
             is_login: true,
             rights: Rights {
                 grants: self.grants_of(self.people.persons.get(name)?),

@@ -34,19 +34,19 @@ impl Rights {
 
     /// True if they include the role anywhere.
     #[must_use]
-    pub fn has_somewhere(&self, role: UserRole) -> bool {
+    pub fn has_in_any_scope(&self, role: UserRole) -> bool {
         self.all(|grants| grants.iter().any(|grant| grant.role >= role))
     }
 
     /// True if they allow the holder to see everything in the cluster.
     #[must_use]
-    pub fn see_everything(&self) -> bool {
+    pub fn can_see_all(&self) -> bool {
         self.all(|grants| grants.iter().any(|grant| grant.scope == Scope::Cluster))
     }
 
     /// True if nothing has been removed since: they still contain all of `before`.
     #[must_use]
-    pub fn include(&self, before: &Self) -> bool {
+    pub fn includes(&self, before: &Self) -> bool {
         let has_all = |now: &[Grant], before: &[Grant]| before.iter().all(|one| now.contains(one));
         has_all(&self.grants, &before.grants)
             && has_all(
@@ -63,16 +63,16 @@ impl Rights {
 impl State {
     /// True if the rights include the role for this scope.
     #[must_use]
-    pub fn allows(&self, rights: &Rights, role: UserRole, place: Scope) -> bool {
+    pub fn allows(&self, rights: &Rights, role: UserRole, scope: Scope) -> bool {
         rights.all(|grants| {
             let mut grants = grants.iter();
-            grants.any(|grant| grant.role >= role && self.covers(grant.scope, place))
+            grants.any(|grant| grant.role >= role && self.covers(grant.scope, scope))
         })
     }
 
     /// True while the scope of a role exists.
-    pub(crate) fn has_place(&self, place: Scope) -> bool {
-        match place {
+    pub(crate) fn has_scope(&self, scope: Scope) -> bool {
+        match scope {
             Scope::Cluster => true,
             Scope::Workspace(id) => self.workspaces.contains_key(&id),
             Scope::Application(id) => self.applications.contains_key(&id),
@@ -80,12 +80,12 @@ impl State {
     }
 
     /// The roles of a user or a token, for the audit log.
-    pub(super) fn grants_in_words(&self, grants: &[Grant]) -> String {
-        let each = grants.iter().map(|grant| {
-            let place = self.scope_in_words(grant.scope);
-            format!("the role `{}`{place}", grant.role)
+    pub(super) fn describe_grants(&self, grants: &[Grant]) -> String {
+        let parts = grants.iter().map(|grant| {
+            let scope = self.describe_scope(grant.scope);
+            format!("the role `{}`{scope}", grant.role)
         });
-        let all: Vec<String> = each.collect();
+        let all: Vec<String> = parts.collect();
         if all.is_empty() {
             return "no role".to_owned();
         }

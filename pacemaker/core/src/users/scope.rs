@@ -6,10 +6,10 @@ use crate::records::users::Scope;
 use crate::state::State;
 
 impl State {
-    /// True if `place` is part of `scope`.
+    /// True if `target` is part of `scope`.
     #[must_use]
-    pub fn covers(&self, scope: Scope, place: Scope) -> bool {
-        match (scope, place) {
+    pub fn covers(&self, scope: Scope, target: Scope) -> bool {
+        match (scope, target) {
             (Scope::Cluster, _) => true,
             (Scope::Workspace(workspace), Scope::Application(application)) => {
                 match self.applications.get(&application) {
@@ -18,23 +18,19 @@ impl State {
                     None => self.was_in(application, workspace),
                 }
             }
-            (Scope::Workspace(_) | Scope::Application(_), _) => scope == place,
+            (Scope::Workspace(_) | Scope::Application(_), _) => scope == target,
         }
     }
 
     /// The scope of the workspace with this name.
     #[must_use]
-    pub fn place_of_workspace(&self, stub: &WorkspaceStub) -> Option<Scope> {
+    pub fn workspace_scope(&self, stub: &WorkspaceStub) -> Option<Scope> {
         Some(Scope::Workspace(self.workspace_by_stub(stub)?.id))
     }
 
     /// The scope of a deployment: the existing application, or the workspace of a new one.
     #[must_use]
-    pub fn place_of_deployment(
-        &self,
-        stub: &WorkspaceStub,
-        name: &ApplicationName,
-    ) -> Option<Scope> {
+    pub fn deployment_scope(&self, stub: &WorkspaceStub, name: &ApplicationName) -> Option<Scope> {
         let workspace = self.workspace_by_stub(stub)?.id;
         let application = self.application_by_name(workspace, name);
         Some(
@@ -46,38 +42,39 @@ impl State {
 
     /// The scope of a job.
     #[must_use]
-    pub fn place_of_job(&self, job: JobId) -> Option<Scope> {
+    pub fn job_scope(&self, job: JobId) -> Option<Scope> {
         Some(Scope::Application(self.jobs.get(&job)?.job.application))
     }
 
     /// The scope of an instance, including a removed one that has left a log.
     #[must_use]
-    pub fn place_of_instance(&self, instance: InstanceId) -> Option<Scope> {
+    pub fn instance_scope(&self, instance: InstanceId) -> Option<Scope> {
         let placed = self
             .instances
             .get(&instance)
             .map(|placed| placed.application);
         let application = placed.or_else(|| {
             let mut applications = self.applications.values();
-            let left = applications.find(|one| one.gone.iter().any(|gone| gone.id == instance));
-            left.map(|application| application.id)
+            let past_owner =
+                applications.find(|one| one.gone.iter().any(|gone| gone.id == instance));
+            past_owner.map(|application| application.id)
         });
         application.map(Scope::Application)
     }
 
     /// The scope of a cron's run.
     #[must_use]
-    pub fn place_of_run(&self, run: RunId) -> Option<Scope> {
+    pub fn run_scope(&self, run: RunId) -> Option<Scope> {
         Some(Scope::Application(self.cron_runs.get(&run)?.application))
     }
 
     /// The scope of a role as a suffix, such as " for `shop`".
     #[must_use]
-    pub fn scope_in_words(&self, scope: Scope) -> String {
+    pub fn describe_scope(&self, scope: Scope) -> String {
         if scope == Scope::Cluster {
             return " for the whole cluster".to_owned();
         }
-        match self.place_in_words(scope) {
+        match self.scope_names(scope) {
             (_, Some(application)) => format!(" for `{application}`"),
             (Some(workspace), None) => format!(" for workspace `{workspace}`"),
             (None, None) => " for something that has been deleted".to_owned(),
@@ -86,8 +83,8 @@ impl State {
 
     /// The names of a scope: its workspace and its application.
     #[must_use]
-    pub fn place_in_words(&self, place: Scope) -> (Option<WorkspaceStub>, Option<ApplicationName>) {
-        let (workspace, application) = match place {
+    pub fn scope_names(&self, target: Scope) -> (Option<WorkspaceStub>, Option<ApplicationName>) {
+        let (workspace, application) = match target {
             Scope::Cluster => return (None, None),
             Scope::Workspace(workspace) => (Some(workspace), None),
             Scope::Application(id) => {

@@ -3,12 +3,12 @@
 
 use common::id::TokenId;
 use common::secret::Secret;
-use common::user::PersonName;
+use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
-use crate::records::users::{Person, SecondFactor};
+use crate::records::users::{SecondFactor, User};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -18,7 +18,7 @@ pub(super) const SECOND_FACTOR: Feature = Feature::third("two-factor authenticat
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetSecondFactor {
     /// The user.
-    pub person: PersonName,
+    pub person: UserName,
     /// The hash of the password that the proposer has checked.
     pub password: Secret,
     /// The new second factor, with the code that confirmed it. None removes it.
@@ -32,35 +32,35 @@ impl LogCommand for SetSecondFactor {
         Some(SECOND_FACTOR)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        let what = self.factor.as_ref().map_or("off", |_| "on");
-        Some(AuditNote::access(format!(
-            "turned {what} two-factor authentication for `{}`",
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let setting = self.factor.as_ref().map_or("off", |_| "on");
+        Some(AuditMessage::access(format!(
+            "turned {setting} two-factor authentication for `{}`",
             self.person
         )))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let people = &mut change.state.people;
-        let mut sessions = people.sessions.values();
+        let users = &mut change.state.people;
+        let mut sessions = users.sessions.values();
         if !sessions.any(|one| one.id == self.session && one.person == self.person) {
             return Err(stale("the session has just ended"));
         }
-        let person = people.persons.get_mut(&self.person);
-        let person = person.filter(|person| person.password.as_ref() == Some(&self.password));
-        let person = person.ok_or_else(|| stale("the password has just been changed"))?;
-        person.second_factor.clone_from(&self.factor);
+        let user = users.persons.get_mut(&self.person);
+        let user = user.filter(|user| user.password.as_ref() == Some(&self.password));
+        let user = user.ok_or_else(|| stale("the password has just been changed"))?;
+        user.second_factor.clone_from(&self.factor);
         if self.factor.is_some() {
             // Both would give access without a code.
-            person.invitation = None;
-            let sessions = &mut people.sessions;
+            user.invitation = None;
+            let sessions = &mut users.sessions;
             sessions.retain(|_, one| one.person != self.person || one.id == self.session);
         }
         Ok(Outcome::Done)
     }
 }
 
-impl Person {
+impl User {
     /// Uses up the code of a login with the password, if the user has a second factor.
     pub(super) fn use_code(&mut self, code: Option<&SecondFactor>) -> Result<(), Rejection> {
         let Some(factor) = &mut self.second_factor else {

@@ -8,19 +8,19 @@ use common::digest::Digest;
 use common::id::TokenId;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
-use common::user::PersonName;
+use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use super::second_factor::SECOND_FACTOR;
-use crate::limits::SESSIONS_PER_PERSON_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::limits::SESSIONS_PER_USER_MAX;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::users::{Person, SecondFactor, Session};
+use crate::records::users::{SecondFactor, Session, User};
 use crate::state::State;
 use crate::transition::Transition;
 
 /// How long used statements of the provider are remembered, which is longer than pacemakers accept them.
-const SAID_KEPT: Span = Span::seconds(20 * 60);
+const USED_CLAIMS_KEPT: Span = Span::seconds(20 * 60);
 /// The number of groups that a refusal lists.
 const GROUPS_NAMED: usize = 5;
 
@@ -28,7 +28,7 @@ const GROUPS_NAMED: usize = 5;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogIn {
     /// The user. For a login with the provider, the name for a new user.
-    pub person: PersonName,
+    pub person: UserName,
     /// SHA-256 of the session's secret.
     pub hash: Digest,
     /// When the session expires, by the wall clock.
@@ -77,15 +77,15 @@ impl LogCommand for LogIn {
         )
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut text = format!("set a password for `{}`", self.person);
-        let person = state.people.persons.get(&self.person);
+        let user = state.people.persons.get(&self.person);
         if matches!(self.proof, Proof::Invitation(_))
-            && person.is_some_and(|person| person.second_factor.is_some())
+            && user.is_some_and(|user| user.second_factor.is_some())
         {
             text.push_str(" with an invitation, which turned off two-factor authentication");
         }
-        self.password.is_some().then(|| AuditNote::access(text))
+        self.password.is_some().then(|| AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -97,43 +97,43 @@ impl LogCommand for LogIn {
                 "a token already has this secret: create another one",
             ));
         }
-        let (name, mut person) = self.who(state, now)?;
+        let (name, mut user) = self.authenticate(state, now)?;
         match &self.proof {
             Proof::Provider(claims) => {
-                person.groups.clone_from(&claims.groups);
-                person.subject = Some(claims.subject.clone());
-                person.invitation = None;
+                user.groups.clone_from(&claims.groups);
+                user.subject = Some(claims.subject.clone());
+                user.invitation = None;
                 // A known user whose groups lost their roles gets an empty session instead of a refusal, so that the
                 // rights of the user's tokens end too.
                 let is_known = state.people.persons.contains_key(&name);
-                if !is_known && state.grants_of(&person).is_empty() {
+                if !is_known && state.grants_of(&user).is_empty() {
                     return Err(without_roles(&name, &claims.groups));
                 }
-                let said = &mut state.people.said;
-                said.retain(|_, until| now < *until);
-                said.insert(claims.said.clone(), now.after(SAID_KEPT));
+                let used_claims = &mut state.people.said;
+                used_claims.retain(|_, until| now < *until);
+                used_claims.insert(claims.said.clone(), now.after(USED_CLAIMS_KEPT));
             }
             Proof::Invitation(_) => {
                 // The provider was not involved, so the groups are unknown.
-                person.groups.clear();
+                user.groups.clear();
                 // This is the way back for a user who has lost the device.
-                person.second_factor = None;
-                if person.last_login.is_some() {
+                user.second_factor = None;
+                if user.last_login.is_some() {
                     // An intruder may have added one.
                     state.people.ssh_keys.retain(|_, key| key.person != name);
                 }
             }
-            Proof::Password(_) => person.use_code(self.code.as_ref())?,
+            Proof::Password(_) => user.use_code(self.code.as_ref())?,
         }
         if let Some(password) = &self.password {
-            person.password = Some(password.clone());
-            person.invitation = None;
+            user.password = Some(password.clone());
+            user.invitation = None;
             let sessions = &mut state.people.sessions;
             sessions.retain(|_, session| session.person != name);
         }
-        person.last_login = Some(now);
-        state.people.persons.insert(name.clone(), person);
-        state.make_room_for_session(&name, now);
+        user.last_login = Some(now);
+        state.people.persons.insert(name.clone(), user);
+        state.evict_sessions(&name, now);
         let session = Session {
             id: TokenId(index.0),
             person: name,
@@ -149,42 +149,42 @@ impl LogCommand for LogIn {
 
 impl LogIn {
     /// Returns the user if the proof is still valid.
-    fn who(&self, state: &State, now: Timestamp) -> Result<(PersonName, Person), Rejection> {
-        let persons = &state.people.persons;
-        let named = persons.get(&self.person);
+    fn authenticate(&self, state: &State, now: Timestamp) -> Result<(UserName, User), Rejection> {
+        let users = &state.people.persons;
+        let by_name = users.get(&self.person);
         let found = match &self.proof {
             Proof::Password(checked) => {
-                named.filter(|person| person.password.as_ref() == Some(checked))
+                by_name.filter(|user| user.password.as_ref() == Some(checked))
             }
-            Proof::Invitation(hash) => named.filter(|person| {
-                let invitation = person.invitation.as_ref();
-                person.is_invited(now) && invitation.is_some_and(|one| one.hash == *hash)
+            Proof::Invitation(hash) => by_name.filter(|user| {
+                let invitation = user.invitation.as_ref();
+                user.is_invited(now) && invitation.is_some_and(|one| one.hash == *hash)
             }),
-            Proof::Provider(claims) => return self.whom_provider_knows(state, claims, now),
+            Proof::Provider(claims) => return self.user_from_claims(state, claims, now),
         };
-        let person =
+        let user =
             found.ok_or_else(|| refused("this login is not valid any more: log in again"))?;
-        Ok((self.person.clone(), person.clone()))
+        Ok((self.person.clone(), user.clone()))
     }
 
-    fn whom_provider_knows(
+    fn user_from_claims(
         &self,
         state: &State,
         claims: &Claims,
         now: Timestamp,
-    ) -> Result<(PersonName, Person), Rejection> {
-        let people = &state.people;
-        if people.said.contains_key(&claims.said) {
+    ) -> Result<(UserName, User), Rejection> {
+        let users = &state.people;
+        if users.said.contains_key(&claims.said) {
             return Err(refused(
                 "this response of the provider has already been used: log in again",
             ));
         }
-        let mut persons = people.persons.iter();
-        let is_known = |person: &Person| person.subject.as_ref() == Some(&claims.subject);
-        if let Some((name, person)) = persons.find(|(_, person)| is_known(person)) {
-            return Ok((name.clone(), person.clone()));
+        let mut accounts = users.persons.iter();
+        let is_known = |user: &User| user.subject.as_ref() == Some(&claims.subject);
+        if let Some((name, user)) = accounts.find(|(_, user)| is_known(user)) {
+            return Ok((name.clone(), user.clone()));
         }
-        match people.persons.get(&self.person) {
+        match users.persons.get(&self.person) {
             // Otherwise, someone could take a colleague's name, and get the roles that are meant for the colleague.
             None if !claims.is_verified && self.person.as_str().contains('@') => {
                 Err(refused(format!(
@@ -193,12 +193,12 @@ impl LogIn {
                 )))
             }
             None => {
-                state.check_new_person(&self.person)?;
-                Ok((self.person.clone(), Person::new(now, None)))
+                state.check_new_user(&self.person)?;
+                Ok((self.person.clone(), User::new(now, None)))
             }
             // An invitation to an e-mail address is for its verified owner.
-            Some(person) if claims.is_verified && person.is_invited(now) => {
-                Ok((self.person.clone(), person.clone()))
+            Some(user) if claims.is_verified && user.is_invited(now) => {
+                Ok((self.person.clone(), user.clone()))
             }
             Some(_) => Err(refused(format!(
                 "`{0}` already exists, and logs in another way: ask an administrator to invite `{0}` again (`pm user invite {0}`), or to remove that user",
@@ -220,7 +220,7 @@ impl LogCommand for LogOut {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
@@ -231,38 +231,40 @@ impl LogCommand for LogOut {
     }
 }
 
-fn refused(why: impl Into<String>) -> Rejection {
-    reject(RejectionCode::LoginRefused, why)
+fn refused(reason: impl Into<String>) -> Rejection {
+    reject(RejectionCode::LoginRefused, reason)
 }
 
-fn without_roles(name: &PersonName, groups: &BTreeSet<String>) -> Rejection {
-    let named = groups.iter().take(GROUPS_NAMED);
-    let named: Vec<String> = named.map(|group| format!("`{group}`")).collect();
-    let said = match named.is_empty() {
+fn without_roles(name: &UserName, groups: &BTreeSet<String>) -> Rejection {
+    let listed = groups.iter().take(GROUPS_NAMED);
+    let listed: Vec<String> = listed.map(|group| format!("`{group}`")).collect();
+    let detail = match listed.is_empty() {
         true => "the provider lists no groups".to_owned(),
         false => format!(
             "none of the groups that the provider lists has a role ({})",
-            named.join(", ")
+            listed.join(", ")
         ),
     };
     refused(format!(
-        "`{name}` has no role here, and {said}: ask an administrator for one (`pm user role`)"
+        "`{name}` has no role here, and {detail}: ask an administrator for one (`pm user role`)"
     ))
 }
 
 impl State {
     /// Removes expired sessions, and if there are still too many, the one that was not used for the longest time.
-    fn make_room_for_session(&mut self, name: &PersonName, now: Timestamp) {
+    fn evict_sessions(&mut self, name: &UserName, now: Timestamp) {
         let sessions = &mut self.people.sessions;
         sessions.retain(|_, session| now < session.expires);
-        let own = sessions
+        let user_sessions = sessions
             .iter()
             .filter(|(_, session)| session.person == *name);
-        let own: Vec<_> = own.collect();
-        if own.len() < SESSIONS_PER_PERSON_MAX {
+        let user_sessions: Vec<_> = user_sessions.collect();
+        if user_sessions.len() < SESSIONS_PER_USER_MAX {
             return;
         }
-        let oldest = own.iter().min_by_key(|(_, session)| session.last_used);
+        let oldest = user_sessions
+            .iter()
+            .min_by_key(|(_, session)| session.last_used);
         if let Some(hash) = oldest.map(|(hash, _)| (*hash).clone()) {
             sessions.remove(&hash);
         }

@@ -7,14 +7,14 @@ use common::digest::Digest;
 use common::id::{ApplicationName, ServiceName, TokenId, WorkspaceStub};
 use common::rights::UserRole;
 use common::time::Timestamp;
-use common::user::PersonName;
+use common::user::UserName;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
-use super::accounts::no_person;
+use super::accounts::no_user;
 use super::rights::Rights;
-use crate::limits::SSH_KEYS_PER_PERSON_MAX;
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::limits::SSH_KEYS_PER_USER_MAX;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::users::{Scope, SshKey};
 use crate::state::State;
@@ -27,7 +27,7 @@ const SSH_KEYS: Feature = Feature::third("SSH keys");
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddSshKey {
     /// The user.
-    pub person: PersonName,
+    pub person: UserName,
     /// A name for people.
     pub name: String,
     /// The key's fingerprint.
@@ -43,35 +43,35 @@ impl LogCommand for AddSshKey {
         Some(SSH_KEYS)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        let (fingerprint, person) = (&self.fingerprint, &self.person);
-        Some(AuditNote::access(format!(
-            "added the SSH key {fingerprint} to `{person}`"
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let (fingerprint, user) = (&self.fingerprint, &self.person);
+        Some(AuditMessage::access(format!(
+            "added the SSH key {fingerprint} to `{user}`"
         )))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         check_text("a key's comment", &self.name)?;
         if !change.state.people.persons.contains_key(&self.person) {
-            return Err(no_person(&self.person));
+            return Err(no_user(&self.person));
         }
         match change.state.ssh_key(&self.fingerprint) {
             Some(key) if key.person == self.person => return Ok(Outcome::Done),
             Some(_) => {
-                let why = "another user has this key: create one of your own with `ssh-keygen`";
-                return Err(reject(RejectionCode::Invalid, why));
+                let reason = "another user has this key: create one of your own with `ssh-keygen`";
+                return Err(reject(RejectionCode::Invalid, reason));
             }
             None => {}
         }
         let id = TokenId(change.index().0);
         let keys = &mut change.state.people.ssh_keys;
-        let own = keys.values().filter(|key| key.person == self.person);
-        if own.count() >= SSH_KEYS_PER_PERSON_MAX {
-            let why = format!(
-                "`{}` has {SSH_KEYS_PER_PERSON_MAX} SSH keys, which is the limit: remove some",
+        let user_keys = keys.values().filter(|key| key.person == self.person);
+        if user_keys.count() >= SSH_KEYS_PER_USER_MAX {
+            let reason = format!(
+                "`{}` has {SSH_KEYS_PER_USER_MAX} SSH keys, which is the limit: remove some",
                 self.person
             );
-            return Err(reject(RejectionCode::LimitExceeded, why));
+            return Err(reject(RejectionCode::LimitExceeded, reason));
         }
         let key = SshKey {
             id,
@@ -98,12 +98,12 @@ impl LogCommand for RemoveSshKey {
         Some(SSH_KEYS)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut keys = state.people.ssh_keys.values();
         let key = keys.find(|key| key.id == self.key)?;
-        let (fingerprint, person) = (&key.fingerprint, &key.person);
-        Some(AuditNote::access(format!(
-            "removed the SSH key {fingerprint} of `{person}`"
+        let (fingerprint, user) = (&key.fingerprint, &key.person);
+        Some(AuditMessage::access(format!(
+            "removed the SSH key {fingerprint} of `{user}`"
         )))
     }
 
@@ -132,8 +132,8 @@ impl State {
     ) -> Option<(&WorkspaceStub, &ApplicationName, &ServiceName)> {
         let mut found = Vec::new();
         for application in self.applications.values() {
-            let place = Scope::Application(application.id);
-            if !self.allows(rights, UserRole::Developer, place) {
+            let scope = Scope::Application(application.id);
+            if !self.allows(rights, UserRole::Developer, scope) {
                 continue;
             }
             let stub = &self.workspaces.get(&application.workspace)?.stub;
@@ -155,9 +155,9 @@ impl State {
     #[must_use]
     pub fn session_workspace(&self, rights: &Rights) -> Option<WorkspaceStub> {
         let grants = rights.grants.iter();
-        let mut own = grants.map(|grant| self.place_in_words(grant.scope).0);
-        let first = own.next().flatten();
-        let only = first.filter(|first| own.all(|other| other.as_ref() == Some(first)));
+        let mut granted = grants.map(|grant| self.scope_names(grant.scope).0);
+        let first = granted.next().flatten();
+        let only = first.filter(|first| granted.all(|other| other.as_ref() == Some(first)));
         only.or_else(|| {
             let all = self.workspaces.values().map(|workspace| &workspace.stub);
             all.min_by_key(|stub| stub.as_str() != DEFAULT_WORKSPACE)

@@ -4,12 +4,12 @@ use common::digest::Digest;
 use common::id::TokenId;
 use common::rights::UserRole;
 use common::time::Timestamp;
-use common::user::PersonName;
+use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use super::administrators::Administrator;
-use crate::limits::{TOKENS_MAX, TOKENS_PER_PERSON_MAX};
-use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::limits::{TOKENS_MAX, TOKENS_PER_USER_MAX};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::cluster::TokenRole;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::users::{AccessToken, Grant, Scope};
@@ -47,7 +47,7 @@ pub struct CreateToken {
     pub expires: Option<Timestamp>,
     /// The user who creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<PersonName>,
+    pub owner: Option<UserName>,
 }
 
 impl LogCommand for CreateToken {
@@ -55,12 +55,12 @@ impl LogCommand for CreateToken {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
-        Some(AuditNote::access(format!(
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::access(format!(
             "created the token `{}` with the role `{}`{}",
             self.name,
             self.role,
-            state.scope_in_words(self.scope)
+            state.describe_scope(self.scope)
         )))
     }
 
@@ -93,8 +93,8 @@ impl LogCommand for CreateToken {
                 ),
             ));
         }
-        let named: Result<PersonName, _> = self.name.parse();
-        if named.is_ok_and(|name| change.state.people.persons.contains_key(&name)) {
+        let parsed: Result<UserName, _> = self.name.parse();
+        if parsed.is_ok_and(|name| change.state.people.persons.contains_key(&name)) {
             return Err(reject(
                 RejectionCode::Invalid,
                 format!(
@@ -104,7 +104,7 @@ impl LogCommand for CreateToken {
             ));
         }
         if let Some(owner) = &self.owner {
-            check_own(change.state, owner, &self.name)?;
+            check_user_token(change.state, owner, &self.name)?;
         }
         if change.state.tokens.len() >= TOKENS_MAX {
             return Err(reject(
@@ -129,7 +129,7 @@ impl LogCommand for CreateToken {
 }
 
 /// Checks the name and number of a user's own tokens.
-fn check_own(state: &State, owner: &PersonName, name: &str) -> Result<(), Rejection> {
+fn check_user_token(state: &State, owner: &UserName, name: &str) -> Result<(), Rejection> {
     if !state.people.persons.contains_key(owner) {
         return Err(reject(
             RejectionCode::PersonNotFound,
@@ -146,12 +146,10 @@ fn check_own(state: &State, owner: &PersonName, name: &str) -> Result<(), Reject
     let count = tokens
         .filter(|token| token.owner.as_ref() == Some(owner))
         .count();
-    if count >= TOKENS_PER_PERSON_MAX {
+    if count >= TOKENS_PER_USER_MAX {
         return Err(reject(
             RejectionCode::LimitExceeded,
-            format!(
-                "`{owner}` has {TOKENS_PER_PERSON_MAX} tokens, which is the limit: revoke some"
-            ),
+            format!("`{owner}` has {TOKENS_PER_USER_MAX} tokens, which is the limit: revoke some"),
         ));
     }
     Ok(())
@@ -169,25 +167,25 @@ impl LogCommand for RevokeToken {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, state: &State) -> Option<AuditNote> {
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut tokens = state.tokens.values();
         let token = tokens.find(|token| token.id == self.token);
         let (name, grant) = token.map_or((ADMINISTRATOR, Grant::ALL), |token| {
             (token.name.as_str(), token.grant())
         });
-        let had = state.grants_in_words(&[grant]);
-        Some(AuditNote::access(format!(
-            "revoked the token `{name}`, which had {had}"
+        let roles = state.describe_grants(&[grant]);
+        Some(AuditMessage::access(format!(
+            "revoked the token `{name}`, which had {roles}"
         )))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &mut *change.state;
-        let is_there = match self.token {
+        let exists = match self.token {
             FIRST => state.has_first_token(),
             id => state.tokens.values().any(|token| token.id == id),
         };
-        if !is_there {
+        if !exists {
             return Err(reject(
                 RejectionCode::TokenNotFound,
                 format!(
@@ -214,17 +212,17 @@ impl LogCommand for RevokeToken {
 
 /// Records the use of a token. This happens from time to time, to show which tokens are unused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteTokenUse {
+pub struct RecordTokenUse {
     /// The token.
     pub token: TokenId,
 }
 
-impl LogCommand for NoteTokenUse {
+impl LogCommand for RecordTokenUse {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 

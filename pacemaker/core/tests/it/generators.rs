@@ -310,7 +310,7 @@ fn op() -> impl Strategy<Value = Op> {
         20 => (any::<u8>(), any::<u8>()).prop_map(|(node, progress)| Op::HeartFollows {
             node, progress,
         }),
-        4 => (any::<u8>(), proptest::collection::vec(babble(), 0..6), any::<u8>()).prop_map(
+        4 => (any::<u8>(), proptest::collection::vec(random_report(), 0..6), any::<u8>()).prop_map(
             |(node, instances, assignment)| Op::HeartBabbles { node, instances, assignment }
         ),
         12 => (any::<u8>(), proptest::option::weighted(0.2, any::<u8>())).prop_map(
@@ -368,7 +368,7 @@ fn overlap() -> impl Strategy<Value = Overlap> {
     ]
 }
 
-fn babble() -> impl Strategy<Value = (u8, InstanceState, Option<u16>)> {
+fn random_report() -> impl Strategy<Value = (u8, InstanceState, Option<u16>)> {
     let states = prop_oneof![
         Just(InstanceState::Allocated),
         Just(InstanceState::Registered),

@@ -13,7 +13,7 @@ use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use pacemaker_core::crons::CronPlanner;
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::state::FormatError;
 use pacemaker_core::{State, plan};
 
@@ -35,18 +35,18 @@ fn snapshot_of_the_first_form_still_loads() {
     assert_eq!(state.applications().len(), 3);
     assert!(!state.routes().routes.is_empty());
     assert!(!state.jobs(None, None, 100).is_empty());
-    let sightings = Sightings {
+    let reports = NodeReports {
         elected: Timestamp(u64::MAX),
-        ..Sightings::default()
+        ..NodeReports::default()
     };
-    assert!(plan(&state, &sightings, Timestamp(u64::MAX)).len() < 256);
+    assert!(plan(&state, &reports, Timestamp(u64::MAX)).len() < 256);
     let again = rmp_serde::to_vec_named(&state).unwrap();
     assert_eq!(rmp_serde::from_slice::<State>(&again).unwrap(), state);
 }
 
 #[test]
 fn snapshot_with_crons_still_loads_and_they_go_on() {
-    write_if_asked();
+    write_if_requested();
 
     let state: State = rmp_serde::from_slice(FORM_1_WITH_CRONS).unwrap();
 
@@ -75,7 +75,7 @@ fn snapshot_with_crons_still_loads_and_they_go_on() {
 #[test]
 fn snapshot_of_a_newer_release_is_refused_and_says_so() {
     let mut value = serde_json::to_value(State::default()).unwrap();
-    let found = ProtocolVersion(ProtocolVersion::THIS.0 + 1);
+    let found = ProtocolVersion(ProtocolVersion::CURRENT.0 + 1);
     value["format"] = found.0.into();
 
     let error = serde_json::from_value::<State>(value).unwrap_err();
@@ -89,7 +89,7 @@ fn snapshot_of_a_newer_release_is_refused_and_says_so() {
 }
 
 /// Crons in the midst of their life.
-fn specimen() -> State {
+fn sample_state() -> State {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "*/5 * * * *");
     tick.retries = 3;
@@ -104,9 +104,9 @@ fn specimen() -> State {
     world.run_for(HOUR);
     world.suspend(application, "rest");
     world.sleep_for(3 * HOUR);
-    world.takes = (HOUR, HOUR);
+    world.duration = (HOUR, HOUR);
     world.run_for(30 * MINUTE);
-    world.takes = (SECOND, SECOND);
+    world.duration = (SECOND, SECOND);
     world.failures = 1;
     while !world
         .phases(application, "tick")
@@ -123,13 +123,13 @@ fn specimen() -> State {
     clippy::disallowed_methods,
     reason = "the one file that a person asks this test to write"
 )]
-fn write_if_asked() {
+fn write_if_requested() {
     if std::env::var("GOLDEN_WRITE").is_ok() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/tests/it/golden/state-1-crons.msgpack"
         );
-        let bytes = rmp_serde::to_vec_named(&specimen()).unwrap();
+        let bytes = rmp_serde::to_vec_named(&sample_state()).unwrap();
         std::fs::write(path, bytes).unwrap();
     }
 }

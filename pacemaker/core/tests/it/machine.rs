@@ -23,7 +23,7 @@ use pacemaker_core::command::{
     StopVersion, SuspendCron, UndrainNode, WeighVersion,
 };
 use pacemaker_core::crons::CronPlanner;
-use pacemaker_core::node_reports::{Sighting, Sightings};
+use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::{State, plan};
 
 use crate::generators::{CLUSTER_HOSTNAME, Op, Shape, Target, node, package};
@@ -35,7 +35,7 @@ use pacemaker_core::records::crons::{CronReport, CronResult};
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
     pub(crate) state: State,
-    pub(crate) sightings: Sightings,
+    pub(crate) reports: NodeReports,
     pub(crate) now: Timestamp,
     /// Every command, also those refused.
     pub(crate) log: Vec<(Command, ApplyContext)>,
@@ -49,14 +49,14 @@ impl Machine {
     pub(crate) fn new() -> Self {
         let mut machine = Self {
             state: State::default(),
-            sightings: Sightings::default(),
+            reports: NodeReports::default(),
             now: Timestamp(1_000_000),
             log: Vec::new(),
             plans: Vec::new(),
             decided: Vec::new(),
         };
-        machine.sightings.elected = machine.now;
-        let preparations = [
+        machine.reports.elected = machine.now;
+        let setup = [
             Command::InitializeCluster(InitializeCluster {
                 id: "test".to_owned(),
                 hostname: CLUSTER_HOSTNAME.to_owned(),
@@ -78,7 +78,7 @@ impl Machine {
                 package: package("built"),
             }),
         ];
-        for command in preparations {
+        for command in setup {
             machine.apply(&command).unwrap();
         }
         machine
@@ -99,7 +99,7 @@ impl Machine {
     }
 
     pub(crate) fn plan(&self) -> Vec<Action> {
-        plan(&self.state, &self.sightings, self.now)
+        plan(&self.state, &self.reports, self.now)
     }
 
     /// What an operation proposes; none when it only changes what is heard.
@@ -168,7 +168,7 @@ impl Machine {
                 Some(deployment(*application, 1, PLAIN, true).with_key(format!("key {key}")))
             }
             Op::Adopt => Some(Command::AdoptProtocol(AdoptProtocol {
-                protocol: ProtocolVersion::THIS,
+                protocol: ProtocolVersion::CURRENT,
             })),
             Op::Act => Some(self.act()),
             Op::ActLate(age) => self.act_late(*age),
@@ -178,7 +178,7 @@ impl Machine {
                 is_added,
             } => self.domain(*application, *number, *is_added),
             _ => {
-                self.listen(op);
+                self.observe(op);
                 self.cron_command(op)
             }
         }
@@ -235,27 +235,27 @@ impl Machine {
     }
 
     /// What changes only what the leader has heard, and the time.
-    fn listen(&mut self, op: &Op) {
+    fn observe(&mut self, op: &Op) {
         match op {
-            Op::HeartFollows { node, progress } => self.follow(*node, *progress),
+            Op::HeartFollows { node, progress } => self.follow_goals(*node, *progress),
             Op::HeartBabbles {
                 node,
                 instances,
                 assignment,
-            } => self.babble(*node, instances, *assignment),
+            } => self.random_report(*node, instances, *assignment),
             Op::RouterFollows { node, in_flight } => {
                 let routes = self.state.routes_generation();
-                self.hear_router(*node, routes, *in_flight);
+                self.report_router(*node, routes, *in_flight);
             }
             Op::RouterLags { node } => {
                 let routes = Generation(self.state.routes_generation().0.saturating_sub(3));
-                self.hear_router(*node, routes, None);
+                self.report_router(*node, routes, None);
             }
             Op::Wait(milliseconds) => self.now = self.now.after(Span(*milliseconds)),
             Op::Elect => {
-                self.sightings = Sightings {
+                self.reports = NodeReports {
                     elected: self.now,
-                    ..Sightings::default()
+                    ..NodeReports::default()
                 };
             }
             Op::Register { .. }
@@ -326,11 +326,11 @@ impl Machine {
     pub(crate) fn decide_crons(&self, minutes: u8) -> Command {
         let at = self.now.after(Span::seconds(60 * u64::from(minutes)));
         let runner = pacemaker(minutes);
-        let gone = BTreeSet::from([pacemaker(minutes + 1)]);
+        let dead_nodes = BTreeSet::from([pacemaker(minutes + 1)]);
         Command::DecideCrons(DecideCrons {
             runner,
             at,
-            decisions: CronPlanner::default().plan(&self.state, at, runner, &gone),
+            decisions: CronPlanner::default().plan(&self.state, at, runner, &dead_nodes),
         })
     }
 
@@ -378,7 +378,7 @@ impl Machine {
     }
 
     /// Each instance does what its goal says, with a little luck decided by `progress`.
-    fn follow(&mut self, number: u8, progress: u8) {
+    fn follow_goals(&mut self, number: u8, progress: u8) {
         let node = self.node(number);
         let assignment = self.state.assignment(node, 1).unwrap();
         let instances = assignment
@@ -395,7 +395,7 @@ impl Machine {
                 state: build_state(build.job, progress),
             })
             .collect();
-        self.hear_heart(node, assignment.generation, instances, builds);
+        self.report_heart(node, assignment.generation, instances, builds);
     }
 
     fn advance(&self, assigned: &AssignedInstance, progress: u8) -> InstanceReport {
@@ -432,10 +432,15 @@ impl Machine {
         }
     }
 
-    fn babble(&mut self, number: u8, said: &[(u8, InstanceState, Option<u16>)], assignment: u8) {
+    fn random_report(
+        &mut self,
+        number: u8,
+        states: &[(u8, InstanceState, Option<u16>)],
+        assignment: u8,
+    ) {
         let node = self.node(number);
         let known: Vec<InstanceId> = self.state.instances().keys().copied().collect();
-        let instances = said
+        let instances = states
             .iter()
             .filter_map(|(instance, state, port)| {
                 let id = *known.get(usize::from(*instance) % known.len().max(1))?;
@@ -452,18 +457,18 @@ impl Machine {
             })
             .collect();
         let newest = self.state.applied().0;
-        let held = newest.saturating_sub(u64::from(assignment % 8));
-        self.hear_heart(node, Generation(held), instances, Vec::new());
+        let applied = newest.saturating_sub(u64::from(assignment % 8));
+        self.report_heart(node, Generation(applied), instances, Vec::new());
     }
 
-    fn hear_heart(
+    fn report_heart(
         &mut self,
         node: NodeId,
         assignment: Generation,
         instances: Vec<InstanceReport>,
         builds: Vec<BuildReport>,
     ) {
-        let newest = self.sightings.hearts.get(&node);
+        let newest = self.reports.hearts.get(&node);
         let report = HeartReport {
             sequence: newest.map_or(1, |newest| newest.report.sequence + 1),
             assignment,
@@ -471,14 +476,14 @@ impl Machine {
             builds,
             ..HeartReport::default()
         };
-        let sighting = Sighting {
+        let node_report = NodeReport {
             at: self.now,
             report,
         };
-        self.sightings.hearts.insert(node, sighting);
+        self.reports.hearts.insert(node, node_report);
     }
 
-    fn hear_router(&mut self, number: u8, routes: Generation, in_flight: Option<u8>) {
+    fn report_router(&mut self, number: u8, routes: Generation, in_flight: Option<u8>) {
         let known: Vec<InstanceId> = self.state.instances().keys().copied().collect();
         let busy = in_flight
             .and_then(|instance| known.get(usize::from(instance) % known.len().max(1)))
@@ -492,15 +497,15 @@ impl Machine {
             routes,
             in_flight: busy.into_iter().collect(),
             reached: reached.take(in_flight.map_or(0, usize::from) % 8).collect(),
-            protocol: ProtocolVersion::THIS,
+            protocol: ProtocolVersion::CURRENT,
             ..RouterReport::default()
         };
-        let sighting = Sighting {
+        let node_report = NodeReport {
             at: self.now,
             report,
         };
         let node = self.node(number);
-        self.sightings.hear_router(node, sighting);
+        self.reports.record_router(node, node_report);
     }
 }
 

@@ -98,7 +98,7 @@ proptest! {
     #[test]
     fn plan_is_deterministic(ops in ops(OPS)) {
         run(&ops, |_, after, _, _| {
-            let again = plan(&round_trip(&after.state), &after.sightings, after.now);
+            let again = plan(&round_trip(&after.state), &after.reports, after.now);
             assert_eq!(after.plan(), again);
         });
     }
@@ -112,7 +112,7 @@ proptest! {
                 let outcome = machine.apply(&command);
                 prop_assert!(outcome.is_ok() || outcome.is_err());
             }
-            let remembered = planner.plan(&machine.state, &machine.sightings, machine.now);
+            let remembered = planner.plan(&machine.state, &machine.reports, machine.now);
             prop_assert_eq!(&remembered, &machine.plan(), "after {:?}", op);
             if !remembered.is_empty() {
                 continue;
@@ -123,7 +123,7 @@ proptest! {
                 Some(deadline) => common::time::Timestamp(deadline.0 - 1),
                 None => machine.now.after(Span::seconds(3_600)),
             };
-            prop_assert_eq!(plan(&machine.state, &machine.sightings, until), vec![]);
+            prop_assert_eq!(plan(&machine.state, &machine.reports, until), vec![]);
         }
     }
 
@@ -187,7 +187,7 @@ proptest! {
             machine.apply(&Command::Act(Act { computed_at, actions })).unwrap();
         }
 
-        let deadline = next_deadline(&machine.state, &machine.sightings, machine.now);
+        let deadline = next_deadline(&machine.state, &machine.reports, machine.now);
         let just_before = match deadline {
             Some(deadline) => {
                 prop_assert!(deadline > machine.now);
@@ -195,7 +195,7 @@ proptest! {
             }
             None => machine.now.after(Span::seconds(3_600)),
         };
-        let early = plan(&machine.state, &machine.sightings, just_before);
+        let early = plan(&machine.state, &machine.reports, just_before);
         prop_assert_eq!(early, vec![], "{:#?} at {:?} before {:?}", machine.state.instances(), machine.now, just_before);
     }
 
@@ -214,7 +214,7 @@ proptest! {
     #[test]
     fn workers_run_in_no_version_that_is_only_kept_warm(ops in ops(OPS)) {
         let mut machine = finish(&ops);
-        machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::THIS })).unwrap();
+        machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
 
         for _ in 0..200 {
             let actions = machine.plan();
@@ -240,9 +240,9 @@ proptest! {
             assert!(before.state.protocol() <= after.state.protocol());
         });
         let mut machine = finish(&ops);
-        machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::THIS })).unwrap();
+        machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
         machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(late) })).unwrap();
-        prop_assert_eq!(machine.state.protocol(), ProtocolVersion::THIS);
+        prop_assert_eq!(machine.state.protocol(), ProtocolVersion::CURRENT);
     }
 
     #[test]
@@ -273,18 +273,18 @@ proptest! {
     #[test]
     fn plan_of_a_converged_state_is_empty(seed in 1_000_000..u64::MAX) {
         let mut simulation = Simulation::new(seed, true);
-        simulation.make_trouble();
+        simulation.run_fault_phase();
         simulation.heal();
 
         let world = &simulation.world;
-        prop_assert_eq!(plan(&world.state, &world.sightings, world.now), vec![]);
+        prop_assert_eq!(plan(&world.state, &world.reports, world.now), vec![]);
     }
 
     #[test]
     fn rollout_never_routes_to_fewer_than_asked_once_met(seed in 1_000_000..u64::MAX) {
         // Without faults the simulation asserts it of every table in every step.
         let mut simulation = Simulation::new(seed, false);
-        simulation.make_trouble();
+        simulation.run_fault_phase();
         simulation.heal();
     }
 
@@ -296,7 +296,7 @@ proptest! {
         let mut is_full = false;
 
         loop {
-            let actions = plan(&world.state, &world.sightings, world.now);
+            let actions = plan(&world.state, &world.reports, world.now);
             prop_assert!(actions.len() <= ACTIONS_PER_TICK_MAX);
             is_full |= actions.len() == ACTIONS_PER_TICK_MAX;
             if actions.is_empty() {
@@ -356,11 +356,11 @@ fn check_exclusive_starts(before: &State, after: &State, command: &Command) {
             continue;
         }
         for other in after.instances().values() {
-            let is_rival = other.application == instance.application
+            let conflicts = other.application == instance.application
                 && other.instance_type == instance.instance_type
                 && other.version != instance.version;
             assert!(
-                !is_rival || (other.quiet && !other.wants_process()),
+                !conflicts || (other.quiet && !other.wants_process()),
                 "{instance:?} may run beside {other:?} after {command:?}"
             );
         }

@@ -34,19 +34,19 @@ use crate::random::Random;
 use crate::world::{Behaviour, SETTINGS, World};
 
 /// Seeds that once found a fault in the core.
-const REMEMBERED_SEEDS: [u64; 5] = [4, 29, 1_072, 2_385, 6_322];
+const REGRESSION_SEEDS: [u64; 5] = [4, 29, 1_072, 2_385, 6_322];
 /// How long users and faults go on.
-const TROUBLE_MS: u64 = 8_000;
+const FAULT_PHASE_MS: u64 = 8_000;
 /// How long a world may take to come to rest: the longest waits of all kinds, one after another.
 const HEALING_MS: u64 = 40_000;
 /// At rest means so for longer than any message takes.
-const CALM_STEPS: u32 = 50;
+const STABLE_STEPS: u32 = 50;
 
 #[test]
 fn cluster_heals_once_faults_stop() {
     run_seeds("cluster_heals_once_faults_stop", |seed| {
         let mut simulation = Simulation::new(seed, true);
-        simulation.make_trouble();
+        simulation.run_fault_phase();
         simulation.heal();
     });
 }
@@ -55,7 +55,7 @@ fn cluster_heals_once_faults_stop() {
 fn no_change_by_the_platform_loses_a_request() {
     run_seeds("no_change_by_the_platform_loses_a_request", |seed| {
         let mut simulation = Simulation::new(seed, false);
-        simulation.make_trouble();
+        simulation.run_fault_phase();
         simulation.heal();
     });
 }
@@ -63,7 +63,7 @@ fn no_change_by_the_platform_loses_a_request() {
 fn run_seeds(name: &str, run: impl Fn(u64)) {
     let first = variable("SIMULATION_FIRST_SEED").unwrap_or(0);
     let count: u64 = rounds(10, 80, 2_000);
-    for seed in (first..first + count).chain(REMEMBERED_SEEDS) {
+    for seed in (first..first + count).chain(REGRESSION_SEEDS) {
         if let Err(cause) = catch_unwind(AssertUnwindSafe(|| run(seed))) {
             println!(
                 "seed {seed} failed; again: SIMULATION_FIRST_SEED={seed} PM_TEST_ROUNDS=1 scripts/test -p pacemaker-core {name}"
@@ -95,11 +95,11 @@ pub(crate) struct Simulation {
     has_faults: bool,
     repairs: Vec<(Timestamp, Repair)>,
     /// From when on how long a router cannot connect to the instances of a node.
-    blind: Option<(Timestamp, Span)>,
+    route_outage: Option<(Timestamp, Span)>,
     /// When the last pacemaker is upgraded; in some worlds not before they heal.
     upgraded: Timestamp,
     /// How many backends a type's route had once it had as many as were asked for.
-    met: BTreeMap<(ApplicationId, InstanceTypeName), u32>,
+    full_counts: BTreeMap<(ApplicationId, InstanceTypeName), u32>,
 }
 
 /// Slots of every minute, of each way to overlap.
@@ -145,18 +145,18 @@ impl Simulation {
     pub(crate) fn new(seed: u64, has_faults: bool) -> Self {
         let mut random = Random::new(seed);
         let nodes = random.between(1, 4);
-        let mut world = World::of_the_first_release(seed, nodes);
+        let mut world = World::with_first_protocol(seed, nodes);
         // Not by the world's chance, whose course remembered seeds stand for.
         let upgraded = world
             .now
-            .after(Span(seed.wrapping_mul(997) % (2 * TROUBLE_MS)));
-        let blind = (has_faults && seed % 5 == 3).then(|| {
-            let length = seed.wrapping_mul(1_009) % TROUBLE_MS;
-            (world.now.after(Span(TROUBLE_MS / 4)), Span(length))
+            .after(Span(seed.wrapping_mul(997) % (2 * FAULT_PHASE_MS)));
+        let route_outage = (has_faults && seed % 5 == 3).then(|| {
+            let length = seed.wrapping_mul(1_009) % FAULT_PHASE_MS;
+            (world.now.after(Span(FAULT_PHASE_MS / 4)), Span(length))
         });
         world.is_traced = variable("SIMULATION_TRACE").is_some();
         world.commit_delay = *random.pick(&[0, 0, 40, 300]).unwrap();
-        world.mail_delay = *random.pick(&[0, 40, 200]).unwrap();
+        world.report_delay = *random.pick(&[0, 40, 200]).unwrap();
         if has_faults {
             world.duplicates = 10;
             world.stale_plans = 10;
@@ -165,25 +165,25 @@ impl Simulation {
             world,
             has_faults,
             repairs: Vec::new(),
-            blind,
+            route_outage,
             upgraded,
-            met: BTreeMap::new(),
+            full_counts: BTreeMap::new(),
         }
     }
 
-    pub(crate) fn make_trouble(&mut self) {
-        let end = self.world.now.after(Span(TROUBLE_MS));
+    pub(crate) fn run_fault_phase(&mut self) {
+        let end = self.world.now.after(Span(FAULT_PHASE_MS));
         while self.world.now < end {
             if self.world.random.one_in(15) {
                 self.use_cluster();
             }
             if self.has_faults && self.world.random.one_in(25) {
-                self.break_something();
+                self.inject_fault();
             }
             self.repair_what_is_due();
-            self.blind_routers();
+            self.block_routers();
             if self.world.now >= self.upgraded
-                && self.world.state.protocol() < ProtocolVersion::THIS
+                && self.world.state.protocol() < ProtocolVersion::CURRENT
             {
                 self.world.adopt_protocol();
             }
@@ -295,7 +295,7 @@ impl Simulation {
         }
     }
 
-    fn break_something(&mut self) {
+    fn inject_fault(&mut self) {
         let now = self.world.now;
         let hearts: Vec<NodeId> = self.world.hearts.keys().copied().collect();
         let node = *self.world.random.pick(&hearts).unwrap();
@@ -340,18 +340,18 @@ impl Simulation {
     }
 
     /// All routers but one lose their way to a node; in some worlds all do.
-    fn blind_routers(&mut self) {
-        let Some((begin, length)) = self.blind else {
+    fn block_routers(&mut self) {
+        let Some((start, length)) = self.route_outage else {
             return;
         };
         let now = self.world.now;
-        let is_blind = now >= begin && now < begin.after(length);
+        let is_blocked = now >= start && now < start.after(length);
         let Some(node) = self.world.hearts.keys().next().copied() else {
             return;
         };
         let spared = usize::from(length.0 % 2 == 0);
         for router in self.world.routers.values_mut().skip(spared) {
-            router.unreached = is_blind.then_some(node).into_iter().collect();
+            router.unreached = is_blocked.then_some(node).into_iter().collect();
         }
     }
 
@@ -446,15 +446,15 @@ impl Simulation {
                     route.backends.iter().filter(is_current).count()
                 });
                 let count = u32::try_from(count).unwrap();
-                let asked = version.quantity(&spec.name);
+                let requested = version.quantity(&spec.name);
                 let key = (application.id, spec.name.clone());
-                let met = self.met.get(&key).copied().unwrap_or(0);
+                let full_counts = self.full_counts.get(&key).copied().unwrap_or(0);
                 assert!(
-                    count >= met.min(asked),
-                    "{name} has {count} backends, had {met}, {asked} are asked for"
+                    count >= full_counts.min(requested),
+                    "{name} has {count} backends, had {full_counts}, {requested} are asked for"
                 );
-                if count >= asked {
-                    self.met.insert(key, asked);
+                if count >= requested {
+                    self.full_counts.insert(key, requested);
                 }
             }
         }
@@ -474,19 +474,19 @@ impl Simulation {
         self.world.duplicates = 0;
         self.world.stale_plans = 0;
         let end = self.world.now.after(Span(HEALING_MS));
-        let mut calm_steps = 0;
-        while calm_steps < CALM_STEPS {
-            let Some(reason) = unrest(&self.world) else {
-                calm_steps += 1;
+        let mut stable_steps = 0;
+        while stable_steps < STABLE_STEPS {
+            let Some(reason) = unsettled_reason(&self.world) else {
+                stable_steps += 1;
                 self.step();
                 continue;
             };
-            calm_steps = 0;
+            stable_steps = 0;
             assert!(
                 self.world.now < end,
                 "not at rest: {reason}\njobs {:#?}\nplan {:#?}\ninstances {:#?}",
                 self.world.state.jobs(None, None, 3),
-                plan(&self.world.state, &self.world.sightings, self.world.now),
+                plan(&self.world.state, &self.world.reports, self.world.now),
                 self.world.state.instances().values().collect::<Vec<_>>(),
             );
             self.step();
@@ -500,15 +500,15 @@ impl Simulation {
 }
 
 /// Why a world is not at rest.
-fn unrest(world: &World) -> Option<String> {
+fn unsettled_reason(world: &World) -> Option<String> {
     let state = &world.state;
-    if !world.proposals.is_empty() || !world.late.is_empty() {
+    if !world.proposals.is_empty() || !world.late_plans.is_empty() {
         return Some("plans are on their way".to_owned());
     }
-    if !world.crons.is_calm() {
+    if !world.crons.is_idle() {
         return Some("requests of crons are under way".to_owned());
     }
-    let plan = plan(state, &world.sightings, world.now);
+    let plan = plan(state, &world.reports, world.now);
     if !plan.is_empty() {
         return Some(format!("the plan is {plan:?}"));
     }
@@ -523,13 +523,13 @@ fn unrest(world: &World) -> Option<String> {
             return Some(format!("application {} holds requests", application.id));
         }
     }
-    unmet(state)
-        .or_else(|| unlike_hearts(world))
-        .or_else(|| unlike_routers(world))
+    unmet_goal(state)
+        .or_else(|| heart_mismatch(world))
+        .or_else(|| router_mismatch(world))
 }
 
 /// Where a version does not have what it wants.
-fn unmet(state: &State) -> Option<String> {
+fn unmet_goal(state: &State) -> Option<String> {
     for application in state.applications().values() {
         for version in application.versions.values() {
             for spec in &version.spec.instance_types {
@@ -576,7 +576,7 @@ fn unmet(state: &State) -> Option<String> {
 }
 
 /// Where a heart has other instances than the state.
-fn unlike_hearts(world: &World) -> Option<String> {
+fn heart_mismatch(world: &World) -> Option<String> {
     let known: BTreeMap<InstanceId, (NodeId, InstanceState)> = world
         .state
         .instances()
@@ -596,7 +596,7 @@ fn unlike_hearts(world: &World) -> Option<String> {
     (known != actual).then(|| format!("the state has {known:?}, hearts have {actual:?}"))
 }
 
-fn unlike_routers(world: &World) -> Option<String> {
+fn router_mismatch(world: &World) -> Option<String> {
     let routes = world.state.routes();
     world
         .routers

@@ -25,7 +25,7 @@ use pacemaker_core::command::{
     Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome,
     RegisterNode, Rejection,
 };
-use pacemaker_core::node_reports::{Sighting, Sightings};
+use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::{Planner, State, plan};
 
 pub(crate) use self::crons::Crons;
@@ -62,7 +62,7 @@ pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) random: Random,
     pub(crate) now: Timestamp,
-    pub(crate) sightings: Sightings,
+    pub(crate) reports: NodeReports,
     planner: Planner,
     pub(crate) crons: Crons,
     pub(crate) hearts: BTreeMap<NodeId, Heart>,
@@ -70,18 +70,18 @@ pub(crate) struct World {
     /// How versions behave that are not simply good.
     pub(crate) behaviours: BTreeMap<(ApplicationId, VersionNumber), Behaviour>,
     /// Reports on their way to the leader.
-    pub(crate) mail: Vec<(Timestamp, Report)>,
+    pub(crate) pending_reports: Vec<(Timestamp, Report)>,
     pub(crate) proposals: Vec<Proposal>,
     /// How long a proposal takes at most.
     pub(crate) commit_delay: u64,
     /// How long a report takes at most.
-    pub(crate) mail_delay: u64,
+    pub(crate) report_delay: u64,
     /// One report in so many arrives twice, the second time late; zero for none.
     pub(crate) duplicates: u64,
     /// One plan in so many is applied again, long after; zero for none.
     pub(crate) stale_plans: u64,
     /// Plans that a deposed leader will still propose.
-    pub(crate) late: Vec<Proposal>,
+    pub(crate) late_plans: Vec<Proposal>,
     /// Instances whose process was ended because its assignment said so.
     pub(crate) stopped_by_platform: BTreeSet<InstanceId>,
     pub(crate) is_traced: bool,
@@ -92,33 +92,33 @@ pub(crate) struct World {
 impl World {
     /// A cluster of so many nodes that are heart and router at once.
     pub(crate) fn new(seed: u64, nodes: u64) -> Self {
-        let mut world = Self::of_the_first_release(seed, nodes);
+        let mut world = Self::with_first_protocol(seed, nodes);
         world.adopt_protocol();
         world
     }
 
     /// The same, in which some pacemaker still has the first release.
-    pub(crate) fn of_the_first_release(seed: u64, nodes: u64) -> Self {
+    pub(crate) fn with_first_protocol(seed: u64, nodes: u64) -> Self {
         let mut world = Self {
             state: State::default(),
             random: Random::new(seed),
             now: Timestamp(1_000_000),
-            sightings: Sightings {
+            reports: NodeReports {
                 elected: Timestamp(1_000_000),
-                ..Sightings::default()
+                ..NodeReports::default()
             },
             planner: Planner::default(),
             crons: Crons::new(seed),
             hearts: BTreeMap::new(),
             routers: BTreeMap::new(),
             behaviours: BTreeMap::new(),
-            mail: Vec::new(),
+            pending_reports: Vec::new(),
             proposals: Vec::new(),
             commit_delay: 0,
-            mail_delay: 0,
+            report_delay: 0,
             duplicates: 0,
             stale_plans: 0,
-            late: Vec::new(),
+            late_plans: Vec::new(),
             stopped_by_platform: BTreeSet::new(),
             is_traced: false,
             index: 0,
@@ -142,7 +142,7 @@ impl World {
 
     /// The last pacemaker has been upgraded.
     pub(crate) fn adopt_protocol(&mut self) {
-        let protocol = ProtocolVersion::THIS;
+        let protocol = ProtocolVersion::CURRENT;
         self.apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
             .unwrap();
     }
@@ -172,8 +172,8 @@ impl World {
             index: Generation(self.index),
         };
         let result = self.state.apply(command, &ctx);
-        let broken = self.state.invariants();
-        assert!(broken.is_empty(), "after {command:?}: {broken:#?}");
+        let violations = self.state.invariants();
+        assert!(violations.is_empty(), "after {command:?}: {violations:#?}");
         result
     }
 
@@ -237,19 +237,20 @@ impl World {
         self.now = self.now.after(Span(STEP));
         self.step_hearts();
         self.step_routers();
-        self.deliver_mail();
-        self.lead();
+        self.deliver_reports();
+        self.run_leader();
         self.run_crons();
     }
 
     /// The leader's loop: carry out what is due, plan again until nothing is wished.
-    pub(crate) fn lead(&mut self) {
+    pub(crate) fn run_leader(&mut self) {
         let now = self.now;
         let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.proposals)
             .into_iter()
-            .chain(std::mem::take(&mut self.late))
+            .chain(std::mem::take(&mut self.late_plans))
             .partition(|proposal| proposal.due <= now);
-        (self.late, self.proposals) = later.into_iter().partition(|proposal| proposal.is_late);
+        (self.late_plans, self.proposals) =
+            later.into_iter().partition(|proposal| proposal.is_late);
         for proposal in due {
             self.apply(&Command::Act(Act {
                 computed_at: proposal.computed_at,
@@ -261,16 +262,16 @@ impl World {
             if !self.proposals.is_empty() {
                 return;
             }
-            self.sightings.remember_unreachable(&self.state, self.now);
-            let actions = self.planner.plan(&self.state, &self.sightings, self.now);
-            let afresh = plan(&self.state, &self.sightings, self.now);
-            assert_eq!(actions, afresh, "what is remembered changes the plan");
+            self.reports.remember_unreachable(&self.state, self.now);
+            let actions = self.planner.plan(&self.state, &self.reports, self.now);
+            let fresh_plan = plan(&self.state, &self.reports, self.now);
+            assert_eq!(actions, fresh_plan, "what is remembered changes the plan");
             if actions.is_empty() {
                 return;
             }
             let computed_at = self.state.applied();
             if self.stale_plans > 0 && self.random.one_in(self.stale_plans) {
-                self.late.push(Proposal {
+                self.late_plans.push(Proposal {
                     due: self.now.after(Span(self.random.below(3_000))),
                     computed_at,
                     actions: actions.clone(),
@@ -302,29 +303,29 @@ impl World {
         }
         panic!(
             "the plan never ends: {:#?}",
-            plan(&self.state, &self.sightings, self.now)
+            plan(&self.state, &self.reports, self.now)
         );
     }
 
     /// A new leader knows nothing of what was heard.
     pub(crate) fn elect(&mut self) {
         self.planner = Planner::default();
-        self.sightings = Sightings {
+        self.reports = NodeReports {
             elected: self.now,
-            ..Sightings::default()
+            ..NodeReports::default()
         };
     }
 
     /// Every pacemaker is lost for good, and a copy of the state that one of them had before goes on.
-    pub(crate) fn go_on_with(&mut self, copy: State) {
+    pub(crate) fn recover_from(&mut self, copy: State) {
         self.state = copy;
         self.index += 1_000_000_000;
         self.state.supersede(Generation(self.index), Span(0));
-        let broken = self.state.invariants();
-        assert!(broken.is_empty(), "{broken:#?}");
-        self.mail.clear();
+        let violations = self.state.invariants();
+        assert!(violations.is_empty(), "{violations:#?}");
+        self.pending_reports.clear();
         self.proposals.clear();
-        self.late.clear();
+        self.late_plans.clear();
         // What the lost state had stopped, this one takes for running until hearts say otherwise; and what
         // only the lost one knew ends before the routers hear of it.
         self.stopped_by_platform.clear();
@@ -337,57 +338,59 @@ impl World {
         self.elect();
     }
 
-    pub(crate) fn post(&mut self, report: Report) {
+    pub(crate) fn send_report(&mut self, report: Report) {
         if self.duplicates > 0 && self.random.one_in(self.duplicates) {
             let due = self.now.after(Span(self.random.below(1_000)));
-            self.mail.push((due, report.clone()));
+            self.pending_reports.push((due, report.clone()));
         }
-        let due = self.now.after(Span(self.random.below(self.mail_delay + 1)));
-        self.mail.push((due, report));
+        let due = self
+            .now
+            .after(Span(self.random.below(self.report_delay + 1)));
+        self.pending_reports.push((due, report));
     }
 
-    fn deliver_mail(&mut self) {
+    fn deliver_reports(&mut self) {
         let now = self.now;
-        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.mail)
+        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending_reports)
             .into_iter()
             .partition(|(due, _)| *due <= now);
-        self.mail = later;
+        self.pending_reports = later;
         for (_, report) in due {
-            self.hear(report);
+            self.receive(report);
         }
     }
 
     /// What the shell does with a report: the newest of the newest incarnation counts.
-    fn hear(&mut self, report: Report) {
+    fn receive(&mut self, report: Report) {
         let at = self.now;
         if let Some(heart) = report.heart {
             let order = (heart.incarnation, heart.sequence);
-            let known = self.sightings.hearts.get(&report.node);
+            let known = self.reports.hearts.get(&report.node);
             if known.is_none_or(|known| (known.report.incarnation, known.report.sequence) < order) {
-                let sighting = Sighting { at, report: heart };
-                self.sightings.hearts.insert(report.node, sighting);
+                let node_report = NodeReport { at, report: heart };
+                self.reports.hearts.insert(report.node, node_report);
             }
         }
         if let Some(router) = report.router {
             let order = (router.incarnation, router.sequence);
-            let known = self.sightings.routers.get(&report.node);
+            let known = self.reports.routers.get(&report.node);
             if known.is_none_or(|known| (known.report.incarnation, known.report.sequence) < order) {
-                let sighting = Sighting { at, report: router };
-                self.sightings.hear_router(report.node, sighting);
+                let node_report = NodeReport { at, report: router };
+                self.reports.record_router(report.node, node_report);
             }
         }
     }
 
     /// Steps until a level is reached; at most so many milliseconds.
-    pub(crate) fn eventually(&mut self, what: &str, patience: u64, level: impl Fn(&Self) -> bool) {
-        let end = self.now.after(Span(patience));
+    pub(crate) fn eventually(&mut self, what: &str, timeout: u64, level: impl Fn(&Self) -> bool) {
+        let end = self.now.after(Span(timeout));
         while !level(self) {
             assert!(
                 self.now < end,
-                "not in {patience} ms: {what}\njobs {:#?}\ninstances {:#?}\nplan {:#?}",
+                "not in {timeout} ms: {what}\njobs {:#?}\ninstances {:#?}\nplan {:#?}",
                 self.state.jobs(None, None, 3),
                 self.state.instances().values().collect::<Vec<_>>(),
-                plan(&self.state, &self.sightings, self.now),
+                plan(&self.state, &self.reports, self.now),
             );
             self.step();
         }
@@ -413,7 +416,7 @@ impl World {
     }
 
     /// Deploys a good version, runs it to its end, and expects success.
-    pub(crate) fn deploy_well(&mut self, spec: &VersionSpec) -> VersionTarget {
+    pub(crate) fn deploy_ok(&mut self, spec: &VersionSpec) -> VersionTarget {
         let (job, target) = self.deploy(spec, Behaviour::Good, true).unwrap();
         let job = self.finish(job);
         assert_eq!(job.state, JobState::Succeeded, "{job:#?}");

@@ -39,8 +39,11 @@ fn what_it_signs_can_be_used_and_ends() {
     assert_eq!(again.key, identity.key);
     assert_ne!(again.certificate, identity.certificate);
     let tls = Tls::new(identity).unwrap();
-    let left = tls.expires().since(now());
-    assert!(left <= TTL && left > Span(TTL.0 - 60_000), "{left}");
+    let remaining = tls.expires().since(now());
+    assert!(
+        remaining <= TTL && remaining > Span(TTL.0 - 60_000),
+        "{remaining}"
+    );
     tls.replace(again).unwrap();
 }
 

@@ -19,43 +19,37 @@ use super::Members;
 use crate::consensus::peer::{PeerResponse, Request};
 
 /// How long a pacemaker may take to report its time. A later answer says nothing about its clock.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// A node that has not asked for this long now asks another pacemaker, or none.
-const KEPT: Duration = CLOCK_INTERVAL.duration().saturating_mul(2);
+const RETENTION: Duration = CLOCK_INTERVAL.duration().saturating_mul(2);
 /// With this many pacemakers, most of them can be right against the leader.
-const ENOUGH_TO_JUDGE: usize = 3;
+const CLOCKS_MIN: usize = 3;
 
 /// The nodes that told this pacemaker that their clocks differ.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    differing: Mutex<BTreeMap<NodeId, (i64, Instant)>>,
+    skewed: Mutex<BTreeMap<NodeId, (i64, Instant)>>,
 }
 
 impl Clocks {
     /// Records by how many milliseconds a node's clock is ahead.
-    pub(crate) fn note(&self, node: NodeId, ahead_ms: i64) {
+    pub(crate) fn record(&self, node: NodeId, ahead_ms: i64) {
         let now = Instant::now();
-        let mut differing = self
-            .differing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        differing.retain(|_, (_, said)| now.duration_since(*said) < KEPT);
-        if differs(ahead_ms) {
-            differing.insert(node, (ahead_ms, now));
+        let mut skewed = self.skewed.lock().unwrap_or_else(PoisonError::into_inner);
+        skewed.retain(|_, (_, output)| now.duration_since(*output) < RETENTION);
+        if is_skewed(ahead_ms) {
+            skewed.insert(node, (ahead_ms, now));
         } else {
-            differing.remove(&node);
+            skewed.remove(&node);
         }
     }
 
     /// The nodes whose clocks differ, and by how many milliseconds they are ahead.
-    pub(super) fn differing(&self) -> BTreeMap<NodeId, i64> {
-        let differing = self
-            .differing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        differing
+    pub(super) fn skewed(&self) -> BTreeMap<NodeId, i64> {
+        let skewed = self.skewed.lock().unwrap_or_else(PoisonError::into_inner);
+        skewed
             .iter()
-            .filter(|(_, (_, said))| said.elapsed() < KEPT)
+            .filter(|(_, (_, output))| output.elapsed() < RETENTION)
             .map(|(node, (ahead_ms, _))| (*node, *ahead_ms))
             .collect()
     }
@@ -68,12 +62,12 @@ impl Members {
         if status.is_leader {
             return Some(wall_clock());
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let comparison = Comparison::begin();
-        let asked = self
+        let request = self
             .proposer
-            .ask(status.leader?, &Request::Status, deadline);
-        let Ok(PeerResponse::Status(leader)) = asked.await else {
+            .call(status.leader?, &Request::Status, deadline);
+        let Ok(PeerResponse::Status(leader)) = request.await else {
             return None;
         };
         let ahead = comparison.ahead_of(leader.clock?)?;
@@ -101,30 +95,30 @@ pub(super) fn problems(
         .iter()
         .filter_map(|member| Some((member.node, member.clock_ahead_ms?)))
         .collect();
-    let right = most_have(members.values().copied().collect());
+    let reference = majority_offset(members.values().copied().collect());
     let mut problems = Vec::new();
-    if differs(right) {
+    if is_skewed(reference) {
         problems.push(format!(
             "The clock of {}, the leader, is {} those of most pacemakers: set it right, because crons use it.",
             name(leader),
-            in_words(right.saturating_neg()),
+            describe(reference.saturating_neg()),
         ));
     }
-    let of_others = others
+    let non_members = others
         .iter()
         .filter(|(node, _)| !members.contains_key(node));
-    for (node, ahead_ms) in members.iter().chain(of_others) {
-        let ahead_ms = ahead_ms.saturating_sub(right);
-        if *node != leader && differs(ahead_ms) {
-            let whose = if differs(right) {
+    for (node, ahead_ms) in members.iter().chain(non_members) {
+        let ahead_ms = ahead_ms.saturating_sub(reference);
+        if *node != leader && is_skewed(ahead_ms) {
+            let compared_to = if is_skewed(reference) {
                 "those of most pacemakers".to_owned()
             } else {
                 format!("that of {}, the leader", name(leader))
             };
             problems.push(format!(
-                "The clock of {} is {} {whose}: run NTP on every machine.",
+                "The clock of {} is {} {compared_to}: run NTP on every machine.",
                 name(*node),
-                in_words(ahead_ms),
+                describe(ahead_ms),
             ));
         }
     }
@@ -132,30 +126,30 @@ pub(super) fn problems(
 }
 
 /// By how much most pacemakers' clocks are ahead of the leader's: zero, unless the leader's clock is the wrong one.
-fn most_have(mut ahead: Vec<i64>) -> i64 {
+fn majority_offset(mut ahead: Vec<i64>) -> i64 {
     ahead.sort_unstable();
-    let middle = ahead.get(ahead.len() / 2).copied().unwrap_or(0);
+    let median = ahead.get(ahead.len() / 2).copied().unwrap_or(0);
     let agreeing = ahead
         .iter()
-        .filter(|other| !differs(middle.saturating_sub(**other)))
+        .filter(|other| !is_skewed(median.saturating_sub(**other)))
         .count();
-    if ahead.len() >= ENOUGH_TO_JUDGE && agreeing * 2 > ahead.len() {
-        middle
+    if ahead.len() >= CLOCKS_MIN && agreeing * 2 > ahead.len() {
+        median
     } else {
         0
     }
 }
 
-fn differs(ahead_ms: i64) -> bool {
+fn is_skewed(ahead_ms: i64) -> bool {
     ahead_ms.unsigned_abs() > CLOCK_DIFFERENCE_MAX.0
 }
 
 /// `12 s ahead of`, in one unit.
-pub(super) fn in_words(ahead_ms: i64) -> String {
+pub(super) fn describe(ahead_ms: i64) -> String {
     // A clock that is an hour off is measured as a little less.
-    let long = Span(ahead_ms.unsigned_abs().saturating_mul(1001) / 1000).rounded();
-    let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
-    format!("{long} {side}")
+    let amount = Span(ahead_ms.unsigned_abs().saturating_mul(1001) / 1000).rounded();
+    let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
+    format!("{amount} {direction}")
 }
 
 #[cfg(test)]
@@ -189,34 +183,37 @@ mod tests {
             term: 1,
             committed: Generation(1),
             applied: Generation(1),
-            protocol: ProtocolVersion::THIS,
+            protocol: ProtocolVersion::CURRENT,
             members: (1..).zip(ahead).map(member).collect(),
             problems: Vec::new(),
         }
     }
 
-    fn told(ahead: &[i64], others: &[(u64, i64)]) -> Vec<String> {
+    fn messages(ahead: &[i64], others: &[(u64, i64)]) -> Vec<String> {
         let others = others.iter().map(|(node, ahead)| (NodeId(*node), *ahead));
         problems(&status(ahead), &[], &others.collect())
     }
 
     #[test]
     fn clock_that_differs_from_the_leaders_is_named_with_how_much() {
-        assert_eq!(told(&[0, 900, -900], &[(7, 1_000)]), Vec::<String>::new());
         assert_eq!(
-            told(&[0, 3_600_500, 3], &[(7, -12_345)]),
+            messages(&[0, 900, -900], &[(7, 1_000)]),
+            Vec::<String>::new()
+        );
+        assert_eq!(
+            messages(&[0, 3_600_500, 3], &[(7, -12_345)]),
             [
                 "The clock of node 2 () is 60 min ahead of that of node 1 (), the leader: run NTP on every machine.",
                 "The clock of node 7 () is 12.3 s behind that of node 1 (), the leader: run NTP on every machine.",
             ]
         );
         // Either of two clocks may be the right one.
-        assert_eq!(told(&[0, -5_000], &[]).len(), 1);
+        assert_eq!(messages(&[0, -5_000], &[]).len(), 1);
     }
 
     #[test]
     fn leader_whose_clock_is_wrong_is_named_alone() {
-        let problems = told(&[0, -86_400_000, -86_400_050], &[(7, -86_399_990)]);
+        let problems = messages(&[0, -86_400_000, -86_400_050], &[(7, -86_399_990)]);
 
         assert_eq!(
             problems,
@@ -230,11 +227,11 @@ mod tests {
     fn node_whose_clock_is_right_again_is_forgotten() {
         let clocks = Clocks::default();
 
-        clocks.note(NodeId(4), 5_000);
-        clocks.note(NodeId(5), 50);
-        assert_eq!(clocks.differing(), BTreeMap::from([(NodeId(4), 5_000)]));
+        clocks.record(NodeId(4), 5_000);
+        clocks.record(NodeId(5), 50);
+        assert_eq!(clocks.skewed(), BTreeMap::from([(NodeId(4), 5_000)]));
 
-        clocks.note(NodeId(4), -3);
-        assert_eq!(clocks.differing(), BTreeMap::new());
+        clocks.record(NodeId(4), -3);
+        assert_eq!(clocks.skewed(), BTreeMap::new());
     }
 }

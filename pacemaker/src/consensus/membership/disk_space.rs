@@ -3,44 +3,48 @@
 
 use std::time::Duration;
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 
 use super::Members;
 use crate::consensus::peer::{Group, PeerResponse, Request};
 
 /// With less free space than this, a leader looks for a successor. It starts to refuse changes only at half of it.
-const SHORT_BYTES: u64 = 2 * DISK_KEPT_BYTES;
+const LOW_SPACE_BYTES: u64 = 2 * DISK_RESERVE_BYTES;
 /// How much more room the next leader must have, so that two pacemakers whose disks fill up do not take turns.
-const MORE_BYTES: u64 = DISK_KEPT_BYTES;
+const MARGIN_BYTES: u64 = DISK_RESERVE_BYTES;
 /// How long the others may take to report their free space.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Members {
     /// Hands over the cluster if this pacemaker leads it, has too little room on its disk, and another has more.
     /// Returns true if another took over.
-    pub(super) async fn make_way(&self, group: &Group) -> bool {
-        let own = self.own_status().disk_available;
-        let Some(own) = own.filter(|free| *free < SHORT_BYTES) else {
+    pub(super) async fn yield_if_full(&self, group: &Group) -> bool {
+        let local_free = self.local_status().disk_available;
+        let Some(local_free) = local_free.filter(|free| *free < LOW_SPACE_BYTES) else {
             return false;
         };
-        let deadline = std::time::Instant::now() + ANSWER_PATIENCE;
+        let deadline = std::time::Instant::now() + ANSWER_TIMEOUT;
         // A member that lacks entries would refuse, but only after this pacemaker has stopped leading.
         let successors = group.successors();
         let successors = successors.filter(|member| self.has_caught_up(group, member));
-        let asking = successors.map(|member| async move {
-            let answer = self.proposer.ask(member.number, &Request::Status, deadline);
+        let requests = successors.map(|member| async move {
+            let answer = self
+                .proposer
+                .call(member.number, &Request::Status, deadline);
             match answer.await {
                 Ok(PeerResponse::Status(status)) => Some((status.disk_available?, member.number)),
                 Ok(_) | Err(_) => None,
             }
         });
-        let answers = futures_util::future::join_all(asking).await;
-        let roomiest = answers.into_iter().flatten().max();
-        let Some((free, successor)) = roomiest.filter(|(free, _)| *free >= own + MORE_BYTES) else {
+        let answers = futures_util::future::join_all(requests).await;
+        let most_free = answers.into_iter().flatten().max();
+        let Some((free, successor)) =
+            most_free.filter(|(free, _)| *free >= local_free + MARGIN_BYTES)
+        else {
             return false;
         };
         tracing::warn!(
-            own,
+            local_free,
             free,
             successor,
             "the disk is nearly full: handing the cluster over to a pacemaker with more room"

@@ -7,18 +7,18 @@ use common::api::disks::SLOW_WRITE;
 use common::id::NodeId;
 use common::node::{Node, NodeState};
 
-use super::clocks::in_words;
+use super::clocks::describe;
 use super::machines::{MachineCheck, MachineChecks, PINGS};
 
 /// Fewer lost handshakes than this happen on any network.
-const LOST_NOTABLE: usize = 2;
+const LOSS_THRESHOLD: usize = 2;
 /// A clock that differs by more makes certificates count as expired before they are renewed. Nodes report smaller
 /// differences themselves.
-const CLOCK_NOTABLE_MS: u64 = 3_600_000;
+const SKEW_THRESHOLD_MS: u64 = 3_600_000;
 /// A disk is reported if it is this full, in percent, although old packages were deleted …
 const FULL_PERCENT: u64 = 90;
 /// … and has fewer free bytes than this.
-const ROOMY_BYTES: u64 = 10_000_000_000;
+const AMPLE_BYTES: u64 = 10_000_000_000;
 
 /// The status so far, and what the checks of its machines have found.
 pub(super) struct Findings<'a> {
@@ -54,8 +54,8 @@ impl Findings<'_> {
             .collect();
         problems.extend(self.packet_loss());
         for (node, check) in self.checks {
-            problems.extend(self.of_disk(*node, check));
-            problems.extend(self.of_clock(*node, check));
+            problems.extend(self.disk_faults(*node, check));
+            problems.extend(self.clock_fault(*node, check));
         }
         problems
     }
@@ -72,7 +72,7 @@ impl Findings<'_> {
     fn unreachable(&self, node: &Node) -> Option<String> {
         let is_up = matches!(node.state, NodeState::Active | NodeState::Draining);
         let check = self.checks.get(&node.id);
-        let has_wrong_clock = check.is_some_and(|check| self.of_clock(node.id, check).is_some());
+        let has_wrong_clock = check.is_some_and(|check| self.clock_fault(node.id, check).is_some());
         let observers: Vec<String> = self
             .observers(node.id)
             .into_iter()
@@ -89,56 +89,57 @@ impl Findings<'_> {
 
     /// If packets to all other machines get lost, the fault is at this one.
     fn packet_loss(&self) -> Vec<String> {
-        let own = self.status.answered_by;
+        let local_node = self.status.answered_by;
         let others = self
             .checks
             .iter()
-            .filter(|(node, check)| **node != own && check.lost < PINGS);
+            .filter(|(node, check)| **node != local_node && check.lost < PINGS);
         let lossy: Vec<_> = others
             .clone()
             .filter(|(_, check)| is_lossy(check))
             .collect();
         let advice = "check the cable and the switch; `ip -s link` shows errors";
         if lossy.len() > 1 && lossy.len() == others.count() {
-            let name = self.name(own);
+            let name = self.name(local_node);
             return vec![format!(
                 "The network loses packets between {name} and all other machines: {advice}."
             )];
         }
-        let sentences = lossy.into_iter().map(|(node, check)| {
+        let messages = lossy.into_iter().map(|(node, check)| {
             format!(
                 "The network loses packets between {} and {}, {} of {PINGS} in a test: {advice}.",
                 self.name(*node),
-                self.name(own),
+                self.name(local_node),
                 check.lost
             )
         });
-        sentences.collect()
+        messages.collect()
     }
 
-    fn of_disk(&self, node: NodeId, check: &MachineCheck) -> Vec<String> {
+    fn disk_faults(&self, node: NodeId, check: &MachineCheck) -> Vec<String> {
         let name = self.name(node);
         let seconds = SLOW_WRITE.duration().as_secs_f32();
         let slow = is_slow(check).then(|| format!(
             "The disk of {name} takes more than {seconds}s for a write: find the cause with `iostat -x 1` there, or move its work away with `pm node drain {node}`."
         ));
-        let fill = check.disk.map(|disk| disk.fill);
-        let full = fill.filter(|fill| fill.percent() >= FULL_PERCENT && fill.free < ROOMY_BYTES);
-        let full = full.map(|fill| {
+        let usage = check.disk.map(|disk| disk.fill);
+        let full =
+            usage.filter(|usage| usage.percent() >= FULL_PERCENT && usage.free < AMPLE_BYTES);
+        let full = full.map(|usage| {
             format!(
                 "The disk of {name} is {} % full: `pm cluster disk` shows what takes the space.",
-                fill.percent()
+                usage.percent()
             )
         });
         slow.into_iter().chain(full).collect()
     }
 
-    fn of_clock(&self, node: NodeId, check: &MachineCheck) -> Option<String> {
-        let (name, own) = (self.name(node), self.name(self.status.answered_by));
+    fn clock_fault(&self, node: NodeId, check: &MachineCheck) -> Option<String> {
+        let (name, local_node) = (self.name(node), self.name(self.status.answered_by));
         let advice = "run `timedatectl set-ntp true` on the machine whose `date` is wrong";
         if check.is_expired {
             return Some(format!(
-                "The certificate of {name} has expired by the clock of {own}: {advice}."
+                "The certificate of {name} has expired by the clock of {local_node}: {advice}."
             ));
         }
         let mut members = self.status.members.iter();
@@ -146,10 +147,10 @@ impl Findings<'_> {
             members.any(|member| member.node == node && member.clock_ahead_ms.is_some());
         let ahead = check
             .clock_ahead_ms
-            .filter(|ahead| ahead.unsigned_abs() > CLOCK_NOTABLE_MS && !is_compared)?;
+            .filter(|ahead| ahead.unsigned_abs() > SKEW_THRESHOLD_MS && !is_compared)?;
         Some(format!(
-            "The clock of {name} is {} that of {own}: {advice}.",
-            in_words(ahead)
+            "The clock of {name} is {} that of {local_node}: {advice}.",
+            describe(ahead)
         ))
     }
 
@@ -167,5 +168,5 @@ fn is_slow(check: &MachineCheck) -> bool {
 }
 
 fn is_lossy(check: &MachineCheck) -> bool {
-    (LOST_NOTABLE..PINGS).contains(&check.lost)
+    (LOSS_THRESHOLD..PINGS).contains(&check.lost)
 }

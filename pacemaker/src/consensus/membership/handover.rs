@@ -18,22 +18,22 @@ use super::Members;
 use crate::consensus::peer::{Group, MemberStatus};
 
 /// A member that has not answered for this long counts as unreachable: four pings in a row were lost.
-const UNREACHED_AFTER: Duration = Duration::from_secs(2);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 /// The time between two questions to the followers, and how long they may take to answer.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A former leader lets the others stand first in elections for this long: enough to find and fix the cause.
-const STANDS_LAST_FOR: Duration = Duration::from_secs(30 * 60);
+const ELECTION_HOLDOFF: Duration = Duration::from_secs(30 * 60);
 
 /// For each member that has answered, those that it cannot reach.
-type Unreached = BTreeMap<u64, BTreeSet<u64>>;
+type UnreachablePeers = BTreeMap<u64, BTreeSet<u64>>;
 
 impl Members {
     /// The members that this pacemaker has not reached for a while.
-    pub(super) fn unreached(&self) -> BTreeSet<u64> {
+    pub(super) fn unreachable(&self) -> BTreeSet<u64> {
         let members = self.proposer.group().members.into_iter();
         let is_silent = |number: &u64| {
-            let link = self.peers.quick(*number);
-            link.is_some_and(|link| link.silence() >= UNREACHED_AFTER)
+            let link = self.peers.quick_link(*number);
+            link.is_some_and(|link| link.silent_for() >= UNREACHABLE_AFTER)
         };
         members
             .map(|member| member.number)
@@ -42,55 +42,55 @@ impl Members {
     }
 
     /// The leader that cannot reach this pacemaker, if there is one.
-    pub(crate) fn unheard_leader(&self) -> Option<NodeId> {
+    pub(crate) fn cut_off_leader(&self) -> Option<NodeId> {
         *self.unheard_leader.borrow()
     }
 
     /// Compares whom the members can reach, and draws the consequences for this one. Never returns.
-    pub(super) async fn watch_reach(&self) {
+    pub(super) async fn watch_links(&self) {
         let handed_over = Notify::new();
-        let standing_last = async {
+        let holdoff = async {
             loop {
                 handed_over.notified().await;
-                self.proposer.stand_last(STANDS_LAST_FOR).await;
+                self.proposer.defer_candidacy(ELECTION_HOLDOFF).await;
             }
         };
-        tokio::join!(self.look_at_reach(&handed_over), standing_last);
+        tokio::join!(self.check_links(&handed_over), holdoff);
     }
 
-    async fn look_at_reach(&self, handed_over: &Notify) {
-        let mut looks = tokio::time::interval(LOOK_INTERVAL);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    async fn check_links(&self, handed_over: &Notify) {
+        let mut ticker = tokio::time::interval(CHECK_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Each finding must be made twice, because a member that was stalled has not heard from any other.
-        let (mut had_successor, mut was_unheard) = (false, false);
+        let (mut had_successor, mut was_cut_off) = (false, false);
         loop {
-            looks.tick().await;
+            ticker.tick().await;
             let group = self.proposer.group();
             if group.members.len() <= 1 {
-                self.note_unheard(None);
+                self.record_cut_off(None);
                 continue;
             }
-            let statuses = self.ask_all(&group, LOOK_INTERVAL).await;
-            let unheard = leader_without(&group, &statuses);
-            let is_confirmed = replace(&mut was_unheard, unheard.is_some());
-            self.note_unheard(unheard.filter(|_| is_confirmed));
+            let statuses = self.query_all(&group, CHECK_INTERVAL).await;
+            let cut_off = find_cut_off_leader(&group, &statuses);
+            let is_confirmed = replace(&mut was_cut_off, cut_off.is_some());
+            self.record_cut_off(cut_off.filter(|_| is_confirmed));
             let successor = self
                 .better_leader(&group, statuses)
-                .filter(|_| unheard.is_none());
+                .filter(|_| cut_off.is_none());
             let is_confirmed = replace(&mut had_successor, successor.is_some());
             if let Some(successor) = successor.filter(|_| is_confirmed) {
                 tracing::error!(
                     successor,
                     "most pacemakers cannot reach this leader, so it hands over: check this machine's firewall, and `advertise`"
                 );
-                self.proposer.abdicate(successor).await;
+                self.proposer.step_down_for(successor).await;
                 handed_over.notify_one();
                 had_successor = false;
             }
         }
     }
 
-    fn note_unheard(&self, leader: Option<NodeId>) {
+    fn record_cut_off(&self, leader: Option<NodeId>) {
         match (self.unheard_leader.send_replace(leader), leader) {
             (None, Some(leader)) => tracing::error!(
                 %leader,
@@ -103,7 +103,7 @@ impl Members {
 
     fn better_leader(&self, group: &Group, statuses: BTreeMap<u64, MemberStatus>) -> Option<u64> {
         let statuses = statuses.into_iter();
-        let unreached =
+        let unreachable =
             statuses.map(|(member, status)| (member, status.unreached.unwrap_or_default()));
         let ready = group
             .successors()
@@ -111,17 +111,17 @@ impl Members {
         successor(
             group.own,
             &group.voters(),
-            &unreached.collect(),
+            &unreachable.collect(),
             ready.map(|member| member.number),
         )
     }
 }
 
 /// The leader, if it cannot reach this pacemaker.
-fn leader_without(group: &Group, statuses: &BTreeMap<u64, MemberStatus>) -> Option<NodeId> {
+fn find_cut_off_leader(group: &Group, statuses: &BTreeMap<u64, MemberStatus>) -> Option<NodeId> {
     statuses.iter().find_map(|(member, status)| {
-        let leads = status.leads_in.is_some_and(|term| term >= group.term);
-        (leads && status.unreached.as_ref()?.contains(&group.own)).then_some(NodeId(*member))
+        let is_leader = status.leads_in.is_some_and(|term| term >= group.term);
+        (is_leader && status.unreached.as_ref()?.contains(&group.own)).then_some(NodeId(*member))
     })
 }
 
@@ -129,17 +129,21 @@ fn leader_without(group: &Group, statuses: &BTreeMap<u64, MemberStatus>) -> Opti
 fn successor(
     leader: u64,
     voters: &BTreeSet<u64>,
-    unreached: &Unreached,
+    unreachable: &UnreachablePeers,
     mut candidates: impl Iterator<Item = u64>,
 ) -> Option<u64> {
-    let reaches = |from: u64, to: u64| unreached.get(&from).is_some_and(|them| !them.contains(&to));
+    let reaches = |from: u64, to: u64| {
+        unreachable
+            .get(&from)
+            .is_some_and(|them| !them.contains(&to))
+    };
     let is_connected = |member: u64| {
         let others = voters
             .iter()
             .filter(|other| reaches(**other, member) && reaches(member, **other));
         others.count() * 2 > voters.len()
     };
-    let has_complaint = unreached.values().any(|them| them.contains(&leader));
+    let has_complaint = unreachable.values().any(|them| them.contains(&leader));
     if !has_complaint || is_connected(leader) {
         return None;
     }
@@ -151,13 +155,14 @@ mod tests {
     use super::*;
 
     /// The successor of member 1 in a group of three.
-    fn successor_if(unreached: &[(u64, &[u64])]) -> Option<u64> {
-        let unreached = unreached.iter();
-        let unreached = unreached.map(|(member, them)| (*member, them.iter().copied().collect()));
+    fn successor_if(unreachable: &[(u64, &[u64])]) -> Option<u64> {
+        let unreachable = unreachable.iter();
+        let unreachable =
+            unreachable.map(|(member, them)| (*member, them.iter().copied().collect()));
         successor(
             1,
             &[1, 2, 3].into(),
-            &unreached.collect(),
+            &unreachable.collect(),
             [2, 3].into_iter(),
         )
     }

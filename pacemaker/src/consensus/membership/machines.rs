@@ -27,17 +27,17 @@ use crate::nodes::requests::NodeRequests;
 /// Handshakes with each machine. Of a network that loses a fifth of its packets, 99 checks in 100 lose two or more.
 pub(super) const PINGS: usize = 30;
 /// A lost handshake is repeated only after a second, and the other side of the world answers within this time.
-const PING_PATIENCE: Duration = Duration::from_millis(700);
+const PING_TIMEOUT: Duration = Duration::from_millis(700);
 /// The time that a node may take in addition to its slowest write.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most machines in one check. In a larger cluster, those that are down come first, then the oldest.
 const MACHINES_MAX: usize = 64;
 /// Machines that are checked at once, each with [`PINGS`] sockets.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// Results are reused this long, because each open page of the console asks again and again …
-const KEPT: Duration = Duration::from_secs(2);
+const CACHE_TTL: Duration = Duration::from_secs(2);
 /// … and how long if they show a fault, because a person may be fixing it.
-const FAULTS_KEPT: Duration = Duration::from_millis(300);
+const FAULT_CACHE_TTL: Duration = Duration::from_millis(300);
 
 /// The result of checking one machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,15 +86,16 @@ impl MachineChecker {
         nodes.truncate(MACHINES_MAX);
         let checks =
             stream::iter(nodes).map(|node| async move { (node.id, self.check_one(&node).await) });
-        let checks: Arc<MachineChecks> = Arc::new(checks.buffer_unordered(AT_ONCE).collect().await);
-        let is_fine =
+        let checks: Arc<MachineChecks> =
+            Arc::new(checks.buffer_unordered(CONCURRENCY).collect().await);
+        let is_healthy =
             |one: &MachineCheck| one.lost == 0 && one.disk.is_some_and(|disk| !disk.is_slow);
-        let kept = if checks.values().all(is_fine) {
-            KEPT
+        let ttl = if checks.values().all(is_healthy) {
+            CACHE_TTL
         } else {
-            FAULTS_KEPT
+            FAULT_CACHE_TTL
         };
-        *last = Some((Instant::now() + kept, Arc::clone(&checks)));
+        *last = Some((Instant::now() + ttl, Arc::clone(&checks)));
         checks
     }
 
@@ -106,11 +107,11 @@ impl MachineChecker {
         if check.lost == PINGS {
             return check;
         }
-        let patience = SLOW_WRITE.duration() + ANSWER_PATIENCE;
+        let timeout = SLOW_WRITE.duration() + ANSWER_TIMEOUT;
         let sent = async {
             self.requests
                 .get(node, CHECK.path)?
-                .timeout(patience)
+                .timeout(timeout)
                 .send()
                 .await
                 .map_err(|error| error_chain(&error))
@@ -134,11 +135,11 @@ impl MachineChecker {
 
 async fn lost_pings(api: &str) -> usize {
     let resolving = async { lookup_host(super::address_of(api)?).await.ok() };
-    let addresses = timeout(ANSWER_PATIENCE, resolving).await.ok().flatten();
+    let addresses = timeout(ANSWER_TIMEOUT, resolving).await.ok().flatten();
     let mut fewest = PINGS;
     // A name may have addresses that lead nowhere from here, which does not bother other clients either.
     for address in addresses.into_iter().flatten() {
-        let pings = join_all((0..PINGS).map(|_| timeout(PING_PATIENCE, ping(address)))).await;
+        let pings = join_all((0..PINGS).map(|_| timeout(PING_TIMEOUT, ping(address)))).await;
         fewest = pings
             .iter()
             .filter(|ping| !matches!(ping, Ok(Ok(()))))
@@ -158,10 +159,10 @@ async fn ping(address: SocketAddr) -> io::Result<()> {
 
 fn clock_ahead(answer: &reqwest::Response) -> Option<i64> {
     let date = answer.headers().get(http::header::DATE)?.to_str().ok()?;
-    let theirs = jiff::fmt::rfc2822::DateTimeParser::new()
+    let remote_time = jiff::fmt::rfc2822::DateTimeParser::new()
         .parse_timestamp(date)
         .ok()?;
-    theirs
+    remote_time
         .as_millisecond()
         .checked_sub(i64::try_from(wall_clock().0).ok()?)
 }

@@ -45,31 +45,35 @@ impl fmt::Debug for StatusSource {
 }
 
 /// How long the members may take to report their status, while a person waits.
-const STATUS_PATIENCE: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// With less room than this on its disk, the log will soon be unable to grow.
 const DISK_LOW_BYTES: u64 = 256 * 1024 * 1024;
 /// A member that lacks more entries than this is reported as a problem.
-const LAG_NOTABLE: u64 = 1_000;
+const LAG_THRESHOLD: u64 = 1_000;
 /// A certificate is normally renewed long before this little of its lifetime is left.
-const CERTIFICATE_SHORT: Span = Span::seconds(2 * 3600);
+const EXPIRY_WARNING: Span = Span::seconds(2 * 3600);
 
 impl Members {
     /// The group, with the status that every member reports, and everything that is wrong with machines.
     pub(crate) async fn status(&self) -> Option<ClusterStatus> {
-        let own = self.proposer.group();
+        let local = self.proposer.group();
         let cluster = self
             .replica
             .read(|state| state.cluster().map(|(id, _)| id.to_owned()))?;
         let nodes = self.replica.read(State::nodes);
-        let asking = async {
-            let group = self.leaders_view(&own).await.unwrap_or_else(|| own.clone());
-            (self.ask_all(&group, STATUS_PATIENCE).await, group)
+        let requests = async {
+            let group = self
+                .leaders_view(&local)
+                .await
+                .unwrap_or_else(|| local.clone());
+            (self.query_all(&group, STATUS_TIMEOUT).await, group)
         };
-        let ((statuses, group), checks) = tokio::join!(asking, self.source.machines.check(&nodes));
+        let ((statuses, group), checks) =
+            tokio::join!(requests, self.source.machines.check(&nodes));
         // Raft keeps naming a leader that is gone, or has lost its majority, until there is another.
         let leader = group.leader.filter(|leader| {
-            let is_own = *leader == self.proposer.own();
-            statuses.contains_key(leader) && (!is_own || self.proposer.leads_a_majority())
+            let is_self = *leader == self.proposer.local_id();
+            statuses.contains_key(leader) && (!is_self || self.proposer.has_quorum())
         });
         let group = Group { leader, ..group };
         let releases = self.proposer.releases();
@@ -83,23 +87,23 @@ impl Members {
             .map(|member| MemberView {
                 known_release: release_of(member.number),
                 clock_ahead_ms: clock_ahead(&statuses, leader, member.number),
-                cannot_reach: cannot_reach(&statuses, own.own, &checks, member.number),
+                cannot_reach: cannot_reach(&statuses, local.own, &checks, member.number),
                 ..view(&group, member, &nodes, statuses.get(&member.number))
             })
             .collect();
-        let former = Arc::clone(&self.proposer.former().borrow());
+        let removed = Arc::clone(&self.proposer.removed().borrow());
         for node in &nodes {
             let is_pacemaker = node.description.roles.contains(&Role::Pacemaker);
-            let is_new = group.member(node.id.0).is_none() && !former.contains(&node.id.0);
+            let is_new = group.member(node.id.0).is_none() && !removed.contains(&node.id.0);
             if is_pacemaker && is_new {
-                members.push(joining(node));
+                members.push(joining_view(node));
             }
         }
         let mut status = ClusterStatus {
             id: cluster,
-            answered_by: NodeId(own.own),
+            answered_by: NodeId(local.own),
             leader: leader.map(NodeId),
-            term: own.term,
+            term: local.term,
             committed: Generation(group.committed),
             applied: self.replica.applied(),
             protocol: self.replica.read(State::protocol),
@@ -113,7 +117,7 @@ impl Members {
         };
         let mut all = problems(&group, &findings, &statuses, wall_clock());
         // With one former member, the cluster has moved to another machine; with more, it has lost its redundancy.
-        if group.voters().len() == 1 && former.len() > 1 {
+        if group.voters().len() == 1 && removed.len() > 1 {
             all.push("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`.".to_owned());
         }
         all.extend(self.other_problems(&findings, &statuses));
@@ -127,7 +131,7 @@ impl Members {
         findings: &Findings<'_>,
         statuses: &BTreeMap<u64, MemberStatus>,
     ) -> Vec<String> {
-        let differing = statuses
+        let skewed = statuses
             .values()
             .flat_map(|status| &status.differing_clocks)
             .map(|(node, ahead_ms)| (*node, *ahead_ms));
@@ -135,7 +139,7 @@ impl Members {
         problems.extend(clocks::problems(
             findings.status,
             findings.nodes,
-            &differing.collect(),
+            &skewed.collect(),
         ));
         problems.extend(problems_of_nodes(findings.nodes));
         problems.extend(statuses.iter().filter_map(|(node, status)| {
@@ -146,8 +150,8 @@ Some(format!("Node {node} hit a bug at {line}, and one request or task failed. P
     }
 
     /// The most bytes by which the disk with a pacemaker's packages is too full.
-    pub(crate) async fn excess_of_disks(&self) -> u64 {
-        let statuses = self.ask_all(&self.proposer.group(), STATUS_PATIENCE).await;
+    pub(crate) async fn disk_excess(&self) -> u64 {
+        let statuses = self.query_all(&self.proposer.group(), STATUS_TIMEOUT).await;
         let excesses = statuses
             .values()
             .map(|status| status.packages_disk.excess());
@@ -155,28 +159,30 @@ Some(format!("Node {node} hit a bug at {line}, and one request or task failed. P
     }
 
     /// The group as the leader sees it. Only the leader knows how far each member is.
-    async fn leaders_view(&self, own: &Group) -> Option<Group> {
-        let leader = own.leader.filter(|_| !own.is_leader)?;
-        let deadline = std::time::Instant::now() + STATUS_PATIENCE;
-        match self.proposer.ask(leader, &Request::Group, deadline).await {
+    async fn leaders_view(&self, local: &Group) -> Option<Group> {
+        let leader = local.leader.filter(|_| !local.is_leader)?;
+        let deadline = std::time::Instant::now() + STATUS_TIMEOUT;
+        match self.proposer.call(leader, &Request::Group, deadline).await {
             Ok(PeerResponse::Group(group)) => Some(*group),
             Ok(_) | Err(_) => None,
         }
     }
 
     /// The status of each member that answers in time.
-    pub(super) async fn ask_all(
+    pub(super) async fn query_all(
         &self,
         group: &Group,
-        patience: Duration,
+        timeout: Duration,
     ) -> BTreeMap<u64, MemberStatus> {
-        let deadline = std::time::Instant::now() + patience;
-        let asking = group.members.iter().map(|member| async move {
-            if member.number == self.proposer.own() {
-                return Some((member.number, self.own_status()));
+        let deadline = std::time::Instant::now() + timeout;
+        let requests = group.members.iter().map(|member| async move {
+            if member.number == self.proposer.local_id() {
+                return Some((member.number, self.local_status()));
             }
             let comparison = Comparison::begin();
-            let answer = self.proposer.ask(member.number, &Request::Status, deadline);
+            let answer = self
+                .proposer
+                .call(member.number, &Request::Status, deadline);
             match answer.await {
                 Ok(PeerResponse::Status(mut status)) => {
                     let clock = status.clock;
@@ -186,7 +192,7 @@ Some(format!("Node {node} hit a bug at {line}, and one request or task failed. P
                 Ok(_) | Err(_) => None,
             }
         });
-        let answers = futures_util::future::join_all(asking).await;
+        let answers = futures_util::future::join_all(requests).await;
         answers.into_iter().flatten().collect()
     }
 
@@ -196,20 +202,19 @@ Some(format!("Node {node} hit a bug at {line}, and one request or task failed. P
     }
 
     /// The status of this pacemaker.
-    pub(crate) fn own_status(&self) -> MemberStatus {
+    pub(crate) fn local_status(&self) -> MemberStatus {
         let packages = self.source.data_dir.join("packages");
-        let fill = used_bytes(&packages).zip(free_bytes(&packages));
+        let usage = used_bytes(&packages).zip(free_bytes(&packages));
         MemberStatus {
             applied: self.replica.applied(),
             disk_available: free_bytes(&self.source.data_dir),
             certificate_expires: self.source.tls.as_ref().map(Tls::expires),
             release: self.source.version.to_owned(),
             clock: Some(wall_clock()),
-            differing_clocks: self.clocks.differing(),
-            leads_in: Some(self.proposer.status().term)
-                .filter(|_| self.proposer.leads_a_majority()),
-            unreached: Some(self.unreached()),
-            packages_disk: fill
+            differing_clocks: self.clocks.skewed(),
+            leads_in: Some(self.proposer.status().term).filter(|_| self.proposer.has_quorum()),
+            unreached: Some(self.unreachable()),
+            packages_disk: usage
                 .map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
             behind_ms: Some(0),
             bug: host::bugs::recent(),
@@ -250,19 +255,19 @@ fn view(
     }
 }
 
-/// The nodes that a member cannot reach. The pacemaker `own` has checked all machines.
+/// The nodes that a member cannot reach. The pacemaker `local` has checked all machines.
 fn cannot_reach(
     statuses: &BTreeMap<u64, MemberStatus>,
-    own: u64,
+    local: u64,
     checks: &MachineChecks,
     member: u64,
 ) -> Option<Vec<NodeId>> {
-    let mut unreached = statuses.get(&member)?.unreached.clone()?;
+    let mut unreachable = statuses.get(&member)?.unreached.clone()?;
     let silent = checks
         .iter()
-        .filter(|(_, check)| member == own && check.lost == PINGS);
-    unreached.extend(silent.map(|(node, _)| node.0).filter(|node| *node != own));
-    Some(unreached.into_iter().map(NodeId).collect())
+        .filter(|(_, check)| member == local && check.lost == PINGS);
+    unreachable.extend(silent.map(|(node, _)| node.0).filter(|node| *node != local));
+    Some(unreachable.into_iter().map(NodeId).collect())
 }
 
 /// By how many milliseconds a member's clock is ahead of the leader's.
@@ -275,7 +280,7 @@ fn clock_ahead(
     behind(leader?)?.checked_sub(behind(member)?)
 }
 
-fn joining(node: &Node) -> MemberView {
+fn joining_view(node: &Node) -> MemberView {
     MemberView {
         node: node.id,
         name: node.description.name.clone(),
@@ -339,20 +344,16 @@ fn problems(
 }
 
 /// What is wrong with one pacemaker, given the protocol version in force.
-fn problems_of_member(
-    member: &MemberView,
-    in_force: ProtocolVersion,
-    now: Timestamp,
-) -> Vec<String> {
+fn problems_of_member(member: &MemberView, active: ProtocolVersion, now: Timestamp) -> Vec<String> {
     let name = format!("Node {} ({})", member.node, member.name);
-    if let Some(old) = member.known_release.filter(|known| *known < in_force) {
+    if let Some(old) = member.known_release.filter(|known| *known < active) {
         return vec![format!(
-            "{name} has a pm with protocol version {old}, but the cluster uses protocol version {in_force}: install the new pm there, and restart its agent."
+            "{name} has a pm with protocol version {old}, but the cluster uses protocol version {active}: install the new pm there, and restart its agent."
         )];
     }
     if member.part == MemberPart::Joining {
         return vec![format!(
-            "{name} has joined as a pacemaker, but could not be added to the group yet: check that it is running, that its pm has protocol version {in_force} or later, and that it is reachable at {}.",
+            "{name} has joined as a pacemaker, but could not be added to the group yet: check that it is running, that its pm has protocol version {active} or later, and that it is reachable at {}.",
             member.api
         )];
     }
@@ -360,7 +361,7 @@ fn problems_of_member(
     if !member.is_reachable {
         problems.push(format!("{name} does not answer at {}.", member.api));
     }
-    if let Some(lag) = member.lag.filter(|lag| *lag > LAG_NOTABLE) {
+    if let Some(lag) = member.lag.filter(|lag| *lag > LAG_THRESHOLD) {
         problems.push(format!("{name} is {lag} log entries behind."));
     }
     if let Some(free) = member.disk_available.filter(|free| *free < DISK_LOW_BYTES) {
@@ -373,7 +374,7 @@ fn problems_of_member(
         Some(expires) if expires <= now => {
             problems.push(format!("The certificate of {name} has expired."));
         }
-        Some(expires) if expires.since(now) < CERTIFICATE_SHORT => {
+        Some(expires) if expires.since(now) < EXPIRY_WARNING => {
             problems.push(format!(
                 "The certificate of {name} expires soon and was not renewed; its log says why."
             ));
@@ -385,11 +386,11 @@ fn problems_of_member(
 
 /// Hearts and routers that are down, and a cluster without a working router.
 fn problems_of_nodes(nodes: &[Node]) -> Vec<String> {
-    let works = |node: &&Node, role| node.description.roles.contains(&role);
+    let serves = |node: &&Node, role| node.description.roles.contains(&role);
     let is_down = |node: &&Node| node.state == NodeState::Down;
     let mut problems: Vec<String> = nodes
         .iter()
-        .filter(|node| works(node, Role::Heart) || works(node, Role::Router))
+        .filter(|node| serves(node, Role::Heart) || serves(node, Role::Router))
         .filter(is_down)
         .map(|node| {
             format!(
@@ -400,7 +401,7 @@ fn problems_of_nodes(nodes: &[Node]) -> Vec<String> {
         .collect();
     let mut routers = nodes
         .iter()
-        .filter(|node| works(node, Role::Router))
+        .filter(|node| serves(node, Role::Router))
         .peekable();
     if routers.peek().is_some() && routers.all(|node| is_down(&node)) {
         problems.push("No router runs: no application can be reached.".to_owned());
@@ -430,7 +431,7 @@ mod tests {
             cannot_reach: None,
         };
 
-        let problems = |in_force| problems_of_member(&member, in_force, Timestamp(0));
+        let problems = |active| problems_of_member(&member, active, Timestamp(0));
 
         let silent = "Node 3 (three) does not answer at https://10.0.0.3:4250.";
         assert_eq!(problems(ProtocolVersion::FIRST), [silent]);

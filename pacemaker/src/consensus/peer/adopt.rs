@@ -23,7 +23,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 pub(crate) fn adopt(stream: Upgraded) -> io::Result<Box<dyn Connection>> {
     let stream = match downcast::<TokioIo<TcpStream>>(stream) {
         Ok(parts) => {
-            let mut stream = whole(parts)?;
+            let mut stream = into_io(parts)?;
             register(&mut stream);
             return Ok(Box::new(stream));
         }
@@ -31,7 +31,7 @@ pub(crate) fn adopt(stream: Upgraded) -> io::Result<Box<dyn Connection>> {
     };
     match downcast::<TokioIo<TlsStream<TcpStream>>>(stream) {
         Ok(parts) => {
-            let mut stream = whole(parts)?;
+            let mut stream = into_io(parts)?;
             register(stream.get_mut().0);
             Ok(Box::new(stream))
         }
@@ -39,21 +39,21 @@ pub(crate) fn adopt(stream: Upgraded) -> io::Result<Box<dyn Connection>> {
     }
 }
 
-fn whole<T>(parts: Parts<TokioIo<T>>) -> io::Result<T> {
+fn into_io<T>(parts: Parts<TokioIo<T>>) -> io::Result<T> {
     if parts.read_buf.is_empty() {
         Ok(parts.io.into_inner())
     } else {
-        let why = "the peer sent data before it was answered";
-        Err(io::Error::new(io::ErrorKind::InvalidData, why))
+        let reason = "the peer sent data before it was answered";
+        Err(io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 }
 
 /// Registers a socket with the caller's runtime. If the system has no file descriptors left, the socket stays where it
 /// is, which works too, but slower.
 fn register(socket: &mut TcpStream) {
-    let same = socket.as_fd().try_clone_to_owned();
-    match same.and_then(|same| TcpStream::from_std(same.into())) {
-        Ok(same) => *socket = same,
+    let duplicate = socket.as_fd().try_clone_to_owned();
+    match duplicate.and_then(|duplicate| TcpStream::from_std(duplicate.into())) {
+        Ok(duplicate) => *socket = duplicate,
         Err(error) => {
             tracing::warn!(%error, "could not move a pacemaker's connection to another thread");
         }

@@ -11,7 +11,7 @@ use http::header::{AUTHORIZATION, CONNECTION, HOST, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use hyper::body::Body;
 use hyper_util::rt::TokioIo;
-use pacemaker_client::tls::{Expect, Tls};
+use pacemaker_client::tls::{ExpectedPeer, Tls};
 use pacemaker_core::State;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -92,7 +92,7 @@ impl Credentials {
     }
 
     /// Adds the headers that identify this pacemaker.
-    pub(crate) fn introduce(&self, headers: &mut HeaderMap) {
+    pub(crate) fn add_headers(&self, headers: &mut HeaderMap) {
         headers.insert(headers::MEMBER, HeaderValue::from(self.member));
         headers.insert(headers::RELEASE, HeaderValue::from(self.protocol.0));
         for (name, value) in [
@@ -130,7 +130,7 @@ impl Hello {
             target: text(headers::TARGET).and_then(|target| target.parse().ok()),
             cluster: text(headers::CLUSTER),
             incarnation: text(headers::INCARNATION).unwrap_or_default(),
-            protocol: ProtocolVersion::of_header(text(headers::RELEASE).as_deref()),
+            protocol: ProtocolVersion::from_header(text(headers::RELEASE).as_deref()),
         })
     }
 
@@ -164,14 +164,12 @@ pub(super) enum ConnectError {
     #[error("{0}")]
     WrongPeer(String),
     /// The peer would not understand what is in the log.
-    #[error(
-        "its pm has protocol version {found}, but the cluster uses protocol version {in_force}"
-    )]
+    #[error("its pm has protocol version {found}, but the cluster uses protocol version {active}")]
     OldRelease {
         /// The peer's version.
         found: ProtocolVersion,
         /// The version in force.
-        in_force: ProtocolVersion,
+        active: ProtocolVersion,
     },
 }
 
@@ -202,7 +200,7 @@ pub(super) async fn connect(
     let Some(tls) = &credentials.tls else {
         return upgrade(credentials, target, address, stream).await;
     };
-    let connector = TlsConnector::from(tls.client_config(Expect::Node(NodeId(target))));
+    let connector = TlsConnector::from(tls.client_config(ExpectedPeer::Node(NodeId(target))));
     let name = ServerName::try_from(ANY_NAME).map_err(io::Error::other)?;
     let stream = connector.connect(name, stream).await?;
     upgrade(credentials, target, address, stream).await
@@ -223,18 +221,18 @@ async fn upgrade(
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(ConnectError::Handshake)?;
-    let driving = tokio::spawn(connection.with_upgrades());
+    let driver = tokio::spawn(connection.with_upgrades());
     let request = request(credentials, target, address)?;
     let response = match sender.send_request(request).await {
         Ok(response) => response,
         Err(error) => {
-            driving.abort();
+            driver.abort();
             return Err(ConnectError::Handshake(error));
         }
     };
     let status = response.status();
     if status != StatusCode::SWITCHING_PROTOCOLS {
-        driving.abort();
+        driver.abort();
         let code = response.headers().get(headers::REFUSAL);
         let code = code.and_then(|code| code.to_str().ok()).unwrap_or("");
         return Err(ConnectError::Refused {
@@ -255,11 +253,11 @@ async fn upgrade(
             "the peer belongs to another cluster".to_owned(),
         ));
     }
-    let in_force = credentials.replica.read(State::protocol);
-    if hello.protocol < in_force {
+    let active = credentials.replica.read(State::protocol);
+    if hello.protocol < active {
         return Err(ConnectError::OldRelease {
             found: hello.protocol,
-            in_force,
+            active,
         });
     }
     let upgraded = hyper::upgrade::on(response)
@@ -291,7 +289,7 @@ fn request(
         value.set_sensitive(name == AUTHORIZATION);
         headers.insert(name, value);
     }
-    credentials.introduce(headers);
+    credentials.add_headers(headers);
     Ok(request)
 }
 

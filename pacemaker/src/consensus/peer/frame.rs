@@ -20,40 +20,40 @@ const READ_BYTES: usize = 64 * 1024;
 const WRITE_BYTES: usize = 256 * 1024;
 
 /// Combines the first frame and those that wait behind it into one write. A single frame is not copied.
-pub(crate) fn gather(first: Bytes, mut next: impl FnMut() -> Option<Bytes>) -> Bytes {
+pub(crate) fn coalesce(first: Bytes, mut next: impl FnMut() -> Option<Bytes>) -> Bytes {
     let Some(second) = next() else {
         return first;
     };
-    let mut together = BytesMut::with_capacity(first.len() + second.len());
-    together.extend_from_slice(&first);
-    together.extend_from_slice(&second);
-    while together.len() < WRITE_BYTES
+    let mut combined = BytesMut::with_capacity(first.len() + second.len());
+    combined.extend_from_slice(&first);
+    combined.extend_from_slice(&second);
+    while combined.len() < WRITE_BYTES
         && let Some(another) = next()
     {
-        together.extend_from_slice(&another);
+        combined.extend_from_slice(&another);
     }
-    together.freeze()
+    combined.freeze()
 }
 
-/// Appends a frame to `into`.
-pub(super) fn put<T: Serialize>(number: u64, body: &T, into: &mut BytesMut) -> io::Result<()> {
-    let start = into.len();
-    into.put_u32(0);
-    into.put_u8(VERSION);
-    into.put_u64(number);
-    let mut writer = into.writer();
+/// Appends a frame to `buffer`.
+pub(super) fn put<T: Serialize>(number: u64, body: &T, buffer: &mut BytesMut) -> io::Result<()> {
+    let start = buffer.len();
+    buffer.put_u32(0);
+    buffer.put_u8(VERSION);
+    buffer.put_u64(number);
+    let mut writer = buffer.writer();
     body.serialize(&mut rmp_serde::Serializer::new(&mut writer).with_struct_map())
         .map_err(io::Error::other)?;
-    let length = into.len() - start - 4;
+    let length = buffer.len() - start - 4;
     if length > FRAME_MAX_BYTES {
-        into.truncate(start);
+        buffer.truncate(start);
         return Err(io::Error::new(
             io::ErrorKind::FileTooLarge,
             format!("a frame of {length} bytes is too large: the limit is {FRAME_MAX_BYTES}"),
         ));
     }
     let length = u32::try_from(length).map_err(io::Error::other)?;
-    into[start..start + 4].copy_from_slice(&length.to_be_bytes());
+    buffer[start..start + 4].copy_from_slice(&length.to_be_bytes());
     Ok(())
 }
 
@@ -84,14 +84,14 @@ fn take(buffer: &mut BytesMut) -> io::Result<Option<(u64, Bytes)>> {
     };
     let length = usize::try_from(u32::from_be_bytes(*length)).map_err(io::Error::other)?;
     if !(HEADER_BYTES - 4..=FRAME_MAX_BYTES).contains(&length) {
-        return Err(wrong(format!(
+        return Err(invalid_data(format!(
             "{length} bytes is not a valid length for a frame"
         )));
     }
     if let Some(version) = buffer.get(4)
         && *version != VERSION
     {
-        return Err(wrong(format!(
+        return Err(invalid_data(format!(
             "a frame has version {version} instead of {VERSION}"
         )));
     }
@@ -107,11 +107,11 @@ fn take(buffer: &mut BytesMut) -> io::Result<Option<(u64, Bytes)>> {
 
 /// Decodes the body of a frame.
 pub(crate) fn body<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    rmp_serde::from_slice(bytes).map_err(|error| wrong(error.to_string()))
+    rmp_serde::from_slice(bytes).map_err(|error| invalid_data(error.to_string()))
 }
 
-fn wrong(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn invalid_data(message: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
 #[cfg(test)]
@@ -140,14 +140,14 @@ mod tests {
         assert!(next(&mut truncated, &mut buffer).await.is_ok());
         assert!(next(&mut truncated, &mut buffer).await.is_err());
 
-        for nonsense in [
+        for garbage in [
             &[0xff; 32][..],
             &[0, 0, 0, 9, 2, 0][..],
             &[0, 0, 0, 1, 1][..],
         ] {
-            let mut reader = nonsense;
+            let mut reader = garbage;
             let found = next(&mut reader, &mut BytesMut::new()).await;
-            assert!(found.is_err(), "{nonsense:?}");
+            assert!(found.is_err(), "{garbage:?}");
         }
     }
 }

@@ -68,7 +68,7 @@ impl PeerAddress {
 
 impl Member {
     /// Where links find it.
-    pub(crate) fn place(&self) -> PeerAddress {
+    pub(crate) fn peer_address(&self) -> PeerAddress {
         PeerAddress {
             address: self.address.clone(),
             incarnation: self.incarnation.clone(),

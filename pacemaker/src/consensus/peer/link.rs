@@ -83,7 +83,7 @@ pub(super) struct WeakLink {
 struct Shared {
     target: u64,
     lane: Lane,
-    place: watch::Sender<PeerAddress>,
+    address: watch::Sender<PeerAddress>,
     state: watch::Sender<State>,
     /// The last protocol version that the peer reported; 0 if it has not reported any.
     protocol: AtomicU32,
@@ -111,7 +111,7 @@ struct Connection {
 #[derive(Debug, Default)]
 struct PendingRequests {
     is_closed: bool,
-    waiting: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
+    pending: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
     /// Bytes in the queue.
     queued: usize,
 }
@@ -129,7 +129,7 @@ impl Link {
     pub(crate) fn start(
         credentials: Credentials,
         target: u64,
-        place: PeerAddress,
+        address: PeerAddress,
         lane: Lane,
         events: mpsc::UnboundedSender<Event>,
     ) -> Self {
@@ -137,7 +137,7 @@ impl Link {
         let shared = Arc::new(Shared {
             target,
             lane,
-            place: watch::Sender::new(place),
+            address: watch::Sender::new(address),
             state: watch::Sender::new(State::Connecting),
             protocol: AtomicU32::new(0),
             wanted: Notify::new(),
@@ -149,9 +149,9 @@ impl Link {
             credentials,
             events,
             stop: stop.clone(),
-            lost: None,
-            is_shut_out: false,
-            has_blamed_clocks: false,
+            lost_at: None,
+            is_rejected: false,
+            warned_of_clocks: false,
         };
         tokio::spawn(dialer.run());
         Self {
@@ -169,10 +169,10 @@ impl Link {
     }
 
     /// Follows the peer to another address.
-    pub(crate) fn move_to(&self, place: PeerAddress) {
-        self.shared.place.send_if_modified(|present| {
-            let is_new = *present != place;
-            *present = place;
+    pub(crate) fn set_address(&self, address: PeerAddress) {
+        self.shared.address.send_if_modified(|present| {
+            let is_new = *present != address;
+            *present = address;
             is_new
         });
     }
@@ -191,32 +191,32 @@ impl Link {
     }
 
     /// The duration of the peer's silence.
-    pub(crate) fn silence(&self) -> Duration {
+    pub(crate) fn silent_for(&self) -> Duration {
         self.shared.answered.borrow().elapsed()
     }
 
     /// The last protocol version that the peer reported, whether it is connected or not.
     pub(crate) fn protocol(&self) -> Option<ProtocolVersion> {
-        let said = self.shared.protocol.load(Ordering::Relaxed);
-        (said > 0).then_some(ProtocolVersion(said))
+        let reported = self.shared.protocol.load(Ordering::Relaxed);
+        (reported > 0).then_some(ProtocolVersion(reported))
     }
 
     /// Sends a request and waits for the answer.
     pub(crate) async fn call(
         &self,
         request: &Request,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<PeerResponse, CallError> {
-        let deadline = Instant::now() + patience;
-        self.connected(deadline).await?;
-        let answer = self.begin(request)?;
+        let deadline = Instant::now() + timeout;
+        self.wait_connected(deadline).await?;
+        let answer = self.start_call(request)?;
         tokio::time::timeout_at(deadline, answer)
             .await
             .unwrap_or(Err(CallError::TimedOut(self.shared.target)))
     }
 
     /// Waits while the link is connecting. Fails immediately if it is down.
-    pub(crate) async fn connected(&self, deadline: Instant) -> Result<(), CallError> {
+    pub(crate) async fn wait_connected(&self, deadline: Instant) -> Result<(), CallError> {
         let mut state = self.shared.state.subscribe();
         let settled = state.wait_for(|state| !matches!(state, State::Connecting));
         match tokio::time::timeout_at(deadline, settled).await {
@@ -233,7 +233,7 @@ impl Link {
     }
 
     /// Sends a request after all earlier ones. The future resolves with the answer.
-    pub(crate) fn begin(&self, request: &Request) -> Result<RequestGuard, CallError> {
+    pub(crate) fn start_call(&self, request: &Request) -> Result<RequestGuard, CallError> {
         let connection = match &*self.shared.state.borrow() {
             State::Up(connection) => Arc::clone(connection),
             State::Connecting => return Err(self.not_sent(&"connecting".into())),
@@ -249,14 +249,14 @@ impl Link {
             if pending.is_closed {
                 return Err(self.not_sent(&"the connection has just ended".into()));
             }
-            if pending.waiting.len() >= PENDING_MAX || pending.queued > WAITING_BYTES_MAX {
+            if pending.pending.len() >= PENDING_MAX || pending.queued > WAITING_BYTES_MAX {
                 return Err(self.not_sent(&"too many requests are in progress".into()));
             }
             pending.queued += bytes.len();
-            pending.waiting.insert(number, sender);
+            pending.pending.insert(number, sender);
         }
         if connection.queue.send(bytes.freeze()).is_err() {
-            connection.pending().waiting.remove(&number);
+            connection.pending().pending.remove(&number);
             return Err(self.not_sent(&"the connection has just ended".into()));
         }
         Ok(RequestGuard {
@@ -304,6 +304,6 @@ impl Future for RequestGuard {
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.connection.pending().waiting.remove(&self.number);
+        self.connection.pending().pending.remove(&self.number);
     }
 }

@@ -30,13 +30,13 @@ struct Links {
     /// that openraft still uses, the link would keep an address that its peer has left.
     all: BTreeMap<(u64, Lane), WeakLink>,
     /// The quick links to the members of the group.
-    kept: Vec<Link>,
+    member_links: Vec<Link>,
 }
 
 impl Peers {
     /// Starts without links. The receiver yields what they will notice.
     pub(crate) fn new(credentials: Credentials) -> (Self, mpsc::UnboundedReceiver<Event>) {
-        let (events, noticed) = mpsc::unbounded_channel();
+        let (events, receiver) = mpsc::unbounded_channel();
         let shared = Shared {
             credentials,
             events,
@@ -46,7 +46,7 @@ impl Peers {
         let peers = Self {
             shared: Arc::new(shared),
         };
-        (peers, noticed)
+        (peers, receiver)
     }
 
     /// How this pacemaker identifies itself to its peers.
@@ -60,46 +60,46 @@ impl Peers {
     }
 
     /// The link to a peer, created if there is none.
-    pub(crate) fn link(&self, member: u64, place: &PeerAddress, lane: Lane) -> Link {
-        self.link_of(&mut self.links(), member, place, lane)
+    pub(crate) fn link(&self, member: u64, address: &PeerAddress, lane: Lane) -> Link {
+        self.link_of(&mut self.links(), member, address, lane)
     }
 
     /// The quick link to a peer, if there is one.
-    pub(crate) fn quick(&self, member: u64) -> Option<Link> {
+    pub(crate) fn quick_link(&self, member: u64) -> Option<Link> {
         self.links().all.get(&(member, Lane::Quick))?.upgrade()
     }
 
     /// Keeps a quick link to each of these members, and moves all links to the current addresses of their peers.
-    pub(crate) fn keep(&self, members: &BTreeMap<u64, PeerAddress>) {
-        let own = self.shared.credentials.member;
+    pub(crate) fn set_members(&self, members: &BTreeMap<u64, PeerAddress>) {
+        let local_id = self.shared.credentials.member;
         let mut links = self.links();
-        let kept = members
+        let member_links = members
             .iter()
-            .filter(|(member, _)| **member != own)
-            .map(|(member, place)| self.link_of(&mut links, *member, place, Lane::Quick))
+            .filter(|(member, _)| **member != local_id)
+            .map(|(member, address)| self.link_of(&mut links, *member, address, Lane::Quick))
             .collect();
-        links.kept = kept;
+        links.member_links = member_links;
         links.all.retain(|(member, _), link| {
             let Some(link) = link.upgrade() else {
                 return false;
             };
-            if let Some(place) = members.get(member) {
-                link.move_to(place.clone());
+            if let Some(address) = members.get(member) {
+                link.set_address(address.clone());
             }
             true
         });
     }
 
-    fn link_of(&self, links: &mut Links, member: u64, place: &PeerAddress, lane: Lane) -> Link {
+    fn link_of(&self, links: &mut Links, member: u64, address: &PeerAddress, lane: Lane) -> Link {
         let known = links.all.get(&(member, lane)).and_then(WeakLink::upgrade);
         if let Some(link) = known {
-            link.move_to(place.clone());
+            link.set_address(address.clone());
             return link;
         }
         let link = Link::start(
             self.shared.credentials.clone(),
             member,
-            place.clone(),
+            address.clone(),
             lane,
             self.shared.events.clone(),
         );

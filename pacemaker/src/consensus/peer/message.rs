@@ -10,7 +10,7 @@ use common::assignment::Report;
 use common::id::{Generation, NodeId};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, Outcome, Rejection};
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -69,8 +69,8 @@ pub(crate) enum PeerResponse {
     },
     /// To [`Request::ReadIndex`].
     ReadIndex(u64),
-    /// To [`Request::Sightings`].
-    Sightings(Box<Sightings>),
+    /// To [`Request::NodeReports`].
+    Sightings(Box<NodeReports>),
     /// To [`Request::Status`].
     Status(Box<MemberStatus>),
     /// To [`Request::Group`].

@@ -22,14 +22,14 @@ use super::http::Http;
 use super::pem::{self, PemError, Read};
 
 /// How long an authority may take to check and to sign: some put requests into a queue.
-const PATIENCE: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
+const TIMEOUT: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
 
 /// Why there is no certificate.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AcmeError {
     #[error("could not reach the authority")]
     Reach(#[from] reqwest::Error),
-    #[error("the authority says: {}", said(.0))]
+    #[error("the authority says: {}", describe_problem(.0))]
     Refused(Problem),
     #[error(transparent)]
     Protocol(instant_acme::Error),
@@ -69,7 +69,7 @@ impl AcmeError {
     }
 
     /// True if the authority cannot be reached or has a problem of its own, which says nothing about the hostname.
-    pub(super) fn is_away(&self) -> bool {
+    pub(super) fn is_unavailable(&self) -> bool {
         match self {
             Self::Reach(_) => true,
             // A proxy in front of it answers without JSON.
@@ -89,7 +89,7 @@ impl AcmeError {
 }
 
 /// Decodes a customer's key from the text that authorities show, with or without padding.
-pub(crate) fn read_customer_key(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn read_eab_key(text: &str) -> Option<Vec<u8>> {
     let text = text.trim().trim_end_matches('=');
     let text = text.replace('+', "-").replace('/', "_");
     let key = URL_SAFE_NO_PAD.decode(text).ok()?;
@@ -97,7 +97,7 @@ pub(crate) fn read_customer_key(text: &str) -> Option<Vec<u8>> {
 }
 
 /// The problem in the authority's own words; a certificate for one name has only one problem.
-fn said(problem: &Problem) -> String {
+fn describe_problem(problem: &Problem) -> String {
     let kind = || problem.r#type.clone();
     let detail = problem.detail.clone().or_else(kind);
     detail.unwrap_or_else(|| "no reason given".to_owned())
@@ -106,12 +106,12 @@ fn said(problem: &Problem) -> String {
 /// Creates an account. Returns it in the form that is sealed, and its thumbprint.
 pub(super) async fn create_account(
     acme: &Acme,
-    customer_key: Option<&Secret>,
+    eab_key: Option<&Secret>,
 ) -> Result<(String, String), AcmeError> {
-    let mut customer = None;
-    if let (Some(known), Some(key)) = (&acme.customer, customer_key) {
-        let key = read_customer_key(key.reveal()).ok_or(AcmeError::CustomerKey)?;
-        customer = Some(ExternalAccountKey::new(known.key_id.clone(), &key));
+    let mut external = None;
+    if let (Some(known), Some(key)) = (&acme.customer, eab_key) {
+        let key = read_eab_key(key.reveal()).ok_or(AcmeError::CustomerKey)?;
+        external = Some(ExternalAccountKey::new(known.key_id.clone(), &key));
     }
     let contact = acme.email.as_ref().map(|email| format!("mailto:{email}"));
     let contact: Vec<&str> = contact.iter().map(String::as_str).collect();
@@ -122,7 +122,7 @@ pub(super) async fn create_account(
         only_return_existing: false,
     };
     let builder = Account::builder_with_http(Box::new(Http::new(acme.roots.as_deref())?));
-    let created = builder.create(&new, acme.directory.clone(), customer.as_ref());
+    let created = builder.create(&new, acme.directory.clone(), external.as_ref());
     let (account, credentials) = created.await?;
     let thumbprint = account.key_thumbprint().to_owned();
     Ok((serde_json::to_string(&credentials)?, thumbprint))
@@ -172,14 +172,14 @@ pub(super) async fn obtain(
 ) -> Result<Read, AcmeError> {
     let mut order = order(account, name, replaces).await?;
     let mut record = None;
-    let looked = match show(&mut order, name, dns, &mut record).await {
-        Ok(()) => order.poll_ready(&PATIENCE).await.map_err(AcmeError::from),
+    let validated = match start_challenge(&mut order, name, dns, &mut record).await {
+        Ok(()) => order.poll_ready(&TIMEOUT).await.map_err(AcmeError::from),
         Err(error) => Err(error),
     };
     if let Some((dns, record)) = dns.zip(record) {
         dns.remove(&record).await;
     }
-    if looked? != OrderStatus::Ready {
+    if validated? != OrderStatus::Ready {
         return Err(refusal(&mut order).await?);
     }
     let key = KeyPair::generate()?;
@@ -187,19 +187,19 @@ pub(super) async fn obtain(
     parameters.distinguished_name = DistinguishedName::new();
     let request = parameters.serialize_request(&key)?;
     order.finalize_csr(request.der()).await?;
-    let chain = order.poll_certificate(&PATIENCE).await?;
+    let chain = order.poll_certificate(&TIMEOUT).await?;
     Ok(pem::read(&chain, &key.serialize_pem())?)
 }
 
 /// Asks the authority to check who controls the name.
-async fn show(
+async fn start_challenge(
     order: &mut Order,
     name: &str,
     dns: Option<&DnsEditor>,
     record: &mut Option<Record>,
 ) -> Result<(), AcmeError> {
     let wildcard = name.strip_prefix("*.");
-    let (kind, where_) = match wildcard {
+    let (kind, location) = match wildcard {
         Some(_) => (ChallengeType::Dns01, "in the DNS"),
         None => (ChallengeType::Http01, "on port 80"),
     };
@@ -210,7 +210,7 @@ async fn show(
             continue;
         }
         let challenge = authorization.challenge(kind.clone());
-        let mut challenge = challenge.ok_or(AcmeError::NoChallenge(where_))?;
+        let mut challenge = challenge.ok_or(AcmeError::NoChallenge(location))?;
         if let Some((dns, domain)) = dns.zip(wildcard) {
             let value = challenge.key_authorization().dns_value();
             dns.add(record.insert(Record::challenge(domain, &value)))
@@ -244,10 +244,10 @@ mod tests {
     fn customer_keys_are_read_as_authorities_show_them() {
         let key = Some(vec![0xfb, 0xff, 0x01, 0x02]);
         for text in ["-_8BAg", "-_8BAg==", "+/8BAg==", " -_8BAg\n"] {
-            assert_eq!(read_customer_key(text), key, "{text}");
+            assert_eq!(read_eab_key(text), key, "{text}");
         }
         for text in ["", "=", "a key", "-_8BAgé"] {
-            assert_eq!(read_customer_key(text), None, "{text}");
+            assert_eq!(read_eab_key(text), None, "{text}");
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) const SECRET: &str = "PM_DNS";
 /// How long resolvers may keep a record, in seconds: the least that all providers accept.
 const TTL: u32 = 60;
 /// The longest wait for one response.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A TXT record.
 #[derive(Debug)]
@@ -109,14 +109,14 @@ impl DnsEditor {
     }
 
     async fn change(&self, change: Change, record: &Record) -> io::Result<()> {
-        let word = match change {
+        let action = match change {
             Change::Add => "add",
             Change::Remove => "remove",
         };
         let content = json!({ "name": record.name, "value": record.value });
         match self {
             Self::Provider(zone) => zone.change(change, record).await,
-            Self::Hook(program) => hook::ask(program, word, &content).await.map(drop),
+            Self::Hook(program) => hook::call(program, action, &content).await.map(drop),
         }
     }
 }
@@ -134,7 +134,7 @@ pub(crate) struct Zone {
 impl Zone {
     pub(crate) fn open(name: &str, zone: &DnsZone, sealer: &Sealer) -> io::Result<Self> {
         let secret = sealer.open(SECRET, &zone.secret.0);
-        let client = Client::builder().timeout(PATIENCE).build();
+        let client = Client::builder().timeout(TIMEOUT).build();
         Ok(Self {
             name: name.to_owned(),
             provider: zone.provider.clone(),
@@ -145,7 +145,7 @@ impl Zone {
     }
 
     /// Creates a record and removes it. The first renewal would be too late to find a mistake.
-    pub(crate) async fn try_out(&self) -> io::Result<()> {
+    pub(crate) async fn probe(&self) -> io::Result<()> {
         let record = Record::challenge(&self.name, "paasmaker-test");
         self.change(Change::Add, &record).await?;
         self.change(Change::Remove, &record).await
@@ -179,8 +179,8 @@ impl Zone {
     }
 
     /// The URL of a path in the provider's API.
-    fn url(&self, usual: &str, path: &str) -> String {
-        let base = self.endpoint.as_deref().unwrap_or(usual);
+    fn url(&self, default: &str, path: &str) -> String {
+        let base = self.endpoint.as_deref().unwrap_or(default);
         format!("{}{path}", base.trim_end_matches('/'))
     }
 

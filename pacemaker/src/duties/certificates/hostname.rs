@@ -9,30 +9,30 @@ use common::time::{Span, Timestamp};
 use host::error_chain;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::certificates::DueCertificate;
-use pacemaker_core::command::{Command, KeepCertificate, NoteCertificateFailure};
+use pacemaker_core::command::{Command, KeepCertificate, RecordCertificateFailure};
 use pacemaker_core::records::certificates::{Acme, Authority, OwnAuthority};
 use tokio::time::timeout;
 
 use super::dns::DnsEditor;
 use super::http::Http;
-use super::lookup::{LookupResult, Resolution, look};
+use super::lookup::{LookupResult, Resolution, resolve};
 use super::pem::Read;
-use super::sealed::{KEY, known};
-use super::{ACCOUNT, CertificateKeeper, acme, limits, own};
+use super::sealed::{KEY, seal_certificate};
+use super::{ACCOUNT, CertificateIssuer, acme, limits, own};
 
 /// The pauses after each refusal, in minutes. Not a `Backoff`: doubling from a minute would exceed the five failures of
 /// a name per hour that Let's Encrypt allows.
-const PAUSES: [u64; 5] = [1, 15, 60, 6 * 60, 12 * 60];
+const DELAYS: [u64; 5] = [1, 15, 60, 6 * 60, 12 * 60];
 /// The shortest pause for a certificate that expires soon.
-const PAUSE_LEAST: Span = Span::seconds(15 * 60);
+const DELAY_MIN: Span = Span::seconds(15 * 60);
 /// The pause if an authority cannot be reached, or has a problem of its own.
-const AWAY_PAUSE: Span = Span::seconds(5 * 60);
+const OUTAGE_DELAY: Span = Span::seconds(5 * 60);
 /// The longest time for the authority and the DNS together.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Why a hostname got no certificate.
 struct IssueFailure {
-    why: String,
+    cause: String,
     reason: Reason,
 }
 
@@ -58,18 +58,18 @@ enum DnsStatus {
 }
 
 impl From<String> for IssueFailure {
-    fn from(why: String) -> Self {
+    fn from(cause: String) -> Self {
         Self {
-            why,
+            cause,
             reason: Reason::Refusal,
         }
     }
 }
 
-impl CertificateKeeper {
+impl CertificateIssuer {
     /// Gets the certificate of a hostname, or records why that failed. Returns false if the hostname must be looked up
     /// again.
-    pub(super) async fn see_to(&self, name: &str) -> bool {
+    pub(super) async fn ensure_certificate(&self, name: &str) -> bool {
         let now = wall_clock();
         let (authority, due) = self.context.replica.read(|state| {
             let authority = state.certificates().authority.clone();
@@ -78,46 +78,47 @@ impl CertificateKeeper {
         let (Some(authority), Some(due)) = (authority, due) else {
             return true;
         };
-        let Ok(_place) = self.places.acquire().await else {
+        let Ok(_permit) = self.permits.acquire().await else {
             return true;
         };
-        if let Some(until) = self.quiet_until(&authority, now) {
+        if let Some(until) = self.limited_until(&authority, now) {
             self.postpone(name, until).await;
             return true;
         }
-        let way = match &authority {
+        let dns_status = match &authority {
             Authority::Own(_) => DnsStatus::Open,
-            Authority::Acme(acme) => self.way(acme, name).await,
+            Authority::Acme(acme) => self.dns_status(acme, name).await,
         };
-        match way {
+        match dns_status {
             DnsStatus::Open => self.obtain(&authority, &due, false).await,
             DnsStatus::Unreachable if due.paused_until.is_none() => {
                 self.obtain(&authority, &due, true).await;
             }
             // The authority's last answer is still the reason.
             DnsStatus::Unreachable => return false,
-            DnsStatus::Closed(why) => {
-                self.note_lookup(name, why, due.paused_until).await;
+            DnsStatus::Closed(reason) => {
+                self.record_lookup(name, reason, due.paused_until).await;
                 return false;
             }
         }
         true
     }
 
-    fn quiet_until(&self, authority: &Authority, now: Timestamp) -> Option<Timestamp> {
-        self.limits().quiet_until(&authority.name(), now)
+    fn limited_until(&self, authority: &Authority, now: Timestamp) -> Option<Timestamp> {
+        self.limits().limited_until(&authority.name(), now)
     }
 
     /// Postpones a hostname together with all others. What the authority said about it before is kept.
     async fn postpone(&self, name: &str, until: Timestamp) {
-        let said = self.context.replica.read(|state| {
+        let last_reason = self.context.replica.read(|state| {
             let failure = state.certificates().failures.get(name);
             failure.map(|failure| failure.why.clone())
         });
-        let why = said.unwrap_or_else(|| "the authority's rate limit was reached".to_owned());
-        self.note(NoteCertificateFailure {
+        let reason =
+            last_reason.unwrap_or_else(|| "the authority's rate limit was reached".to_owned());
+        self.record_failure(RecordCertificateFailure {
             name: name.to_owned(),
-            why,
+            why: reason,
             again: until,
             is_refusal: false,
             is_unreachable: false,
@@ -126,15 +127,15 @@ impl CertificateKeeper {
     }
 
     /// Whether the authority would find a router of this cluster.
-    async fn way(&self, acme: &Acme, name: &str) -> DnsStatus {
+    async fn dns_status(&self, acme: &Acme, name: &str) -> DnsStatus {
         if name.starts_with("*.") {
             // For wildcards, it checks the DNS.
             let missing = DnsEditor::of(name, &self.context).err();
             return missing.map_or(DnsStatus::Open, DnsStatus::Closed);
         }
-        let (found, routers) = self.look(name, acme.port).await;
+        let (found, routers) = self.resolve(name, acme.port).await;
         let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
-        match &found.leads {
+        match &found.resolution {
             Resolution::Here(known) if known.as_ref() != thumbprint => DnsStatus::Closed(
                 "the routers have not received the account at the authority yet".to_owned(),
             ),
@@ -148,35 +149,35 @@ impl CertificateKeeper {
     }
 
     /// Looks a hostname up; also returns the routers' addresses.
-    async fn look(&self, name: &str, port: u16) -> (LookupResult, Vec<IpAddr>) {
+    async fn resolve(&self, name: &str, port: u16) -> (LookupResult, Vec<IpAddr>) {
         let (cluster, routers) = self.context.replica.read(|state| {
             let cluster = state.cluster().map(|(id, _)| id.to_owned());
             (cluster.unwrap_or_default(), state.router_addresses())
         });
-        (look(name, port, &cluster).await, routers)
+        (resolve(name, port, &cluster).await, routers)
     }
 
     /// Records why a hostname is waiting, but only once, because it is looked up again and again. The authority's
     /// pause continues.
-    pub(super) async fn note_lookup(
+    pub(super) async fn record_lookup(
         &self,
         name: &str,
-        why: String,
+        reason: String,
         paused_until: Option<Timestamp>,
     ) {
         let is_known = self.context.replica.read(|state| {
             let failure = state.certificates().failures.get(name);
-            failure.is_some_and(|failure| failure.why == why)
+            failure.is_some_and(|failure| failure.why == reason)
         });
         if !is_known {
             tracing::info!(
                 hostname = name,
-                why,
+                reason,
                 "cannot get a certificate for a hostname yet"
             );
-            self.note(NoteCertificateFailure {
+            self.record_failure(RecordCertificateFailure {
                 name: name.to_owned(),
-                why,
+                why: reason,
                 again: paused_until.unwrap_or_else(wall_clock),
                 is_refusal: false,
                 is_unreachable: paused_until.is_some(),
@@ -189,43 +190,47 @@ impl CertificateKeeper {
         let name = &due.name;
         let signed = match authority {
             Authority::Own(own) => self.sign(own, name),
-            Authority::Acme(acme) => match timeout(PATIENCE, self.ask(acme, name)).await {
+            Authority::Acme(acme) => match timeout(TIMEOUT, self.order_from_acme(acme, name)).await
+            {
                 Ok(signed) => signed,
                 Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
             },
         };
-        let kept = match signed {
-            Ok(signed) => self.keep(authority, name, signed).await,
+        let stored = match signed {
+            Ok(signed) => self.store(authority, name, signed).await,
             Err(refused) => Err(refused),
         };
-        let Err(IssueFailure { why, reason }) = kept else {
+        let Err(IssueFailure { cause, reason }) = stored else {
             self.limits().clear();
             return;
         };
         tracing::warn!(
             hostname = name,
-            why,
+            cause,
             "could not get a certificate for a hostname"
         );
         let now = wall_clock();
         let is_refusal = matches!(reason, Reason::Refusal);
-        let pause = match reason {
+        let delay = match reason {
             Reason::Refusal => {
                 self.limits().clear();
                 let ends = due.ends.filter(|ends| now < *ends);
-                pause_after(due.failures, ends.map(|ends| ends.since(now)))
+                delay_after(due.failures, ends.map(|ends| ends.since(now)))
             }
-            Reason::Limit(pause) => {
-                self.limits()
-                    .refuse(&authority.name(), name, now.after(pause.min(limits::PAUSE)));
-                pause
+            Reason::Limit(delay) => {
+                self.limits().record_refusal(
+                    &authority.name(),
+                    name,
+                    now.after(delay.min(limits::DELAY)),
+                );
+                delay
             }
-            Reason::Away(pause) | Reason::Short(pause) => pause,
+            Reason::Away(delay) | Reason::Short(delay) => delay,
         };
-        self.note(NoteCertificateFailure {
+        self.record_failure(RecordCertificateFailure {
             name: name.clone(),
-            why,
-            again: now.after(pause),
+            why: cause,
+            again: now.after(delay),
             is_refusal,
             is_unreachable: is_refusal && is_unreachable,
         })
@@ -233,7 +238,7 @@ impl CertificateKeeper {
     }
 
     /// Records a certificate that an authority has signed.
-    async fn keep(
+    async fn store(
         &self,
         authority: &Authority,
         name: &str,
@@ -241,24 +246,24 @@ impl CertificateKeeper {
     ) -> Result<(), IssueFailure> {
         let (from, until) = (signed.from, signed.until);
         tracing::info!(hostname = name, %until, "got a new certificate for a hostname");
-        let certificate = known(&self.context.sealer, signed, Some(authority.name()));
+        let certificate = seal_certificate(&self.context.sealer, signed, Some(authority.name()));
         let at = wall_clock();
-        let keep = Command::KeepCertificate(KeepCertificate { certificate, at });
-        let kept = self.propose(keep).await;
-        kept.map_err(|rejection| IssueFailure::from(rejection.message))?;
+        let command = Command::KeepCertificate(KeepCertificate { certificate, at });
+        let stored = self.propose(command).await;
+        stored.map_err(|rejection| IssueFailure::from(rejection.message))?;
         let now = wall_clock();
         let is_due_again = self.context.replica.read(|state| {
             state.certificates().authority.as_ref() == Some(authority)
                 && state.due_certificate(name, now).is_some()
         });
         if is_due_again {
-            let pause = Span(until.since(from).0 / 8);
-            let longest = Span::seconds(60 * PAUSES[PAUSES.len() - 1]);
+            let delay = Span(until.since(from).0 / 8);
+            let longest = Span::seconds(60 * DELAYS[DELAYS.len() - 1]);
             return Err(IssueFailure {
-                why: format!(
+                cause: format!(
                     "its new certificate expires at {until}, but this machine's clock says {now}: check the clock"
                 ),
-                reason: Reason::Short(pause.min(longest)),
+                reason: Reason::Short(delay.min(longest)),
             });
         }
         Ok(())
@@ -286,9 +291,9 @@ impl CertificateKeeper {
         ))
     }
 
-    async fn ask(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
+    async fn order_from_acme(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
         let (http, credentials) = self.access(acme)?;
-        let present = self
+        let current = self
             .context
             .replica
             .read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
@@ -298,15 +303,15 @@ impl CertificateKeeper {
         let dns = dns.transpose()?;
         let signed = async {
             let account = acme::open_account(&http, &credentials).await?;
-            acme::obtain(&account, name, present.as_deref(), dns.as_ref()).await
+            acme::obtain(&account, name, current.as_deref(), dns.as_ref()).await
         };
         let signed = signed.await;
-        let pause = |usual| http.retry_after().map_or(usual, limits::within_bounds);
+        let delay = |default| http.retry_after().map_or(default, limits::clamp_delay);
         signed.map_err(|error| IssueFailure {
-            why: error_chain(&error),
+            cause: error_chain(&error),
             reason: match &error {
-                error if error.is_limit() => Reason::Limit(pause(limits::PAUSE)),
-                error if error.is_away() => Reason::Away(pause(AWAY_PAUSE)),
+                error if error.is_limit() => Reason::Limit(delay(limits::DELAY)),
+                error if error.is_unavailable() => Reason::Away(delay(OUTAGE_DELAY)),
                 _ => Reason::Refusal,
             },
         })
@@ -323,9 +328,11 @@ impl CertificateKeeper {
         versions.into_iter().chain([name.to_owned()]).collect()
     }
 
-    async fn note(&self, failure: NoteCertificateFailure) {
-        let noted = self.propose(Command::NoteCertificateFailure(failure)).await;
-        if let Err(rejection) = noted {
+    async fn record_failure(&self, failure: RecordCertificateFailure) {
+        let recorded = self
+            .propose(Command::RecordCertificateFailure(failure))
+            .await;
+        if let Err(rejection) = recorded {
             tracing::warn!(%rejection, "could not record why a hostname has no certificate");
         }
     }
@@ -333,10 +340,12 @@ impl CertificateKeeper {
 
 /// How long to wait after an authority has refused once more. If the hostname's certificate expires soon, the
 /// authority is asked more often.
-fn pause_after(failures: u32, left: Option<Span>) -> Span {
-    let place = usize::try_from(failures).unwrap_or(usize::MAX);
-    let usual = Span::seconds(60 * PAUSES[place.min(PAUSES.len() - 1)]);
-    left.map_or(usual, |left| usual.min(Span(left.0 / 8).max(PAUSE_LEAST)))
+fn delay_after(failures: u32, remaining: Option<Span>) -> Span {
+    let index = usize::try_from(failures).unwrap_or(usize::MAX);
+    let default = Span::seconds(60 * DELAYS[index.min(DELAYS.len() - 1)]);
+    remaining.map_or(default, |remaining| {
+        default.min(Span(remaining.0 / 8).max(DELAY_MIN))
+    })
 }
 
 #[cfg(test)]
@@ -346,33 +355,33 @@ mod tests {
     #[test]
     fn authority_that_refuses_for_a_week_is_asked_seldom_and_soon_after_it_agrees() {
         let (hour, week) = (Span::seconds(3600), Span::seconds(7 * 24 * 3600));
-        let (mut now, mut asked) = (Timestamp(0), Vec::new());
+        let (mut now, mut attempts) = (Timestamp(0), Vec::new());
         while now.0 < week.0 {
-            asked.push(now);
-            let failures = u32::try_from(asked.len() - 1).unwrap();
-            now = now.after(pause_after(failures, None));
+            attempts.push(now);
+            let failures = u32::try_from(attempts.len() - 1).unwrap();
+            now = now.after(delay_after(failures, None));
         }
 
         let in_an_hour = |at: &Timestamp| {
-            asked
+            attempts
                 .iter()
                 .filter(|one| one.since(*at) < hour && *one >= at)
                 .count()
         };
         // Let's Encrypt allows five failures of a name per hour.
-        assert!(asked.iter().all(|at| in_an_hour(at) < 5), "{asked:?}");
-        assert!(asked.len() < 20, "{asked:?}");
+        assert!(attempts.iter().all(|at| in_an_hour(at) < 5), "{attempts:?}");
+        assert!(attempts.len() < 20, "{attempts:?}");
         // A certificate is first renewed when a third of its life is left.
         assert!(now.since(Timestamp(week.0)) <= Span::seconds(12 * 3600));
     }
 
     #[test]
     fn pause_is_short_for_a_certificate_that_ends_soon() {
-        let pause = |hours_left: u64| pause_after(9, Some(Span::seconds(hours_left * 3600)));
+        let delay = |hours_left: u64| delay_after(9, Some(Span::seconds(hours_left * 3600)));
 
-        assert_eq!(pause(30 * 24), Span::seconds(12 * 3600));
-        assert_eq!(pause(8), Span::seconds(3600));
-        assert_eq!(pause(1), PAUSE_LEAST);
-        assert_eq!(pause_after(0, Some(Span(1))), Span::seconds(60));
+        assert_eq!(delay(30 * 24), Span::seconds(12 * 3600));
+        assert_eq!(delay(8), Span::seconds(3600));
+        assert_eq!(delay(1), DELAY_MIN);
+        assert_eq!(delay_after(0, Some(Span(1))), Span::seconds(60));
     }
 }

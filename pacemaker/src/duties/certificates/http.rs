@@ -14,7 +14,7 @@ use pacemaker_client::tls::wall_clock;
 use reqwest::{Body, Certificate, Client};
 
 /// The longest wait for one answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for one authority.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Http {
 impl Http {
     /// Trusts the roots of the system, or these alone (PEM).
     pub(super) fn new(roots: Option<&str>) -> reqwest::Result<Self> {
-        let builder = Client::builder().timeout(PATIENCE);
+        let builder = Client::builder().timeout(TIMEOUT);
         let builder = match roots {
             None => builder,
             Some(roots) => {
@@ -69,14 +69,14 @@ impl HttpClient for Http {
                 .get(RETRY_AFTER)
                 .filter(|_| !answer.status().is_success());
             *retry_after.lock().unwrap_or_else(PoisonError::into_inner) =
-                header.and_then(|header| pause(header.to_str().ok()?, wall_clock()));
+                header.and_then(|header| parse_retry_after(header.to_str().ok()?, wall_clock()));
             Ok(answer.into())
         })
     }
 }
 
 /// Reads a `Retry-After`: seconds, or a date.
-fn pause(text: &str, now: Timestamp) -> Option<Span> {
+fn parse_retry_after(text: &str, now: Timestamp) -> Option<Span> {
     if let Ok(seconds) = text.trim().parse::<u32>() {
         return Some(Span::seconds(seconds.into()));
     }
@@ -90,11 +90,11 @@ mod tests {
 
     #[test]
     fn retry_after_is_seconds_or_a_date() {
-        let pauses = ["120", "Thu, 01 Jan 1970 00:03:00 GMT", "soon"]
-            .map(|text| pause(text, Timestamp(60_000)));
+        let delays = ["120", "Thu, 01 Jan 1970 00:03:00 GMT", "soon"]
+            .map(|text| parse_retry_after(text, Timestamp(60_000)));
 
         assert_eq!(
-            pauses,
+            delays,
             [Some(Span::seconds(120)), Some(Span::seconds(120)), None]
         );
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use common::time::{Span, Timestamp};
 
 /// The pause after a rate limit, unless the authority names one.
-pub(super) const PAUSE: Span = Span::seconds(3 * 3600);
+pub(super) const DELAY: Span = Span::seconds(3 * 3600);
 /// How many domains are refused in a row before the limit is considered that of the account.
 const DOMAINS: usize = 3;
 
@@ -16,20 +16,20 @@ pub(super) struct Limits {
     authority: String,
     /// The domains that were refused in a row.
     domains: BTreeSet<String>,
-    quiet_until: Timestamp,
+    limited_until: Timestamp,
 }
 
 impl Limits {
     /// The time until which the authority must not be asked for anything.
-    pub(super) fn quiet_until(&self, authority: &str, now: Timestamp) -> Option<Timestamp> {
-        let until = self.quiet_until;
+    pub(super) fn limited_until(&self, authority: &str, now: Timestamp) -> Option<Timestamp> {
+        let until = self.limited_until;
         // A longer pause was recorded by a clock that was ahead.
-        let is_quiet = self.authority == authority && now < until && until.since(now) <= PAUSE;
-        is_quiet.then_some(until)
+        let is_limited = self.authority == authority && now < until && until.since(now) <= DELAY;
+        is_limited.then_some(until)
     }
 
     /// Records that the authority reported a rate limit for a hostname, which lasts `until` then.
-    pub(super) fn refuse(&mut self, authority: &str, name: &str, until: Timestamp) {
+    pub(super) fn record_refusal(&mut self, authority: &str, name: &str, until: Timestamp) {
         if self.authority != authority {
             *self = Self {
                 authority: authority.to_owned(),
@@ -39,7 +39,7 @@ impl Limits {
         self.domains.insert(domain(name).to_owned());
         if self.domains.len() >= DOMAINS {
             self.domains.clear();
-            self.quiet_until = until;
+            self.limited_until = until;
         }
     }
 
@@ -50,8 +50,8 @@ impl Limits {
 }
 
 /// A pause that an authority asked for, from a minute to a day. Asking once a day does not count against its limits.
-pub(super) fn within_bounds(pause: Span) -> Span {
-    pause.clamp(Span::seconds(60), Span::seconds(24 * 3600))
+pub(super) fn clamp_delay(delay: Span) -> Span {
+    delay.clamp(Span::seconds(60), Span::seconds(24 * 3600))
 }
 
 /// The last two labels of a hostname. All hostnames below `co.uk` are treated as one domain, so they do not count as
@@ -69,20 +69,20 @@ mod tests {
     fn limit_of_one_domain_stops_no_other() {
         let (mut limits, now) = (Limits::default(), Timestamp(1_000_000));
         for name in ["example.com", "a.example.com", "b.c.example.com", "a.test"] {
-            limits.refuse("one", name, now.after(PAUSE));
+            limits.record_refusal("one", name, now.after(DELAY));
         }
-        assert_eq!(limits.quiet_until("one", now), None);
+        assert_eq!(limits.limited_until("one", now), None);
         limits.clear();
-        limits.refuse("one", "b.test", now.after(PAUSE));
-        limits.refuse("one", "example.org", now.after(PAUSE));
-        assert_eq!(limits.quiet_until("one", now), None, "not in a row");
+        limits.record_refusal("one", "b.test", now.after(DELAY));
+        limits.record_refusal("one", "example.org", now.after(DELAY));
+        assert_eq!(limits.limited_until("one", now), None, "not in a row");
 
-        limits.refuse("one", "example.net", now.after(PAUSE));
+        limits.record_refusal("one", "example.net", now.after(DELAY));
 
-        let until = now.after(PAUSE);
-        assert_eq!(limits.quiet_until("one", now), Some(until));
-        assert_eq!(limits.quiet_until("other", now), None);
-        assert_eq!(limits.quiet_until("one", until), None);
-        assert_eq!(limits.quiet_until("one", Timestamp(0)), None, "set back");
+        let until = now.after(DELAY);
+        assert_eq!(limits.limited_until("one", now), Some(until));
+        assert_eq!(limits.limited_until("other", now), None);
+        assert_eq!(limits.limited_until("one", until), None);
+        assert_eq!(limits.limited_until("one", Timestamp(0)), None, "set back");
     }
 }

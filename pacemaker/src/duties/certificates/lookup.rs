@@ -9,7 +9,7 @@ use common::certificate::CHECK_PATH;
 use reqwest::redirect::Policy;
 
 /// The longest wait for an answer from a hostname.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest answer of a router: two words.
 const ANSWER_MAX_BYTES: usize = 1_000;
 
@@ -34,33 +34,33 @@ pub(crate) enum Resolution {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LookupResult {
     pub(crate) addresses: Vec<IpAddr>,
-    pub(crate) leads: Resolution,
+    pub(crate) resolution: Resolution,
 }
 
 /// Looks a hostname up, and asks what answers there. For a wildcard, it tries one of the names that it covers.
-pub(crate) async fn look(name: &str, port: u16, cluster: &str) -> LookupResult {
+pub(crate) async fn resolve(name: &str, port: u16, cluster: &str) -> LookupResult {
     let host = name
         .strip_prefix("*.")
         .map(|parent| format!("any.{parent}"));
     let host = host.as_deref().unwrap_or(name);
-    let looked_up = tokio::time::timeout(PATIENCE, tokio::net::lookup_host((host, port))).await;
-    let addresses: BTreeSet<IpAddr> = match looked_up {
+    let resolved = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, port))).await;
+    let addresses: BTreeSet<IpAddr> = match resolved {
         Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
         Ok(Err(_)) | Err(_) => BTreeSet::new(),
     };
-    let leads = match addresses.is_empty() {
+    let resolution = match addresses.is_empty() {
         true => Resolution::Unknown,
-        false => ask(host, port, cluster)
+        false => probe(host, port, cluster)
             .await
             .unwrap_or(Resolution::Unreachable),
     };
     LookupResult {
         addresses: addresses.into_iter().collect(),
-        leads,
+        resolution,
     }
 }
 
-async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
+async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
     // Like a client from outside, this uses no proxy of ours. A router answers the request itself.
     let client = reqwest::Client::builder()
         .no_proxy()
@@ -74,7 +74,7 @@ async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
         }))
         // Like an authority: the name may have no valid certificate yet. Nothing secret is sent.
         .tls_danger_accept_invalid_certs(true)
-        .timeout(PATIENCE)
+        .timeout(TIMEOUT)
         .build()
         .map_err(io::Error::other)?;
     let url = format!("http://{host}:{port}{CHECK_PATH}");
@@ -86,9 +86,9 @@ async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
         text.extend_from_slice(&part);
     }
     let text = String::from_utf8_lossy(&text);
-    let mut words = text.split_whitespace();
-    Ok(match words.next() {
-        Some(word) if word == cluster => Resolution::Here(words.next().map(str::to_owned)),
+    let mut fields = text.split_whitespace();
+    Ok(match fields.next() {
+        Some(word) if word == cluster => Resolution::Here(fields.next().map(str::to_owned)),
         Some(_) | None => Resolution::Elsewhere,
     })
 }
@@ -96,12 +96,12 @@ async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
 impl LookupResult {
     /// What is missing for the hostname to lead to a router; none if it does.
     pub(crate) fn missing(&self, name: &str, port: u16, routers: &[IpAddr]) -> Option<String> {
-        let addresses = in_words(&self.addresses);
+        let addresses = describe(&self.addresses);
         let record = format!(
             "a DNS record that leads `{name}` to a router: {}",
-            in_words(routers)
+            describe(routers)
         );
-        match &self.leads {
+        match &self.resolution {
             Resolution::Here(_) => None,
             Resolution::Unknown => Some(format!(
                 "`{name}` does not exist in the DNS: it needs {record}"
@@ -116,7 +116,7 @@ impl LookupResult {
     }
 }
 
-fn in_words(addresses: &[IpAddr]) -> String {
+fn describe(addresses: &[IpAddr]) -> String {
     let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
     addresses.join(", ")
 }

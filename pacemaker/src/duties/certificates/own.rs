@@ -14,16 +14,16 @@ use rcgen::{
 use super::pem::Read;
 
 /// Long, because people have to add it to their browsers by hand.
-const AUTHORITY_LIFE: Span = Span::seconds(10 * 365 * 24 * 3600);
+const AUTHORITY_LIFETIME: Span = Span::seconds(10 * 365 * 24 * 3600);
 /// Browsers do not accept longer ones.
-const LIFE: Span = Span::seconds(90 * 24 * 3600);
+const LIFETIME: Span = Span::seconds(90 * 24 * 3600);
 /// Certificates begin in the past, for machines whose clocks are behind.
 pub(crate) const BACKDATED: Span = Span::seconds(3600);
 
 /// Creates an authority: its certificate and its key.
 pub(crate) fn create(cluster: &str, now: Timestamp) -> Result<(String, Secret), rcgen::Error> {
     let key = KeyPair::generate()?;
-    let mut parameters = lasting(now, AUTHORITY_LIFE);
+    let mut parameters = base_params(now, AUTHORITY_LIFETIME);
     let name = format!("Paasmaker {cluster}");
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -46,7 +46,7 @@ pub(crate) fn sign(
         not_before,
         not_after,
         ..
-    } = lasting(now, LIFE);
+    } = base_params(now, LIFETIME);
     (parameters.not_before, parameters.not_after) = (not_before, not_after);
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.is_ca = IsCa::ExplicitNoCa;
@@ -60,15 +60,15 @@ pub(crate) fn sign(
         chain: certificate.pem(),
         key: Secret::new(key.serialize_pem()),
         from: seconds(Timestamp(now.since(Timestamp(BACKDATED.0)).0)),
-        until: seconds(now.after(LIFE)),
+        until: seconds(now.after(LIFETIME)),
     })
 }
 
-fn lasting(now: Timestamp, life: Span) -> CertificateParams {
+fn base_params(now: Timestamp, lifetime: Span) -> CertificateParams {
     let at = |time: Timestamp| date_time_ymd(1970, 1, 1) + Duration::from_millis(time.0);
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.not_before = at(Timestamp(now.since(Timestamp(BACKDATED.0)).0));
-    parameters.not_after = at(now.after(life));
+    parameters.not_after = at(now.after(lifetime));
     parameters
 }

@@ -57,7 +57,7 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
     if chain.len() > TEXT_MAX_BYTES || key.len() > TEXT_MAX_BYTES {
         return Err(PemError::TooLong);
     }
-    let (chain, key) = (&bare(chain), &bare(key));
+    let (chain, key) = (&normalize(chain), &normalize(key));
     let key = read_key(key).or_else(|error| read_key(chain).map_err(|_| error))?;
     let certificates: Vec<CertificateDer<'static>> =
         CertificateDer::pem_slice_iter(chain.as_bytes())
@@ -70,15 +70,15 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
         return Err(PemError::TooLong);
     }
     let signer = any_supported_type(&key).map_err(|_| PemError::Kind)?;
-    let is_of_key = |certificate: &&CertificateDer<'static>| {
+    let matches_key = |certificate: &&CertificateDer<'static>| {
         let one = CertifiedKey::new(vec![(*certificate).clone()], signer.clone());
         one.keys_match().is_ok()
     };
-    let own = certificates
+    let leaf = certificates
         .iter()
-        .find(is_of_key)
+        .find(matches_key)
         .ok_or(PemError::OtherKey)?;
-    let parsed = parse(own)?;
+    let parsed = parse(leaf)?;
     let names = names(&parsed);
     if names.is_empty() {
         return Err(PemError::NoName);
@@ -87,7 +87,7 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
     let validity = parsed.validity();
     Ok(Read {
         names,
-        chain: in_order(own, &certificates)?,
+        chain: ordered_chain(leaf, &certificates)?,
         key: Secret::new(key_pem(&key)),
         from: at(validity.not_before.timestamp()),
         until: at(validity.not_after.timestamp()),
@@ -95,7 +95,7 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
 }
 
 /// Removes what editors insert at the beginning of a file or a line.
-fn bare(text: &str) -> String {
+fn normalize(text: &str) -> String {
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     lines.flat_map(|line| [line, "\n"]).collect()
 }
@@ -128,9 +128,12 @@ fn names(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
 
 /// The key's own certificate, followed by that of its issuer, and so on. The root is left out, because every client
 /// has it.
-fn in_order(own: &CertificateDer<'_>, all: &[CertificateDer<'static>]) -> Result<String, PemError> {
-    let mut text = certificate_pem(own);
-    let mut last = parse(own)?;
+fn ordered_chain(
+    leaf: &CertificateDer<'_>,
+    all: &[CertificateDer<'static>],
+) -> Result<String, PemError> {
+    let mut text = certificate_pem(leaf);
+    let mut last = parse(leaf)?;
     for _ in 0..all.len() {
         let mut others = all.iter().filter_map(|one| Some((one, parse(one).ok()?)));
         let issuer = others.find(|(_, one)| {
@@ -206,12 +209,12 @@ mod tests {
     fn what_is_of_no_use_is_refused_with_the_reason() {
         let key = KeyPair::generate().unwrap();
         let other = KeyPair::generate().unwrap().serialize_pem();
-        let made = |names: &[&str]| {
+        let generate = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
             let parameters = CertificateParams::new(names).unwrap();
             parameters.self_signed(&key).unwrap().pem()
         };
-        let (good, key) = (made(&["a.test"]), key.serialize_pem());
+        let (good, key) = (generate(&["a.test"]), key.serialize_pem());
         let encrypted = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
 
         for (chain, key, error) in [
@@ -220,7 +223,7 @@ mod tests {
             (&good, "", PemError::NoKey),
             (&good, &encrypted, PemError::Encrypted),
             (&good, &other, PemError::OtherKey),
-            (&made(&[]), &key, PemError::NoName),
+            (&generate(&[]), &key, PemError::NoName),
             (&good.repeat(20), &key, PemError::TooLong),
         ] {
             assert_eq!(read(chain, key), Err(error), "{error}");

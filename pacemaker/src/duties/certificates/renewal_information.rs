@@ -11,36 +11,37 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, RenewEarly};
 use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate};
 
-use super::{CertificateKeeper, acme, limits};
+use super::{CertificateIssuer, acme, limits};
 use crate::duties::runner::{AttemptOutcome, Duty};
 
 /// The longest time between two questions about a certificate.
 const INTERVAL: Span = Span::seconds(12 * 3600);
 
 /// The pause after a question that failed.
-const RETRY_PAUSE: Span = Span::seconds(3600);
+const RETRY_DELAY: Span = Span::seconds(3600);
 
 /// The duty to ask about each certificate of the present authority.
 #[derive(Clone, Debug)]
-pub(crate) struct RenewalInformation(pub(crate) CertificateKeeper);
+pub(crate) struct RenewalInformation(pub(crate) CertificateIssuer);
 
 impl Duty for RenewalInformation {
     /// The hostname. Its task outlives its certificates, so an authority cannot cause a loop of renewals.
     type Key = String;
     type Task = String;
 
-    const LOOK_PAUSE: Duration = Duration::from_secs(2);
+    const POLL_DELAY: Duration = Duration::from_secs(2);
 
     fn due(&mut self, state: &State) -> Vec<(String, String)> {
         let certificates = state.certificates();
         let Some(Authority::Acme(acme)) = &certificates.authority else {
             return Vec::new();
         };
-        let own = certificates
+        let issued = certificates
             .known
             .values()
             .filter(|one| one.signer.as_ref() == Some(&acme.directory));
-        own.filter_map(|one| one.names.first())
+        issued
+            .filter_map(|one| one.names.first())
             .map(|name| (name.clone(), name.clone()))
             .collect()
     }
@@ -56,15 +57,15 @@ impl Duty for RenewalInformation {
         let Some((Authority::Acme(acme), certificate)) = found else {
             return AttemptOutcome::Done;
         };
-        let _place = self.0.places.acquire().await;
-        let pause = self
+        let _permit = self.0.permits.acquire().await;
+        let delay = self
             .check(&acme, name, &certificate)
             .await
-            .unwrap_or_else(|why| {
-                tracing::debug!(hostname = name, why, "could not get renewal information");
-                RETRY_PAUSE
+            .unwrap_or_else(|reason| {
+                tracing::debug!(hostname = name, reason, "could not get renewal information");
+                RETRY_DELAY
             });
-        AttemptOutcome::RetryAfter(pause.duration())
+        AttemptOutcome::RetryAfter(delay.duration())
     }
 }
 
@@ -87,10 +88,12 @@ impl RenewalInformation {
             answer => answer.map_err(|error| error_chain(&error))?,
         };
         let start = u64::try_from(information.suggested_window.start.unix_timestamp()).unwrap_or(0);
-        let left = Timestamp(start.saturating_mul(1000)).since(wall_clock());
-        if left > Span(0) {
-            return Ok(limits::within_bounds(
-                Span::seconds(retry_after.as_secs()).min(left).min(INTERVAL),
+        let remaining = Timestamp(start.saturating_mul(1000)).since(wall_clock());
+        if remaining > Span(0) {
+            return Ok(limits::clamp_delay(
+                Span::seconds(retry_after.as_secs())
+                    .min(remaining)
+                    .min(INTERVAL),
             ));
         }
         tracing::info!(

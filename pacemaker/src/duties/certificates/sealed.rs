@@ -12,10 +12,14 @@ use crate::auth::sealing::{OpenError, Sealer};
 /// The name under which keys of certificates are sealed.
 pub(super) const KEY: &str = "PM_CERTIFICATE";
 /// The name under which a customer's key is sealed.
-const CUSTOMER: &str = "PM_ACME_CUSTOMER";
+const EAB_KEY: &str = "PM_ACME_CUSTOMER";
 
 /// A certificate for the state. If there is no signer, it comes from an administrator.
-pub(crate) fn known(sealer: &Sealer, read: Read, signer: Option<String>) -> KnownCertificate {
+pub(crate) fn seal_certificate(
+    sealer: &Sealer,
+    read: Read,
+    signer: Option<String>,
+) -> KnownCertificate {
     KnownCertificate {
         names: read.names,
         chain: read.chain,
@@ -37,16 +41,16 @@ pub(crate) fn seal_key(sealer: &Sealer, key: &Secret) -> Sealed {
 }
 
 /// Seals the key of an authority's customer.
-pub(crate) fn seal_customer_key(sealer: &Sealer, key: &Secret) -> Sealed {
-    sealer.seal(CUSTOMER, key.reveal())
+pub(crate) fn seal_eab_key(sealer: &Sealer, key: &Secret) -> Sealed {
+    sealer.seal(EAB_KEY, key.reveal())
 }
 
 /// Opens the key with which the authority identifies its customer.
-pub(super) fn open_customer_key(
+pub(super) fn open_eab_key(
     sealer: &Sealer,
-    customer: &ExternalAccount,
+    external: &ExternalAccount,
 ) -> Result<Secret, OpenError> {
-    sealer.open(CUSTOMER, &customer.key.0).map(Secret::new)
+    sealer.open(EAB_KEY, &external.key.0).map(Secret::new)
 }
 
 /// The certificates for routers, with open keys.

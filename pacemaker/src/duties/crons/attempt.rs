@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::choice::{CallGuard, Choice};
+use super::choice::{Balancer, CallGuard};
 use super::exchange::{self, BODY_READ_BYTES, BodyEnd, CompleteResponse};
 use super::redirect::{self, NextRequest, PreviousRequest};
 use super::request::{self, Origin};
@@ -32,7 +32,7 @@ use crate::wall_clock::WallClock;
 
 /// How long one instance may take to accept a connection. A running node needs milliseconds, and there is still time
 /// to try another instance.
-pub(super) const CONNECT_PATIENCE: Duration = Duration::from_millis(800);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 /// The result of an attempt that was too late, or belonged to another pacemaker, before its first byte.
 pub(super) const NOT_SENT: &str =
     "not sent: the pacemaker was stopped or deposed after it had recorded the run";
@@ -43,7 +43,7 @@ const REDIRECTS_MAX: usize = 5;
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) wall: WallClock,
-    pub(super) choice: Choice,
+    pub(super) balancer: Balancer,
     pub(super) logs: CronLogs,
     pub(super) context: ClusterContext,
     pub(super) one_offs: OneOffs,
@@ -72,7 +72,7 @@ impl fmt::Debug for Attempt {
 /// Stops an attempt; dropped once the connection is closed.
 #[derive(Debug)]
 pub(super) struct Stop {
-    pub(super) why: Interruption,
+    pub(super) reason: Interruption,
     pub(super) closed: oneshot::Sender<()>,
 }
 
@@ -89,7 +89,7 @@ pub(super) enum Interruption {
 
 impl Interruption {
     /// One sentence for people, without a full stop.
-    pub(super) fn words(self) -> &'static str {
+    pub(super) fn message(self) -> &'static str {
         match self {
             Self::Replaced => "dropped: the next run replaced it before it had ended",
             Self::Superseded => "dropped: it was considered lost, and the run continued without it",
@@ -105,7 +105,7 @@ impl Interruption {
 pub(super) struct AttemptResult {
     pub(super) result: CronResult,
     /// One sentence for people, without a full stop.
-    pub(super) words: String,
+    pub(super) message: String,
     /// The last instance that was tried.
     pub(super) instance: Option<InstanceId>,
     /// The status of the last answer.
@@ -123,11 +123,11 @@ pub(super) struct AttemptProgress {
 }
 
 /// Result and words.
-pub(super) type Said = (CronResult, String);
+pub(super) type Verdict = (CronResult, String);
 
 impl Caller {
     /// Runs the attempt until it ends, its timeout expires, or `stop` arrives.
-    pub(super) async fn make(
+    pub(super) async fn run_attempt(
         &self,
         attempt: Attempt,
         stop: oneshot::Receiver<Stop>,
@@ -144,7 +144,7 @@ impl Caller {
             status: None,
             log: self.logs.begin(run).await,
         };
-        let limit = self.wall.real(timeout);
+        let limit = self.wall.real_duration(timeout);
         let performing = async {
             match attempt.call.command.clone() {
                 Some(command) => self.run_command(&command, attempt, &mut seen).await,
@@ -158,36 +158,36 @@ impl Caller {
             performed = performing => Ok(performed),
         };
         let mut stopped = None;
-        let (result, words) = match performed {
-            Ok(Ok(said)) => said,
+        let (result, message) = match performed {
+            Ok(Ok(verdict)) => verdict,
             Ok(Err(_)) if is_command => {
-                let words = format!("it was stopped because it had not ended after {timeout}");
-                (CronResult::TimedOut, words)
+                let message = format!("it was stopped because it had not ended after {timeout}");
+                (CronResult::TimedOut, message)
             }
             Ok(Err(_)) => {
-                let words = late(seen.status, seen.instance, timeout);
-                (CronResult::TimedOut, words)
+                let message = timeout_message(seen.status, seen.instance, timeout);
+                (CronResult::TimedOut, message)
             }
-            Err(Stop { why, closed }) => {
+            Err(Stop { reason, closed }) => {
                 // Lets the other side continue before the log is written.
                 drop(closed);
-                stopped = Some(why);
-                (CronResult::Lost, why.words().to_owned())
+                stopped = Some(reason);
+                (CronResult::Lost, reason.message().to_owned())
             }
         };
-        let line = format!("\n[attempt {number} of run {run}: {words}]");
+        let line = format!("\n[attempt {number} of run {run}: {message}]");
         seen.log.line(line.as_bytes()).await;
         seen.log.finish().await;
         AttemptResult {
             result,
-            words,
+            message,
             instance: seen.instance,
             status: seen.status,
             stopped,
         }
     }
 
-    async fn perform(&self, attempt: Attempt, seen: &mut AttemptProgress) -> Said {
+    async fn perform(&self, attempt: Attempt, seen: &mut AttemptProgress) -> Verdict {
         let Attempt {
             call,
             targets,
@@ -195,9 +195,9 @@ impl Caller {
             may_send,
         } = attempt;
         let connecting = self.connect(call.run, &targets, &mut send_by, seen);
-        let (target, _taken, stream) = match connecting.await {
+        let (target, _guard, stream) = match connecting.await {
             Ok(connected) => connected,
-            Err(said) => return said,
+            Err(verdict) => return verdict,
         };
         let _awake = self.keep_awake(target);
         let (mut origin, mut next) = prepare(&call);
@@ -223,12 +223,12 @@ impl Caller {
                     }
                     stream
                 }
-                None => match exchange::connect(target.address, CONNECT_PATIENCE).await {
+                None => match exchange::connect(target.address, CONNECT_TIMEOUT).await {
                     Ok(stream) => stream,
                     Err(error) => {
-                        let words =
+                        let message =
                             format!("could not reach the instance again after a redirect: {error}");
-                        return (CronResult::Failed, words);
+                        return (CronResult::Failed, message);
                     }
                 },
             };
@@ -239,22 +239,25 @@ impl Caller {
             self.crash.at(CrashPoint::AfterCronAnswer);
             seen.status = Some(answered.status.as_u16());
             let address = target.address.to_string();
-            let asked = PreviousRequest {
+            let previous = PreviousRequest {
                 method: &next.method,
                 uri: &next.uri,
                 host: &origin.host,
                 address: &address,
             };
-            match redirect::next(&asked, answered.status, &answered.headers) {
-                Ok(None) => return judge(&answered),
+            match redirect::next(&previous, answered.status, &answered.headers) {
+                Ok(None) => return classify(&answered),
                 Ok(Some(further)) => next = further,
-                Err(words) => {
-                    return (CronResult::Failed, format!("{}: {words}", answered.status));
+                Err(message) => {
+                    return (
+                        CronResult::Failed,
+                        format!("{}: {message}", answered.status),
+                    );
                 }
             }
         }
-        let words = format!("it redirected more than {REDIRECTS_MAX} times");
-        (CronResult::Failed, words)
+        let message = format!("it redirected more than {REDIRECTS_MAX} times");
+        (CronResult::Failed, message)
     }
 
     /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
@@ -272,8 +275,8 @@ impl Caller {
     fn keep_awake(&self, target: CronTarget) -> AbortOnDropHandle<()> {
         let caller = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
-            while let Some(pause) = caller.wake(target).await {
-                tokio::time::sleep_until(tokio::time::Instant::now() + pause).await;
+            while let Some(delay) = caller.wake(target).await {
+                tokio::time::sleep_until(tokio::time::Instant::now() + delay).await;
             }
         }))
     }
@@ -285,23 +288,23 @@ impl Caller {
         targets: &[CronTarget],
         send_by: &mut SendBy,
         seen: &mut AttemptProgress,
-    ) -> Result<(CronTarget, CallGuard, TcpStream), Said> {
+    ) -> Result<(CronTarget, CallGuard, TcpStream), Verdict> {
         let mut tried = Vec::new();
         let mut refusals = String::new();
-        while let Some((target, taken)) = self.choice.take(run, targets, &tried) {
+        while let Some((target, guard)) = self.balancer.pick(run, targets, &tried) {
             if !send_by.is_past() && self.wake(target).await.is_some() {
                 // The attempt's timeout includes the start, and `may_send` still notices another leader.
                 *send_by = SendBy::begin(self.wall, self.wall.now());
             }
-            let left = send_by.left();
-            if left.is_zero() {
+            let remaining = send_by.remaining();
+            if remaining.is_zero() {
                 break;
             }
             seen.instance = Some(target.instance);
-            match exchange::connect(target.address, left.min(CONNECT_PATIENCE)).await {
-                Ok(stream) => return Ok((target, taken, stream)),
+            match exchange::connect(target.address, remaining.min(CONNECT_TIMEOUT)).await {
+                Ok(stream) => return Ok((target, guard, stream)),
                 // There was less time than an instance is allowed.
-                Err(_) if left < CONNECT_PATIENCE && send_by.is_past() => break,
+                Err(_) if remaining < CONNECT_TIMEOUT && send_by.is_past() => break,
                 Err(error) => {
                     let line = describe(target.instance, target.address, &error);
                     seen.log.line(line.as_bytes()).await;
@@ -316,12 +319,12 @@ impl Caller {
             seen.instance = None;
             return Err((CronResult::Lost, NOT_SENT.to_owned()));
         }
-        let words = match tried.len() {
+        let message = match tried.len() {
             0 => "no instance is running".to_owned(),
             1 => refusals,
             count => format!("none of {count} instances accepted a connection: {refusals}"),
         };
-        Err((CronResult::Failed, words))
+        Err((CronResult::Failed, message))
     }
 }
 
@@ -352,7 +355,7 @@ fn method_of(method: CronMethod) -> Method {
     }
 }
 
-fn judge(answered: &CompleteResponse) -> Said {
+fn classify(answered: &CompleteResponse) -> Verdict {
     let status = answered.status;
     match (&answered.body, status.is_success()) {
         (BodyEnd::BrokenOff(length), _) => (
@@ -370,7 +373,7 @@ fn judge(answered: &CompleteResponse) -> Said {
     }
 }
 
-fn late(status: Option<u16>, instance: Option<InstanceId>, timeout: Span) -> String {
+fn timeout_message(status: Option<u16>, instance: Option<InstanceId>, timeout: Span) -> String {
     match (status, instance) {
         (Some(status), _) => format!("it answered {status}, but did not finish within {timeout}"),
         (None, Some(instance)) => {
@@ -381,10 +384,10 @@ fn late(status: Option<u16>, instance: Option<InstanceId>, timeout: Span) -> Str
 }
 
 fn describe(instance: InstanceId, address: SocketAddr, error: &io::Error) -> String {
-    let what = match error.kind() {
+    let problem = match error.kind() {
         io::ErrorKind::ConnectionRefused => "refuses the connection".to_owned(),
         io::ErrorKind::TimedOut => "does not accept the connection".to_owned(),
         _ => format!("cannot be connected to: {error}"),
     };
-    format!("instance {instance} at {address} {what}")
+    format!("instance {instance} at {address} {problem}")
 }

@@ -8,37 +8,37 @@ use pacemaker_core::crons::CronTarget;
 
 /// The number of this pacemaker's current calls for each instance; clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Choice(Arc<Mutex<BTreeMap<InstanceId, u32>>>);
+pub(super) struct Balancer(Arc<Mutex<BTreeMap<InstanceId, u32>>>);
 
 /// A current call; it ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct CallGuard {
-    choice: Choice,
+    balancer: Balancer,
     instance: InstanceId,
 }
 
-impl Choice {
+impl Balancer {
     /// Takes one of the targets that were not tried yet. Among those that are equally busy, the run's number decides.
-    pub(super) fn take(
+    pub(super) fn pick(
         &self,
         run: RunId,
         targets: &[CronTarget],
         tried: &[InstanceId],
     ) -> Option<(CronTarget, CallGuard)> {
         let mut calls = self.calls();
-        let turn = usize::try_from(run.0).unwrap_or_default() % targets.len().max(1);
-        let (later, first) = targets.split_at(turn);
+        let offset = usize::try_from(run.0).unwrap_or_default() % targets.len().max(1);
+        let (later, first) = targets.split_at(offset);
         let target = *first
             .iter()
             .chain(later)
             .filter(|target| !tried.contains(&target.instance))
             .min_by_key(|target| calls.get(&target.instance).copied().unwrap_or_default())?;
         *calls.entry(target.instance).or_default() += 1;
-        let taken = CallGuard {
-            choice: self.clone(),
+        let guard = CallGuard {
+            balancer: self.clone(),
             instance: target.instance,
         };
-        Some((target, taken))
+        Some((target, guard))
     }
 
     fn calls(&self) -> MutexGuard<'_, BTreeMap<InstanceId, u32>> {
@@ -48,7 +48,7 @@ impl Choice {
 
 impl Drop for CallGuard {
     fn drop(&mut self) {
-        let mut calls = self.choice.calls();
+        let mut calls = self.balancer.calls();
         if let Some(count) = calls.get_mut(&self.instance) {
             *count -= 1;
         }
@@ -64,26 +64,26 @@ mod tests {
 
     #[test]
     fn calls_go_to_the_idlest_instance_and_then_in_turn() {
-        let choice = Choice::default();
+        let balancer = Balancer::default();
         let targets = [1, 2, 3].map(|instance| CronTarget {
             instance: InstanceId(instance),
             node: NodeId(1),
             address: ([127, 0, 0, 1], 80).into(),
         });
-        let take = |run, tried: &[u64]| {
+        let pick = |run, tried: &[u64]| {
             let tried: Vec<InstanceId> = tried.iter().copied().map(InstanceId).collect();
-            choice.take(RunId(run), &targets, &tried)
+            balancer.pick(RunId(run), &targets, &tried)
         };
-        let number = |taken: Option<(CronTarget, CallGuard)>| taken.map(|taken| taken.0.instance.0);
+        let number = |guard: Option<(CronTarget, CallGuard)>| guard.map(|guard| guard.0.instance.0);
 
-        let first = take(3, &[]);
-        assert_eq!(number(take(3, &[])), Some(2), "1 is busy");
+        let first = pick(3, &[]);
+        assert_eq!(number(pick(3, &[])), Some(2), "1 is busy");
         assert_eq!(number(first), Some(1));
         assert_eq!(
-            [3, 4, 5].map(|run| number(take(run, &[]))),
+            [3, 4, 5].map(|run| number(pick(run, &[]))),
             [1, 2, 3].map(Some)
         );
-        assert_eq!(number(take(3, &[1, 2])), Some(3));
-        assert_eq!(number(take(3, &[1, 2, 3])), None);
+        assert_eq!(number(pick(3, &[1, 2])), Some(3));
+        assert_eq!(number(pick(3, &[1, 2, 3])), None);
     }
 }

@@ -19,31 +19,33 @@ use pacemaker_core::records::crons::CronResult;
 use reqwest::{Body, Response};
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{Attempt, AttemptProgress, CONNECT_PATIENCE, Caller, NOT_SENT, Said};
+use super::attempt::{Attempt, AttemptProgress, CONNECT_TIMEOUT, Caller, NOT_SENT, Verdict};
 use super::send_by::SendBy;
 use crate::crash_point::CrashPoint;
-use crate::nodes::one_off::{NotRun, beginning};
+use crate::nodes::one_off::{OneOffError, start_frame};
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
 
 /// Decides whether a command may start. This is decided once, and only when a heart is waiting for it.
 struct StartPermission {
     send_by: SendBy,
     may_send: Mutex<Option<Box<dyn FnOnce() -> bool + Send>>>,
-    given: OnceLock<bool>,
+    granted: OnceLock<bool>,
 }
 
 impl fmt::Debug for StartPermission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("StartPermission").field(&self.given).finish()
+        f.debug_tuple("StartPermission")
+            .field(&self.granted)
+            .finish()
     }
 }
 
 impl StartPermission {
-    fn ask(&self) -> bool {
-        *self.given.get_or_init(|| {
-            let mut asking = self.may_send.lock().unwrap_or_else(PoisonError::into_inner);
-            let asking = asking.take();
-            !self.send_by.is_past() && asking.is_some_and(|may_send| may_send())
+    fn acquire(&self) -> bool {
+        *self.granted.get_or_init(|| {
+            let mut check = self.may_send.lock().unwrap_or_else(PoisonError::into_inner);
+            let check = check.take();
+            !self.send_by.is_past() && check.is_some_and(|may_send| may_send())
         })
     }
 }
@@ -55,9 +57,9 @@ impl Caller {
         command: &str,
         attempt: Attempt,
         seen: &mut AttemptProgress,
-    ) -> Said {
-        let words = match launch::arguments(command, None) {
-            Ok(words) => words,
+    ) -> Verdict {
+        let text = match launch::arguments(command, None) {
+            Ok(text) => text,
             Err(error) => return (CronResult::Failed, error.to_string()),
         };
         let Attempt {
@@ -66,55 +68,55 @@ impl Caller {
             may_send,
             ..
         } = attempt;
-        let leave = Arc::new(StartPermission {
+        let permission = Arc::new(StartPermission {
             send_by,
             may_send: Mutex::new(Some(may_send)),
-            given: OnceLock::new(),
+            granted: OnceLock::new(),
         });
         // The command ends with its input, which ends when this is dropped.
-        let over = CancellationToken::new();
-        let _until_over = over.clone().drop_guard();
+        let finished = CancellationToken::new();
+        let _finish_guard = finished.clone().drop_guard();
         let mut tried = Vec::new();
         let mut refusal = None;
         loop {
             if send_by.is_past() {
                 return (CronResult::Lost, NOT_SENT.to_owned());
             }
-            let drawn =
+            let chosen =
                 self.one_offs
-                    .draw(call.application, Some(&call.cron.instance_type), &tried);
-            let (node, assigned) = match drawn {
-                Ok(drawn) => drawn,
+                    .prepare(call.application, Some(&call.cron.instance_type), &tried);
+            let (node, assigned) = match chosen {
+                Ok(chosen) => chosen,
                 Err(error) => {
-                    let words = refusal.unwrap_or_else(|| error.to_string());
-                    return (CronResult::Failed, words);
+                    let text = refusal.unwrap_or_else(|| error.to_string());
+                    return (CronResult::Failed, text);
                 }
             };
             let run = HeartRun {
-                assigned: with_names(assigned, &call),
-                command: words.clone(),
+                assigned: with_variables(assigned, &call),
+                command: text.clone(),
                 terminal: None,
                 keeps_output: false,
                 beside: None,
                 job: None,
                 is_delegated: false,
             };
-            let begun = self.begin(node, &run, &leave, &over).await;
-            match (begun, leave.given.get()) {
+            let started = self.begin(node, &run, &permission, &finished).await;
+            match (started, permission.granted.get()) {
                 (Ok(answer), _) => {
                     let line = format!("> {command}\n");
                     seen.log.line(line.as_bytes()).await;
-                    let said = follow(answer, &mut seen.log).await;
+                    let verdict = follow(answer, &mut seen.log).await;
                     self.crash.at(CrashPoint::AfterCronAnswer);
-                    return said;
+                    return verdict;
                 }
                 (Err(_), Some(false)) => return (CronResult::Lost, NOT_SENT.to_owned()),
                 (Err(error), Some(true)) => return (CronResult::Failed, error.to_string()),
                 // Nothing was sent, so another node can run it.
                 (Err(error), None) => {
-                    let words = error.to_string();
-                    seen.log.line(words.as_bytes()).await;
-                    refusal.get_or_insert(words);
+                    let text = error.to_string();
+                    seen.log.line(text.as_bytes()).await;
+                    refusal.get_or_insert(text);
                     tried.push(node);
                 }
             }
@@ -125,33 +127,33 @@ impl Caller {
         &self,
         node: NodeId,
         run: &HeartRun,
-        leave: &Arc<StartPermission>,
-        over: &CancellationToken,
-    ) -> Result<Response, NotRun> {
+        permission: &Arc<StartPermission>,
+        finished: &CancellationToken,
+    ) -> Result<Response, OneOffError> {
         let crash = self.crash;
-        let leave = Arc::clone(leave);
-        let asked = Arc::clone(&leave);
-        let first = [beginning(run)?, frame(FrameKind::InputEnd, &[])].concat();
+        let permission = Arc::clone(permission);
+        let shared = Arc::clone(&permission);
+        let first = [start_frame(run)?, frame(FrameKind::InputEnd, &[])].concat();
         let first = stream::once(async move {
             crash.at(CrashPoint::BeforeCronRequest);
-            match leave.ask() {
+            match permission.acquire() {
                 true => Ok(Bytes::from(first)),
                 false => Err(io::Error::other(NOT_SENT)),
             }
         });
-        let input = first.chain(until(over.clone()));
-        let beginning = self.one_offs.begin(node, Body::wrap_stream(input));
-        tokio::pin!(beginning);
-        match tokio::time::timeout(CONNECT_PATIENCE, &mut beginning).await {
-            Ok(begun) => begun,
-            Err(_) if asked.given.get().is_some() => beginning.await,
-            Err(_) => Err(self.one_offs.silent(node)),
+        let input = first.chain(until(finished.clone()));
+        let starting = self.one_offs.start(node, Body::wrap_stream(input));
+        tokio::pin!(starting);
+        match tokio::time::timeout(CONNECT_TIMEOUT, &mut starting).await {
+            Ok(started) => started,
+            Err(_) if shared.granted.get().is_some() => starting.await,
+            Err(_) => Err(self.one_offs.no_response(node)),
         }
     }
 }
 
 /// Passes on in variables what a request has in its headers.
-fn with_names(mut assigned: AssignedInstance, call: &CronCall) -> AssignedInstance {
+fn with_variables(mut assigned: AssignedInstance, call: &CronCall) -> AssignedInstance {
     for (name, value) in [
         ("PM_CRON_RUN", call.run.to_string()),
         ("PM_CRON_SCHEDULED", call.scheduled.to_string()),
@@ -163,17 +165,17 @@ fn with_names(mut assigned: AssignedInstance, call: &CronCall) -> AssignedInstan
 }
 
 /// An empty stream that ends with the token.
-fn until(over: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> + Send {
-    stream::once(over.cancelled_owned()).filter_map(|()| async { None })
+fn until(finished: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    stream::once(finished.cancelled_owned()).filter_map(|()| async { None })
 }
 
 /// Logs a command's output, and returns how the command ended.
-async fn follow(answer: Response, log: &mut LogWriter) -> Said {
+async fn follow(answer: Response, log: &mut LogWriter) -> Verdict {
     let mut frames = Frames::default();
-    let mut pieces = answer.bytes_stream();
+    let mut chunks = answer.bytes_stream();
     let mut length: u64 = 0;
-    while let Some(Ok(piece)) = pieces.next().await {
-        frames.push(&piece);
+    while let Some(Ok(chunk)) = chunks.next().await {
+        frames.push(&chunk);
         while let Ok(Some((kind, content))) = frames.next_frame() {
             match kind {
                 FrameKind::Output | FrameKind::Errors => {
@@ -187,17 +189,17 @@ async fn follow(answer: Response, log: &mut LogWriter) -> Said {
                         );
                         log.line(line.as_bytes()).await;
                     }
-                    return judge(serde_json::from_slice(&content).ok());
+                    return classify(serde_json::from_slice(&content).ok());
                 }
                 FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {}
             }
         }
     }
-    let words = "the result is unknown: the node that ran it stopped answering";
-    (CronResult::Lost, words.to_owned())
+    let message = "the result is unknown: the node that ran it stopped answering";
+    (CronResult::Lost, message.to_owned())
 }
 
-fn judge(end: Option<RunEnd>) -> Said {
+fn classify(end: Option<RunEnd>) -> Verdict {
     match end {
         Some(RunEnd { code: Some(0), .. }) => (CronResult::Succeeded, "exit code 0".to_owned()),
         Some(RunEnd {

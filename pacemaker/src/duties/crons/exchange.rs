@@ -68,7 +68,7 @@ pub(super) async fn exchange(
     request: Request<Empty<Bytes>>,
     log: &mut LogWriter,
 ) -> Result<CompleteResponse, ExchangeError> {
-    let asked = format!("> {} {}", request.method(), request.uri());
+    let request_line = format!("> {} {}", request.method(), request.uri());
     let (mut sender, connection) = http1::Builder::new()
         .max_buf_size(HEAD_MAX_BYTES)
         .max_headers(HEADERS_MAX)
@@ -86,7 +86,7 @@ pub(super) async fn exchange(
             .send_request(request)
             .await
             .map_err(|error| failed(&error))?;
-        log.line(asked.as_bytes()).await;
+        log.line(request_line.as_bytes()).await;
         log_head(&response, log).await;
         let (head, body) = response.into_parts();
         let body = read(body, log).await;
@@ -166,12 +166,12 @@ fn is_reset(error: &hyper::Error) -> bool {
     })
 }
 
-/// Connects within `patience`.
+/// Connects within `timeout`.
 pub(super) async fn connect(
     address: std::net::SocketAddr,
-    patience: Duration,
+    timeout: Duration,
 ) -> std::io::Result<TcpStream> {
-    let stream = tokio::time::timeout(patience, TcpStream::connect(address))
+    let stream = tokio::time::timeout(timeout, TcpStream::connect(address))
         .await
         .map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
     stream.set_nodelay(true)?;

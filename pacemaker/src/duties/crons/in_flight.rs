@@ -12,25 +12,25 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::attempt::{Attempt, AttemptResult, Caller, Interruption, Stop};
-use super::reports::{Reporter, Telling};
+use super::reports::{PendingReport, Reporter};
 use crate::consensus::replica::Replica;
 use crate::monitoring::metrics::{CronLabel, Metrics};
 
 /// The most current attempts, each of which takes some hundred bytes to some ten kilobytes.
-pub(super) const IN_ALL_MAX: usize = 4_096;
+pub(super) const TOTAL_MAX: usize = 4_096;
 /// This many are made even if the limit of open files is low.
-const IN_ALL_MIN: u64 = 16;
+const TOTAL_MIN: u64 = 16;
 /// Open files that are not for crons: the log, clients' connections, packages.
 const FILES_RESERVED: u64 = 512;
 /// Open files per attempt: its connection and its log.
-const FILES_EACH: u64 = 2;
+const FILES_PER_ATTEMPT: u64 = 2;
 
 /// The result of a run that is never sent.
 const NOT_SENT: &str = "not sent: the pacemaker was stopped or deposed while it recorded the run";
 
 /// How long current requests may take when the pacemaker stops; after that, they are considered lost. Reporting them
 /// may take as long. If something is not reported, this pacemaker abandons it at its next start.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The current attempts, until their results are reported.
 #[derive(Debug)]
@@ -53,27 +53,27 @@ struct RunningAttempt {
 
 impl RunningAttempt {
     /// Stops the attempt. The returned receiver resolves once its connection is closed.
-    fn stop(&mut self, why: Interruption) -> Option<oneshot::Receiver<()>> {
+    fn stop(&mut self, reason: Interruption) -> Option<oneshot::Receiver<()>> {
         let (closed, is_closed) = oneshot::channel();
         // If the attempt is just ending anyway, it drops the request.
-        self.stop.take()?.send(Stop { why, closed }).ok();
+        self.stop.take()?.send(Stop { reason, closed }).ok();
         Some(is_closed)
     }
 }
 
 impl InFlight {
     /// Also returns the receiver of its reports.
-    pub(super) fn new(caller: Caller, metrics: Metrics) -> (Self, mpsc::Receiver<Telling>) {
-        let (reporter, reports) = Reporter::new(IN_ALL_MAX);
+    pub(super) fn new(caller: Caller, metrics: Metrics) -> (Self, mpsc::Receiver<PendingReport>) {
+        let (reporter, reports) = Reporter::new(TOTAL_MAX);
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let by_files = files.saturating_sub(FILES_RESERVED) / FILES_EACH;
+        let by_files = files.saturating_sub(FILES_RESERVED) / FILES_PER_ATTEMPT;
         let in_flight = Self {
             caller,
             metrics,
             reporter,
             tasks: JoinSet::new(),
             runs: BTreeMap::new(),
-            max: by_files.clamp(IN_ALL_MIN, IN_ALL_MAX as u64),
+            max: by_files.clamp(TOTAL_MIN, TOTAL_MAX as u64),
         };
         (in_flight, reports)
     }
@@ -110,12 +110,12 @@ impl InFlight {
         work: impl Future<Output = ()> + Send + 'static,
     ) {
         let task = self.tasks.spawn(work);
-        let flight = RunningAttempt {
+        let running = RunningAttempt {
             attempt,
             task,
             stop,
         };
-        if let Some(earlier) = self.runs.insert(run, flight) {
+        if let Some(earlier) = self.runs.insert(run, running) {
             earlier.task.abort();
         }
         self.count();
@@ -135,7 +135,7 @@ impl InFlight {
             }
             ended = self.tasks.try_join_next();
         }
-        self.runs.retain(|_, flight| !flight.task.is_finished());
+        self.runs.retain(|_, running| !running.task.is_finished());
         self.count();
     }
 
@@ -143,7 +143,7 @@ impl InFlight {
     /// lost those that this pacemaker should be making but is not, because it learned too late that they were
     /// recorded. An attempt that is considered lost but is still running continues, because its result is better than
     /// none.
-    pub(super) fn compare(&mut self, replica: &Replica, me: NodeId, now: Timestamp) {
+    pub(super) fn reconcile(&mut self, replica: &Replica, me: NodeId, now: Timestamp) {
         self.drop_ended(replica, me);
         let orphans = replica.read(|state| {
             let runs = state.cron_runs_of(me);
@@ -164,8 +164,8 @@ impl InFlight {
                 words: NOT_SENT.to_owned(),
             };
             let reporter = self.reporter.clone();
-            let telling = async move { reporter.report(report).await };
-            self.spawn(run, attempt, None, telling);
+            let reporting = async move { reporter.report(report).await };
+            self.spawn(run, attempt, None, reporting);
         }
     }
 
@@ -176,24 +176,24 @@ impl InFlight {
         replica: &Replica,
         me: NodeId,
     ) -> Vec<oneshot::Receiver<()>> {
-        let flights = self.runs.iter_mut();
-        let over = replica.read(|state| {
-            let over = flights.filter_map(|(run, flight)| {
+        let attempts = self.runs.iter_mut();
+        let ended = replica.read(|state| {
+            let ended = attempts.filter_map(|(run, running)| {
                 let record = state.cron_run(*run);
-                let why = why_ended(record, flight.attempt, me)?;
-                Some((*run, why, flight))
+                let reason = end_reason(record, running.attempt, me)?;
+                Some((*run, reason, running))
             });
-            over.collect::<Vec<_>>()
+            ended.collect::<Vec<_>>()
         });
-        let closed = over.into_iter().filter_map(|(run, why, flight)| {
-            let closed = flight.stop(why)?;
-            tracing::info!(%run, words = why.words(), "dropping the request of a cron run");
+        let closed = ended.into_iter().filter_map(|(run, reason, running)| {
+            let closed = running.stop(reason)?;
+            tracing::info!(%run, words = reason.message(), "dropping the request of a cron run");
             Some(closed)
         });
         closed.collect()
     }
 
-    /// Waits for the current attempts, and drops those that take longer than [`STOP_PATIENCE`].
+    /// Waits for the current attempts, and drops those that take longer than [`STOP_TIMEOUT`].
     pub(super) async fn end(mut self) {
         if self.all_ended().await {
             return;
@@ -202,8 +202,8 @@ impl InFlight {
             count = self.runs.len(),
             "dropping the requests of crons that did not end in time"
         );
-        for flight in self.runs.values_mut() {
-            flight.stop(Interruption::Shutdown);
+        for running in self.runs.values_mut() {
+            running.stop(Interruption::Shutdown);
         }
         if !self.all_ended().await {
             tracing::warn!("could not report the results of cron runs in time");
@@ -212,7 +212,7 @@ impl InFlight {
 
     async fn all_ended(&mut self) -> bool {
         let ending = async { while self.tasks.join_next().await.is_some() {} };
-        tokio::time::timeout(STOP_PATIENCE, ending).await.is_ok()
+        tokio::time::timeout(STOP_TIMEOUT, ending).await.is_ok()
     }
 
     fn count(&self) {
@@ -222,7 +222,7 @@ impl InFlight {
 }
 
 /// Why a current attempt must be dropped, according to the state of its run.
-fn why_ended(run: Option<&CronRun>, attempt: u32, me: NodeId) -> Option<Interruption> {
+fn end_reason(run: Option<&CronRun>, attempt: u32, me: NodeId) -> Option<Interruption> {
     let run = run.filter(|run| run.attempts == attempt && run.runner == Some(me));
     match run.map(|run| run.phase) {
         None => Some(Interruption::Superseded),
@@ -252,7 +252,7 @@ async fn perform(
 ) -> Option<CronReport> {
     let started = Instant::now();
     let call = attempt.call.clone();
-    let ended = caller.make(attempt, stop).await;
+    let ended = caller.run_attempt(attempt, stop).await;
     let duration = caller.wall.shown(started.elapsed());
     let label = label_of(&ended);
     let outcome = label.outcome;
@@ -267,13 +267,13 @@ async fn perform(
     match ended.result {
         CronResult::Succeeded => tracing::debug!(
             run = %call.run, attempt = call.attempt, application = %call.application,
-            cron = %call.cron, words = ended.words, "a cron run succeeded"
+            cron = %call.cron, words = ended.message, "a cron run succeeded"
         ),
         CronResult::Failed | CronResult::TimedOut | CronResult::Lost => tracing::info!(
             run = %call.run, attempt = call.attempt, application = %call.application,
             cron = %call.cron, scheduled = %call.scheduled,
             instance = ended.instance.map(|instance| instance.0), status = ended.status,
-            duration_ms = duration.0, outcome, words = ended.words, "a cron run failed"
+            duration_ms = duration.0, outcome, words = ended.message, "a cron run failed"
         ),
     }
     Some(CronReport {
@@ -284,6 +284,6 @@ async fn perform(
         ended: caller.wall.now(),
         duration,
         result: ended.result,
-        words: ended.words,
+        words: ended.message,
     })
 }

@@ -37,19 +37,19 @@ pub(super) struct PreviousRequest<'a> {
 /// # Errors
 /// Says in words why a redirect is not followed.
 pub(super) fn next(
-    asked: &PreviousRequest<'_>,
+    previous: &PreviousRequest<'_>,
     status: StatusCode,
     headers: &HeaderMap,
 ) -> Result<Option<NextRequest>, String> {
     let method = match status {
-        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => asked.method.clone(),
-        StatusCode::SEE_OTHER if asked.method != Method::HEAD => Method::GET,
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => previous.method.clone(),
+        StatusCode::SEE_OTHER if previous.method != Method::HEAD => Method::GET,
         // Like every browser.
-        StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND if asked.method == Method::POST => {
+        StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND if previous.method == Method::POST => {
             Method::GET
         }
         StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND | StatusCode::SEE_OTHER => {
-            asked.method.clone()
+            previous.method.clone()
         }
         _ => return Ok(None),
     };
@@ -61,7 +61,7 @@ pub(super) fn next(
         .ok()
         .filter(|text| text.len() <= LOCATION_MAX_BYTES)
         .ok_or("the target of the redirect is not text, or too long")?;
-    let uri = same_instance(asked, location).ok_or_else(|| {
+    let uri = same_instance(previous, location).ok_or_else(|| {
         let excerpt: String = location.chars().take(EXCERPT_CHARACTERS).collect();
         format!("it redirects to {excerpt:?}, which is not on the same instance: not followed")
     })?;
@@ -69,9 +69,9 @@ pub(super) fn next(
 }
 
 /// The path and query of the target, if it is on the same instance.
-fn same_instance(asked: &PreviousRequest<'_>, location: &str) -> Option<String> {
-    let base = Url::parse(&format!("http://{}{}", asked.host, asked.uri)).ok()?;
-    let address = Url::parse(&format!("http://{}/", asked.address)).ok()?;
+fn same_instance(previous: &PreviousRequest<'_>, location: &str) -> Option<String> {
+    let base = Url::parse(&format!("http://{}{}", previous.host, previous.uri)).ok()?;
+    let address = Url::parse(&format!("http://{}/", previous.address)).ok()?;
     let target = base.join(location).ok()?;
     let is_at = |known: &Url| {
         target.host_str() == known.host_str()
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     fn follow(method: &Method, status: u16, location: &str) -> Followed {
-        let asked = PreviousRequest {
+        let previous = PreviousRequest {
             method,
             uri: "/tasks/clean?now=1",
             host: "hello.example.com",
@@ -104,7 +104,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert(LOCATION, HeaderValue::from_str(location).unwrap());
         let status = StatusCode::from_u16(status).unwrap();
-        Followed(next(&asked, status, &headers))
+        Followed(next(&previous, status, &headers))
     }
 
     struct Followed(Result<Option<NextRequest>, String>);

@@ -16,46 +16,46 @@ use crate::raft::Proposer;
 /// The most reports in one log entry.
 const REPORTS_MAX: usize = 512;
 /// The pause after a report that no leader accepted.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A report, and a sender that is dropped once it is recorded.
-pub(super) type Telling = (CronReport, oneshot::Sender<()>);
+pub(super) type PendingReport = (CronReport, oneshot::Sender<()>);
 
 /// Accepts reports; clones share their queue.
 #[derive(Clone, Debug)]
-pub(super) struct Reporter(mpsc::Sender<Telling>);
+pub(super) struct Reporter(mpsc::Sender<PendingReport>);
 
 impl Reporter {
-    /// Creates a reporter with a queue of this length, and the receiver for [`tell`].
-    pub(super) fn new(room: usize) -> (Self, mpsc::Receiver<Telling>) {
-        let (reports, told) = mpsc::channel(room);
-        (Self(reports), told)
+    /// Creates a reporter with a queue of this length, and the receiver for [`submit`].
+    pub(super) fn new(capacity: usize) -> (Self, mpsc::Receiver<PendingReport>) {
+        let (reports, receiver) = mpsc::channel(capacity);
+        (Self(reports), receiver)
     }
 
     /// Reports a result, and resolves when it is recorded.
     pub(super) async fn report(&self, report: CronReport) {
-        let (telling, told) = oneshot::channel();
-        if self.0.send((report, telling)).await.is_ok() {
+        let (ack, acked) = oneshot::channel();
+        if self.0.send((report, ack)).await.is_ok() {
             // The other side only drops its sender.
-            told.await.unwrap_or_default();
+            acked.await.unwrap_or_default();
         }
     }
 }
 
 /// Proposes reports until all reporters are gone.
-pub(super) async fn tell(proposer: Proposer, mut reports: mpsc::Receiver<Telling>) {
+pub(super) async fn submit(proposer: Proposer, mut reports: mpsc::Receiver<PendingReport>) {
     let mut batch = Vec::new();
     while reports.recv_many(&mut batch, REPORTS_MAX).await > 0 {
-        let (reports, told): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
-        tell_batch(&proposer, reports).await;
-        drop(told);
+        let (reports, acks): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+        submit_batch(&proposer, reports).await;
+        drop(acks);
     }
 }
 
-async fn tell_batch(proposer: &Proposer, reports: Vec<CronReport>) {
+async fn submit_batch(proposer: &Proposer, reports: Vec<CronReport>) {
     let count = reports.len();
     let command = Command::ReportCronRuns(ReportCronRuns {
-        runner: NodeId(proposer.own()),
+        runner: NodeId(proposer.local_id()),
         reports,
     });
     loop {
@@ -76,7 +76,7 @@ async fn tell_batch(proposer: &Proposer, reports: Vec<CronReport>) {
             }
             Err(error) => {
                 tracing::debug!(%error, count, "could not report the results of cron runs: trying again");
-                tokio::time::sleep_until(Instant::now() + RETRY_PAUSE).await;
+                tokio::time::sleep_until(Instant::now() + RETRY_DELAY).await;
             }
         }
     }

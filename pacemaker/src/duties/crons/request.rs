@@ -104,11 +104,11 @@ fn signature(
 fn base64(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::new();
-    for three in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(three.get(at).copied().unwrap_or(0));
+    for triple in bytes.chunks(3) {
+        let byte = |at: usize| u32::from(triple.get(at).copied().unwrap_or(0));
         let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
         for sextet in 0..4 {
-            if sextet <= three.len() {
+            if sextet <= triple.len() {
                 let at = (bits >> (18 - 6 * sextet)) & 63;
                 text.push(char::from(ALPHABET[at as usize]));
             } else {

@@ -21,7 +21,7 @@ pub(super) struct SendBy {
     /// The wall clock at the time of the decision.
     decided: Timestamp,
     /// The start, by a clock that continues while the machine is suspended, unlike that of timers.
-    began: Duration,
+    started: Duration,
 }
 
 impl SendBy {
@@ -30,28 +30,28 @@ impl SendBy {
         Self {
             wall,
             decided,
-            began: since_boot(),
+            started: since_boot(),
         }
     }
 
     /// The time that is left.
-    pub(super) fn left(&self) -> Duration {
-        let passed = since_boot().saturating_sub(self.began);
-        let by_wall = self.wall.real(self.wall.now().since(self.decided));
-        left(passed, by_wall)
+    pub(super) fn remaining(&self) -> Duration {
+        let elapsed = since_boot().saturating_sub(self.started);
+        let by_wall = self.wall.real_duration(self.wall.now().since(self.decided));
+        remaining(elapsed, by_wall)
     }
 
     /// True if nothing may be sent now.
     pub(super) fn is_past(&self) -> bool {
-        self.left().is_zero()
+        self.remaining().is_zero()
     }
 }
 
-fn left(passed: Duration, by_wall: Duration) -> Duration {
+fn remaining(elapsed: Duration, by_wall: Duration) -> Duration {
     if by_wall > SEND_WITHIN + SET_FORWARD_MAX {
         return Duration::ZERO;
     }
-    SEND_WITHIN.saturating_sub(passed)
+    SEND_WITHIN.saturating_sub(elapsed)
 }
 
 /// The time since the machine was booted, including suspended time.
@@ -72,13 +72,13 @@ mod tests {
 
     #[test]
     fn time_to_send_ends_by_either_clock() {
-        assert_eq!(left(Duration::ZERO, Duration::ZERO), SEND_WITHIN);
-        assert_eq!(left(SECOND, SECOND), SECOND);
-        assert_eq!(left(SEND_WITHIN, Duration::ZERO), Duration::ZERO);
-        assert_eq!(left(60 * SECOND, SECOND), Duration::ZERO);
+        assert_eq!(remaining(Duration::ZERO, Duration::ZERO), SEND_WITHIN);
+        assert_eq!(remaining(SECOND, SECOND), SECOND);
+        assert_eq!(remaining(SEND_WITHIN, Duration::ZERO), Duration::ZERO);
+        assert_eq!(remaining(60 * SECOND, SECOND), Duration::ZERO);
         // Setting a clock right by some seconds does not stop anything, but a machine that slept does.
-        assert_eq!(left(SECOND, 4 * SECOND), SECOND);
-        assert_eq!(left(SECOND, 6 * SECOND), Duration::ZERO);
+        assert_eq!(remaining(SECOND, 4 * SECOND), SECOND);
+        assert_eq!(remaining(SECOND, 6 * SECOND), Duration::ZERO);
     }
 
     #[test]
@@ -90,7 +90,7 @@ mod tests {
         let paused = Timestamp(now.0 - Span::seconds(3_600).0);
         assert!(SendBy::begin(wall, paused).is_past());
         let asleep = SendBy {
-            began: since_boot().saturating_sub(3_600 * SECOND),
+            started: since_boot().saturating_sub(3_600 * SECOND),
             ..SendBy::begin(wall, now)
         };
         assert!(asleep.is_past());

@@ -59,7 +59,7 @@ fn pacemaker_that_left_the_group_is_gone_once_this_leader_has_led_for_long() {
 fn caller(logs: &std::path::Path) -> Caller {
     Caller {
         wall: WallClock::system(),
-        choice: Choice::default(),
+        balancer: Balancer::default(),
         logs: CronLogs::open(logs).unwrap(),
         context: ClusterContext {
             replica: Arc::default(),
@@ -92,10 +92,10 @@ fn attempt(decided: Timestamp, target: SocketAddr) -> Attempt {
     }
 }
 
-async fn made(attempt: Attempt) -> attempt::AttemptResult {
+async fn run_attempt(attempt: Attempt) -> attempt::AttemptResult {
     let directory = tempfile::tempdir().unwrap();
     let (_stop, stopped) = oneshot::channel();
-    caller(directory.path()).make(attempt, stopped).await
+    caller(directory.path()).run_attempt(attempt, stopped).await
 }
 
 #[tokio::test]
@@ -103,10 +103,10 @@ async fn attempt_that_is_too_late_is_lost_and_blames_no_instance() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let target = listener.local_addr().unwrap();
 
-    let ended = made(attempt(Timestamp(60_000), target)).await;
+    let ended = run_attempt(attempt(Timestamp(60_000), target)).await;
 
     assert_eq!(ended.result, CronResult::Lost, "{ended:?}");
-    assert!(ended.words.starts_with("not sent"), "{ended:?}");
+    assert!(ended.message.starts_with("not sent"), "{ended:?}");
     assert_eq!((ended.instance, ended.status), (None, None));
 }
 
@@ -116,10 +116,10 @@ async fn instance_that_refuses_in_time_is_blamed() {
     let target = listener.local_addr().unwrap();
     drop(listener);
 
-    let ended = made(attempt(WallClock::system().now(), target)).await;
+    let ended = run_attempt(attempt(WallClock::system().now(), target)).await;
 
     assert_eq!(ended.result, CronResult::Failed, "{ended:?}");
-    assert!(ended.words.contains("refuses"), "{ended:?}");
+    assert!(ended.message.contains("refuses"), "{ended:?}");
     assert_eq!(ended.instance, Some(InstanceId(3)));
 }
 
@@ -131,7 +131,7 @@ async fn attempt_that_is_stopped_closes_its_connection_first_and_keeps_its_log()
     let caller = caller(directory.path());
     let logs = caller.logs.clone();
     let (stop, stopped) = oneshot::channel();
-    let making = tokio::spawn(async move { caller.make(attempt, stopped).await });
+    let task = tokio::spawn(async move { caller.run_attempt(attempt, stopped).await });
     let (mut stream, _) = listener.accept().await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -139,15 +139,15 @@ async fn attempt_that_is_stopped_closes_its_connection_first_and_keeps_its_log()
     }
 
     let (closed, is_closed) = oneshot::channel();
-    let why = attempt::Interruption::Replaced;
-    stop.send(attempt::Stop { why, closed }).unwrap();
+    let reason = attempt::Interruption::Replaced;
+    stop.send(attempt::Stop { reason, closed }).unwrap();
     is_closed.await.unwrap_err();
 
     // It must already see the end of the connection.
     assert_eq!(stream.try_read(&mut [0]).ok(), Some(0));
-    let ended = making.await.unwrap();
-    assert_eq!(ended.stopped, Some(why), "{ended:?}");
+    let ended = task.await.unwrap();
+    assert_eq!(ended.stopped, Some(reason), "{ended:?}");
     let log = logs.read(RunId(7), 0).unwrap().unwrap();
     let log = String::from_utf8(log).unwrap();
-    assert!(log.contains(why.words()), "{log}");
+    assert!(log.contains(reason.message()), "{log}");
 }

@@ -24,7 +24,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const HOOK_DELAY: Duration = Duration::from_secs(3);
 
 /// The longest wait for a running job of the application: longer than most deployments.
-const JOB_PATIENCE: Duration = Duration::from_secs(3600);
+const JOB_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Looks for newer images; clones share the webhooks that wait.
 #[derive(Clone, Debug)]
@@ -33,11 +33,11 @@ pub(crate) struct ImageUpdates {
     context: ClusterContext,
     /// The time of this leader's last check of each application.
     checked: BTreeMap<ApplicationId, Instant>,
-    hooked: Arc<Mutex<BTreeSet<ApplicationId>>>,
+    triggered: Arc<Mutex<BTreeSet<ApplicationId>>>,
 }
 
 /// The images that a running application updates automatically.
-fn followed(application: &Application) -> BTreeSet<String> {
+fn tracked_images(application: &Application) -> BTreeSet<String> {
     let running = application
         .current_version()
         .filter(|version| version.goal == VersionGoal::Running);
@@ -55,14 +55,14 @@ impl Duty for ImageUpdates {
     type Key = ApplicationId;
     type Task = ApplicationId;
 
-    const LOOK_PAUSE: Duration = Duration::from_secs(60);
+    const POLL_DELAY: Duration = Duration::from_secs(60);
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
         self.checked.retain(|_, checked| checked.elapsed() < DAY);
         let due = state
             .applications()
             .values()
-            .filter(|one| !self.checked.contains_key(&one.id) && !followed(one).is_empty());
+            .filter(|one| !self.checked.contains_key(&one.id) && !tracked_images(one).is_empty());
         let due: Vec<_> = due.map(|one| (one.id, one.id)).collect();
         self.checked
             .extend(due.iter().map(|(id, _)| (*id, Instant::now())));
@@ -70,7 +70,7 @@ impl Duty for ImageUpdates {
     }
 
     async fn attempt(&self, application: &mut ApplicationId) -> AttemptOutcome {
-        self.wait_for_turn(*application).await;
+        self.wait_until_idle(*application).await;
         self.check(*application).await;
         AttemptOutcome::Done
     }
@@ -82,13 +82,13 @@ impl ImageUpdates {
             proposer: proposer.clone(),
             context: context.clone(),
             checked: BTreeMap::new(),
-            hooked: Arc::default(),
+            triggered: Arc::default(),
         }
     }
 
     /// Checks the applications whose images a webhook mentions. Every registry has its own format, but all of them
     /// contain the name of the repository.
-    pub(crate) fn take_hook(&self, body: &str) {
+    pub(crate) fn handle_webhook(&self, body: &str) {
         // Some registries report our own requests too.
         if body.contains("\"pull\"") && !body.contains("\"push\"") {
             return;
@@ -97,25 +97,25 @@ impl ImageUpdates {
             state
                 .applications()
                 .values()
-                .map(|one| (one.id, followed(one)))
+                .map(|one| (one.id, tracked_images(one)))
                 .collect()
         });
         let is_mentioned =
             |name: &String| RemoteImage::repository(name).is_some_and(|one| body.contains(&one));
         for (id, names) in all {
-            if names.iter().any(is_mentioned) && self.hooked.lock().insert(id) {
+            if names.iter().any(is_mentioned) && self.triggered.lock().insert(id) {
                 let updates = self.clone();
                 tokio::spawn(async move {
                     tokio::time::sleep_until(Instant::now() + HOOK_DELAY).await;
-                    updates.wait_for_turn(id).await;
-                    updates.hooked.lock().remove(&id);
+                    updates.wait_until_idle(id).await;
+                    updates.triggered.lock().remove(&id);
                     updates.check(id).await;
                 });
             }
         }
     }
 
-    async fn wait_for_turn(&self, id: ApplicationId) {
+    async fn wait_until_idle(&self, id: ApplicationId) {
         let is_idle = |state: &State| {
             state
                 .applications()
@@ -124,19 +124,19 @@ impl ImageUpdates {
                 .then_some(())
         };
         // If the job is still running, the deployment is refused, and the log says so.
-        tokio::time::timeout(JOB_PATIENCE, self.context.replica.wait_for(is_idle))
+        tokio::time::timeout(JOB_TIMEOUT, self.context.replica.wait_for(is_idle))
             .await
             .ok();
     }
 
     async fn check(&self, application: ApplicationId) {
-        if let Err(why) = Box::pin(self.update(application)).await {
-            tracing::warn!(%application, why, "could not update the images of an application");
+        if let Err(reason) = Box::pin(self.update(application)).await {
+            tracing::warn!(%application, reason, "could not update the images of an application");
         }
     }
 
     async fn update(&self, id: ApplicationId) -> Result<(), String> {
-        let read = || self.context.replica.read(|state| repetition(state, id));
+        let read = || self.context.replica.read(|state| redeployment(state, id));
         let Some((before, names)) = read() else {
             return Ok(());
         };
@@ -161,7 +161,7 @@ impl ImageUpdates {
 }
 
 /// The command that would deploy the current version again, and the images to check.
-fn repetition(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<String>)> {
+fn redeployment(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<String>)> {
     let application = state.applications().get(&id)?;
     let version = application.current_version()?;
     let mut spec = version.spec.clone();
@@ -184,5 +184,5 @@ fn repetition(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<Stri
         origin: None,
         settings_of: None,
     };
-    Some((deploy, followed(application)))
+    Some((deploy, tracked_images(application)))
 }

@@ -39,7 +39,7 @@ impl Sender {
         &self,
         to: &Subscription,
         delivery: &Delivery,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), String> {
         let address = self
             .sealer
@@ -76,8 +76,8 @@ impl Sender {
             })
             .await
         };
-        let in_time = tokio::time::timeout(patience, sending).await;
-        in_time.unwrap_or_else(|_| Err(format!("no response within {}s", patience.as_secs())))
+        let result = tokio::time::timeout(timeout, sending).await;
+        result.unwrap_or_else(|_| Err(format!("no response within {}s", timeout.as_secs())))
     }
 }
 

@@ -9,19 +9,19 @@ use common::id::ChannelId;
 use common::time::Span;
 use host::Backoff;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteDelivery};
+use pacemaker_core::command::{Command, RecordDelivery};
 
 use super::Sender;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::raft::Proposer;
 
 /// The timeout for a receiver. One that accepts a message later gets it again.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pauses between two attempts.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5 * 60));
 /// A message that could not be delivered for this long is given up, so that one that the receiver refuses does not
 /// block the others for ever.
-const GIVEN_UP_AFTER: Span = Span::seconds(6 * 3_600);
+const GIVE_UP_AFTER: Span = Span::seconds(6 * 3_600);
 
 /// Sends the queued messages.
 #[derive(Clone, Debug)]
@@ -73,22 +73,22 @@ impl Duty for Deliveries {
         let failure = if task.sent == Some(delivery.number) {
             None
         } else {
-            self.sender.send(&to, &delivery, PATIENCE).await.err()
+            self.sender.send(&to, &delivery, TIMEOUT).await.err()
         };
         task.sent = failure.is_none().then_some(delivery.number);
-        let is_done = failure.is_none() || replica.now().since(delivery.at) > GIVEN_UP_AFTER;
+        let is_done = failure.is_none() || replica.now().since(delivery.at) > GIVE_UP_AFTER;
         if !is_done && known.is_some() {
             return AttemptOutcome::RetryAfter(task.backoff.next_wait());
         }
         if let Some(failure) = &failure {
             tracing::warn!(channel = %task.channel, failure, "could not deliver a notification");
         }
-        let note = Command::NoteDelivery(NoteDelivery {
+        let record = Command::RecordDelivery(RecordDelivery {
             channel: task.channel,
             done: is_done.then_some(delivery.number),
             failure,
         });
-        match self.proposer.propose(note).await {
+        match self.proposer.propose(record).await {
             Ok(Ok(_)) if is_done => AttemptOutcome::Done,
             outcome => {
                 tracing::debug!(channel = %task.channel, ?outcome, "trying a notification again");

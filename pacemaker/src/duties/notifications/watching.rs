@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::statistics::{SeriesOf, StatisticsQuery};
+use common::api::statistics::{SeriesGrouping, StatisticsQuery};
 use common::id::ApplicationId;
-use common::statistics::{Amount, Window};
+use common::statistics::{PeriodMetrics, Window};
 use common::time::Span;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteIncidents};
+use pacemaker_core::command::{Command, RecordIncidents};
 use pacemaker_core::notifications::{Alert, Traffic, disk_forecast, forecast_cause};
 use pacemaker_core::records::users::Scope;
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use crate::monitoring::statistics::{MergedStatistics, Rounds, Subjects};
 use crate::raft::Proposer;
 
 /// The time between two looks at the state.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two checks of the machines, and of the requests to applications.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two forecasts, which read a week of statistics on every node, in steps of six hours.
@@ -48,14 +48,14 @@ pub(crate) struct Sources {
 
 /// Looks for problems.
 #[derive(Clone, Debug)]
-pub(crate) struct Watching {
+pub(crate) struct AlertMonitor {
     pub(crate) proposer: Proposer,
     pub(crate) sources: Sources,
 }
 
 /// The leader's memory between two looks.
 #[derive(Default)]
-pub(crate) struct Watch {
+pub(crate) struct MonitorState {
     /// The alerts of the last check, and when the next one is due.
     checked: (Vec<Alert>, Option<Instant>),
     /// The applications with requests in the last check.
@@ -65,51 +65,54 @@ pub(crate) struct Watch {
     /// The causes of the forecasts for nodes that did not respond: they are neither present nor over.
     unknown: BTreeSet<String>,
     /// Since when each cause has differed from what the log says: present and not reported, or the reverse.
-    differing: BTreeMap<(String, bool), Instant>,
+    pending_since: BTreeMap<(String, bool), Instant>,
 }
 
-impl Duty for Watching {
+impl Duty for AlertMonitor {
     type Key = ();
-    type Task = Watch;
+    type Task = MonitorState;
 
-    fn due(&mut self, state: &State) -> Vec<((), Watch)> {
+    fn due(&mut self, state: &State) -> Vec<((), MonitorState)> {
         let has_channels = state.channels().next().is_some();
         has_channels.then(Default::default).into_iter().collect()
     }
 
-    async fn attempt(&self, watch: &mut Watch) -> AttemptOutcome {
+    async fn attempt(&self, watch: &mut MonitorState) -> AttemptOutcome {
         let replica = &self.sources.replica;
         if replica.read(|state| state.channels().next().is_none()) {
             return AttemptOutcome::Done;
         }
         self.sources.refresh(watch).await;
-        let note = replica.read(|state| watch.changes(state, Instant::now()));
-        if note != NoteIncidents::default() {
-            let noted = self.proposer.propose(Command::NoteIncidents(note)).await;
-            if !matches!(noted, Ok(Ok(_))) {
+        let record = replica.read(|state| watch.changes(state, Instant::now()));
+        if record != RecordIncidents::default() {
+            let recorded = self
+                .proposer
+                .propose(Command::RecordIncidents(record))
+                .await;
+            if !matches!(recorded, Ok(Ok(_))) {
                 tracing::debug!(
-                    ?noted,
+                    ?recorded,
                     "could not record problems for notifications: trying again"
                 );
             }
         }
-        AttemptOutcome::RetryAfter(LOOK_INTERVAL)
+        AttemptOutcome::RetryAfter(POLL_INTERVAL)
     }
 }
 
-impl Watch {
+impl MonitorState {
     /// The differences between the present problems and the recorded ones, as far as they have settled.
-    fn changes(&mut self, state: &State, now: Instant) -> NoteIncidents {
+    fn changes(&mut self, state: &State, now: Instant) -> RecordIncidents {
         let mut alerts = state.alerts(wall_clock());
         // The requests to an application that is down fail for the same reason.
-        let unwell: BTreeSet<Scope> = alerts
+        let unhealthy: BTreeSet<Scope> = alerts
             .iter()
             .filter(|one| one.notification.cause.contains("/type/"))
             .map(|one| one.place)
             .collect();
         let incidents = &state.notifications().incidents;
         let is_news = |one: &&Alert| {
-            !unwell.contains(&one.place) || incidents.contains_key(&one.notification.cause)
+            !unhealthy.contains(&one.place) || incidents.contains_key(&one.notification.cause)
         };
         alerts.extend(
             self.checked
@@ -120,47 +123,53 @@ impl Watch {
                 .cloned(),
         );
 
-        let settled = state.settings().node_ttl.duration() * SETTLED_TTLS;
-        let before = std::mem::take(&mut self.differing);
+        let settle_time = state.settings().node_ttl.duration() * SETTLED_TTLS;
+        let before = std::mem::take(&mut self.pending_since);
         let mut has_settled = |cause: &str, is_present: bool| {
             let key = (cause.to_owned(), is_present);
             let since = before.get(&key).copied().unwrap_or(now);
-            self.differing.insert(key, since);
-            now.duration_since(since) >= settled
+            self.pending_since.insert(key, since);
+            now.duration_since(since) >= settle_time
         };
         let causes: BTreeSet<&String> = alerts.iter().map(|one| &one.notification.cause).collect();
-        let gone = incidents
+        let absent = incidents
             .iter()
             .filter(|(cause, _)| !causes.contains(cause) && !self.unknown.contains(*cause))
             .filter(|(cause, _)| !state.is_undecided(cause, &self.served));
-        let over = gone.filter(|(cause, known)| known.event.is_some() || has_settled(cause, false));
-        let over = over
+        let resolved =
+            absent.filter(|(cause, known)| known.event.is_some() || has_settled(cause, false));
+        let resolved = resolved
             .map(|(cause, _)| cause.clone())
             .take(CHANGES_MAX)
             .collect();
-        let untold = alerts.iter().filter(|one| !state.untold(one).is_empty());
-        let present =
-            untold.filter(|one| one.event.is_some() || has_settled(&one.notification.cause, true));
-        NoteIncidents {
+        let unreported = alerts
+            .iter()
+            .filter(|one| !state.unnotified(one).is_empty());
+        let present = unreported
+            .filter(|one| one.event.is_some() || has_settled(&one.notification.cause, true));
+        RecordIncidents {
             present: present.take(CHANGES_MAX).cloned().collect(),
-            over,
+            over: resolved,
         }
     }
 }
 
 impl Sources {
     /// Repeats the checks and the forecasts that are due.
-    async fn refresh(&self, watch: &mut Watch) {
+    async fn refresh(&self, watch: &mut MonitorState) {
         let is_due = |at: Option<Instant>| at.is_none_or(|at| at <= Instant::now());
         if is_due(watch.checked.1) {
-            let (of_machines, (of_traffic, served), of_drains) =
-                tokio::join!(self.of_machines(), self.of_traffic(), self.of_log_drains());
-            let alerts = [of_machines, of_traffic, of_drains].concat();
+            let (machine_alerts, (traffic_alerts, served), drain_alerts) = tokio::join!(
+                self.machine_alerts(),
+                self.traffic_alerts(),
+                self.log_drain_alerts()
+            );
+            let alerts = [machine_alerts, traffic_alerts, drain_alerts].concat();
             watch.served = served;
             watch.checked = (alerts, Some(Instant::now() + CHECK_INTERVAL));
         }
         if is_due(watch.forecasts.1) {
-            let (answers, window) = self.ask(FORECAST_SECONDS, None).await;
+            let (answers, window) = self.query_stats(FORECAST_SECONDS, None).await;
             watch.unknown = answers.silent.iter().copied().map(forecast_cause).collect();
             let step = Span::seconds(window.step);
             let forecasts = answers
@@ -174,7 +183,7 @@ impl Sources {
         }
     }
 
-    async fn of_machines(&self) -> Vec<Alert> {
+    async fn machine_alerts(&self) -> Vec<Alert> {
         let is_wanted = |state: &State| {
             state
                 .channels()
@@ -185,26 +194,27 @@ impl Sources {
         }
         let problems = self.members.status().await.map(|status| status.problems);
         self.replica
-            .read(|state| state.alerts_of_machines(&problems.unwrap_or_default()))
+            .read(|state| state.machine_alerts(&problems.unwrap_or_default()))
     }
 
-    async fn of_log_drains(&self) -> Vec<Alert> {
+    async fn log_drain_alerts(&self) -> Vec<Alert> {
         if !self.replica.read(State::has_log_drains) {
             return Vec::new();
         }
         // This fails only if the leadership is lost, which also ends this duty.
-        let sightings = self.leader.sightings_here().await.unwrap_or_default();
-        self.replica
-            .read(|state| state.alerts_of_log_drains(&sightings))
+        let reports = self.leader.local_reports().await.unwrap_or_default();
+        self.replica.read(|state| state.log_drain_alerts(&reports))
     }
 
     /// The alerts about requests, and the applications that had any.
-    async fn of_traffic(&self) -> (Vec<Alert>, BTreeSet<ApplicationId>) {
-        let (answers, _) = self.ask(TRAFFIC_SECONDS, Some(SeriesOf::Application)).await;
+    async fn traffic_alerts(&self) -> (Vec<Alert>, BTreeSet<ApplicationId>) {
+        let (answers, _) = self
+            .query_stats(TRAFFIC_SECONDS, Some(SeriesGrouping::Application))
+            .await;
         let mut served = BTreeSet::new();
         let alerts = answers.applications.iter().filter_map(|(subject, steps)| {
-            let mut all = Amount::default();
-            steps.values().for_each(|step| all.then(step));
+            let mut all = PeriodMetrics::default();
+            steps.values().for_each(|step| all.add_period(step));
             let traffic = Traffic {
                 requests: all.latency.requests(),
                 errors: all.errors,
@@ -212,15 +222,15 @@ impl Sources {
             };
             served.insert(subject.application);
             self.replica
-                .read(|state| state.alert_of_traffic(subject.application, traffic))
+                .read(|state| state.traffic_alert(subject.application, traffic))
         });
         (alerts.collect(), served)
     }
 
-    async fn ask(
+    async fn query_stats(
         &self,
         (last, step): (u64, u64),
-        by: Option<SeriesOf>,
+        by: Option<SeriesGrouping>,
     ) -> (Arc<MergedStatistics>, Window) {
         let query = StatisticsQuery {
             application: None,
@@ -236,7 +246,7 @@ impl Sources {
         };
         (
             self.statistics
-                .ask(subjects, self.replica.read(State::nodes))
+                .query(subjects, self.replica.read(State::nodes))
                 .await,
             window,
         )

@@ -29,16 +29,16 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The duty to call the monitor, and the task of every pacemaker that reports a missing leader.
 #[derive(Clone)]
-pub(crate) struct WorstCase {
+pub(crate) struct OutageMonitor {
     pub(crate) proposer: Proposer,
     pub(crate) sender: Sender,
 }
 
-impl Duty for WorstCase {
+impl Duty for OutageMonitor {
     type Key = ();
     type Task = ();
 
-    const LOOK_PAUSE: Duration = CHECK_INTERVAL;
+    const POLL_DELAY: Duration = CHECK_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
         state
@@ -50,16 +50,16 @@ impl Duty for WorstCase {
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         // A leader that was cut off does not know it.
-        let leads = self.proposer.barrier_as_leader().await.is_ok();
+        let is_leader = self.proposer.barrier_as_leader().await.is_ok();
         let Some(heartbeat) = self
             .sender
             .replica
             .read(|state| state.due_heartbeat().cloned())
-            .filter(|_| leads)
+            .filter(|_| is_leader)
         else {
             return AttemptOutcome::Done;
         };
-        if let Err(reason) = self.sender.beat(&heartbeat).await {
+        if let Err(reason) = self.sender.send_heartbeat(&heartbeat).await {
             tracing::warn!(
                 receiver = heartbeat.receiver,
                 reason,
@@ -73,7 +73,7 @@ impl Duty for WorstCase {
 
 impl Sender {
     /// Calls the monitor once.
-    pub(crate) async fn beat(&self, heartbeat: &Heartbeat) -> Result<(), String> {
+    pub(crate) async fn send_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), String> {
         let address = self
             .sealer
             .open(ADDRESS, &heartbeat.address.0)
@@ -85,33 +85,33 @@ impl Sender {
     }
 }
 
-impl WorstCase {
+impl OutageMonitor {
     /// Tells the cluster's channels when this pacemaker has had no leader for a while, and when it has one again.
     pub(crate) async fn report_missing_leader(self, shutdown: CancellationToken) {
         let watching = async {
-            let (mut last_led, mut warned, mut delay) =
+            let (mut leader_seen, mut warned, mut delay) =
                 (Instant::now(), BTreeSet::new(), CHECK_INTERVAL);
-            let mut began = wall_clock();
+            let mut started = wall_clock();
             loop {
                 tokio::time::sleep_until(Instant::now() + delay).await;
                 // A pacemaker that is joining or was removed needs no leader.
-                if self.proposer.is_led()
+                if self.proposer.has_leader()
                     || !self
                         .proposer
                         .group()
                         .voters()
-                        .contains(&self.proposer.own())
+                        .contains(&self.proposer.local_id())
                 {
-                    last_led = Instant::now();
+                    leader_seen = Instant::now();
                     if warned.is_empty() {
-                        began = wall_clock();
+                        started = wall_clock();
                     }
                 }
-                let settled = self
+                let threshold = self
                     .sender
                     .replica
                     .read(|state| state.settings().node_ttl.duration() * SETTLED_TTLS);
-                let delivery = self.message(began, last_led.elapsed() < settled);
+                let delivery = self.message(started, leader_seen.elapsed() < threshold);
                 delay = if self.update(&mut warned, &delivery).await {
                     CHECK_INTERVAL
                 } else {
@@ -149,9 +149,9 @@ impl WorstCase {
         outcomes.iter().all(Result::is_ok)
     }
 
-    fn message(&self, began: Timestamp, is_over: bool) -> Delivery {
-        let node = self.proposer.own();
-        let (title, text) = if is_over {
+    fn message(&self, started: Timestamp, is_resolved: bool) -> Delivery {
+        let node = self.proposer.local_id();
+        let (title, text) = if is_resolved {
             (
                 format!("Node {node} has a leader again"),
                 "`pm cluster status` shows the present state.",
@@ -164,14 +164,14 @@ impl WorstCase {
         };
         let notification = Notification {
             cause: format!("leader/{node}"),
-            is_over,
+            is_over: is_resolved,
             title,
             text: text.to_owned(),
             output: String::new(),
         };
         Delivery {
-            number: is_over.into(),
-            at: began,
+            number: is_resolved.into(),
+            at: started,
             notification,
         }
     }

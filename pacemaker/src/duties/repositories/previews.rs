@@ -28,7 +28,7 @@ pub(crate) struct AbandonedPreviews(pub(crate) Repositories);
 impl Duty for AbandonedPreviews {
     type Key = WorkspaceStub;
     type Task = WorkspaceStub;
-    const AT_ONCE: usize = 4;
+    const CONCURRENCY: usize = 4;
 
     fn due(&mut self, state: &State) -> Vec<(WorkspaceStub, WorkspaceStub)> {
         let workspaces = state.workspaces().into_iter();
@@ -49,22 +49,22 @@ impl Duty for AbandonedPreviews {
 
 impl Repositories {
     /// Creates the workspace of a pull request, with the settings of the application that it changes.
-    pub(super) async fn make_preview(
+    pub(super) async fn create_preview(
         &self,
         due: &DueFetch,
         stub: &WorkspaceStub,
         name: &ApplicationName,
     ) -> Result<(), RetryReason> {
-        let made = self.propose(Command::CreateWorkspace(CreateWorkspace {
+        let created = self.propose(Command::CreateWorkspace(CreateWorkspace {
             name: format!("Pull request {} of {name}", due.pull_request),
             stub: stub.clone(),
             // If another application has a workspace of this name, this is refused.
             tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
         }));
-        made.await?;
+        created.await?;
         let settings = self.context.replica.read(|state| {
             let is_new = matches!(
-                state.place_of_deployment(stub, name),
+                state.deployment_scope(stub, name),
                 Some(Scope::Workspace(_))
             );
             state
@@ -95,7 +95,7 @@ impl Repositories {
     }
 
     /// True for a workspace that was made for pull requests of this application.
-    pub(super) fn is_own(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
+    pub(super) fn owns_preview(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
         self.context.replica.read(|state| {
             let mut workspaces = state.workspaces().into_iter();
             workspaces.any(|one| {
@@ -133,8 +133,8 @@ impl Repositories {
         } else if application.versions.is_empty() {
             let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
             for (instance_type, variable, _) in application.settings().iter() {
-                let own = changes.entry(instance_type.cloned()).or_default();
-                own.insert(variable.clone(), None);
+                let type_changes = changes.entry(instance_type.cloned()).or_default();
+                type_changes.insert(variable.clone(), None);
             }
             self.change_settings(stub, &application.name, changes)
                 .await?;
@@ -154,7 +154,7 @@ pub(super) fn preview_of(
     workspace: &WorkspaceStub,
     pull_request: u64,
 ) -> Option<WorkspaceStub> {
-    let end = match workspace.as_str() {
+    let suffix = match workspace.as_str() {
         DEFAULT_WORKSPACE => format!("-pr-{pull_request}"),
         workspace => format!("-{workspace}-pr-{pull_request}"),
     };
@@ -163,9 +163,9 @@ pub(super) fn preview_of(
         'a'..='z' | '0'..='9' => letter,
         _ => '-',
     });
-    let room = LABEL_MAX_BYTES.saturating_sub(end.len());
-    let beginning: String = letters.take(room).collect();
-    let stub = format!("{}{end}", beginning.trim_matches('-'));
+    let max_len = LABEL_MAX_BYTES.saturating_sub(suffix.len());
+    let prefix: String = letters.take(max_len).collect();
+    let stub = format!("{}{suffix}", prefix.trim_matches('-'));
     WorkspaceStub::parse(stub.trim_start_matches('-')).ok()
 }
 

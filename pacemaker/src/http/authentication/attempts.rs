@@ -13,21 +13,21 @@ use http::header::RETRY_AFTER;
 use crate::http::error::{ApiResult, Failure};
 
 /// Wrong attempts that may come at once, such as from a fleet of machines with the same old token.
-const AT_ONCE: u32 = 200;
+const BURST: u32 = 200;
 /// After that, one attempt is allowed per interval.
-const EVERY: Duration = Duration::from_millis(50);
+const REFILL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Counts wrong attempts.
 #[derive(Debug)]
 pub(crate) struct Attempts {
-    /// The time at which all wrong attempts are forgotten; each attempt adds [`EVERY`].
-    forgotten: Mutex<Instant>,
+    /// The time at which all wrong attempts are forgotten; each attempt adds [`REFILL_INTERVAL`].
+    refilled_at: Mutex<Instant>,
 }
 
 impl Default for Attempts {
     fn default() -> Self {
         Self {
-            forgotten: Mutex::new(Instant::now()),
+            refilled_at: Mutex::new(Instant::now()),
         }
     }
 }
@@ -48,15 +48,15 @@ impl Attempts {
     }
 
     fn take_at(&self, now: Instant) -> bool {
-        let mut forgotten = self
-            .forgotten
+        let mut refilled_at = self
+            .refilled_at
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let from = (*forgotten).max(now);
-        if from.saturating_duration_since(now) >= EVERY * AT_ONCE {
+        let from = (*refilled_at).max(now);
+        if from.saturating_duration_since(now) >= REFILL_INTERVAL * BURST {
             return false;
         }
-        *forgotten = from + EVERY;
+        *refilled_at = from + REFILL_INTERVAL;
         true
     }
 }
@@ -68,13 +68,13 @@ mod tests {
     #[test]
     fn many_wrong_attempts_are_refused_for_a_while() {
         let attempts = Attempts::default();
-        let start = Instant::now() + EVERY;
+        let start = Instant::now() + REFILL_INTERVAL;
 
-        let taken = (0..1_000).filter(|_| attempts.take_at(start)).count();
-        assert_eq!(taken, AT_ONCE as usize);
+        let allowed = (0..1_000).filter(|_| attempts.take_at(start)).count();
+        assert_eq!(allowed, BURST as usize);
         assert!(!attempts.take_at(start));
-        assert!(attempts.take_at(start + EVERY));
-        assert!(!attempts.take_at(start + EVERY));
-        assert!(attempts.take_at(start + EVERY * AT_ONCE * 2));
+        assert!(attempts.take_at(start + REFILL_INTERVAL));
+        assert!(!attempts.take_at(start + REFILL_INTERVAL));
+        assert!(attempts.take_at(start + REFILL_INTERVAL * BURST * 2));
     }
 }

@@ -37,10 +37,10 @@ impl Caller {
         }
     }
 
-    /// True if the caller has `role` for `place`. The gate has already authorized nodes for what they ask.
-    pub(crate) fn may(&self, state: &State, role: UserRole, place: Scope) -> bool {
+    /// True if the caller has `role` for `scope`. The gate has already authorized nodes for what they ask.
+    pub(crate) fn has_role(&self, state: &State, role: UserRole, scope: Scope) -> bool {
         match self {
-            Self::User(user) => state.allows(&user.holder.rights, role, place),
+            Self::User(user) => state.allows(&user.holder.rights, role, scope),
             Self::Nobody => false,
             Self::AnyNode | Self::Node(_) => true,
         }
@@ -75,7 +75,7 @@ impl Caller {
     }
 
     /// Refuses a node that speaks for another one.
-    pub(crate) fn speaks_for(&self, node: NodeId) -> ApiResult<()> {
+    pub(crate) fn check_acts_for(&self, node: NodeId) -> ApiResult<()> {
         match self {
             Self::Node(identity) if identity.node != node => {
                 tracing::warn!(
@@ -131,8 +131,8 @@ pub(crate) fn check_not_removed(replica: &Replica, node: NodeId) -> ApiResult<()
         } else if state.was_removed(node) {
             Err(removed(state, node))
         } else {
-            let why = format!("This pacemaker does not know node {node} yet.");
-            Err(Failure::unavailable("not_ready", why))
+            let reason = format!("This pacemaker does not know node {node} yet.");
+            Err(Failure::unavailable("not_ready", reason))
         }
     })
 }

@@ -14,40 +14,40 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use common::user::PersonName;
+use common::user::UserName;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 
 use crate::http::error::{ApiResult, Failure};
 
 /// Free wrong attempts for a user from one address: people mistype.
-const FREE: u32 = 5;
+const FREE_ATTEMPTS: u32 = 5;
 /// The same for all users at one address: an office may share one.
-const FREE_OF_ADDRESS: u32 = 50;
+const FREE_PER_ADDRESS: u32 = 50;
 /// Wrong attempts for a user from all addresses, after which each address has only one free attempt.
-const MANY: u32 = 100;
+const ATTACK_THRESHOLD: u32 = 100;
 /// The longest wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The longest wait after wrong codes. A guess has a chance of three in a million.
 const CODE_WAIT_MAX: Duration = Duration::from_secs(900);
 /// How long wrong attempts are remembered after the last one.
-const KEPT: Duration = Duration::from_secs(3600);
+const RETENTION: Duration = Duration::from_secs(3600);
 /// The same for codes. With a shorter time, guessing in bursts would avoid the longest wait.
-const CODES_KEPT: Duration = Duration::from_secs(24 * 3600);
+const CODE_RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// The most counts that are kept, some megabytes; beyond that, the oldest tenth is forgotten.
-const COUNTED_MAX: usize = 20_000;
+const ENTRIES_MAX: usize = 20_000;
 
 /// What wrong attempts are counted for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Subject {
     /// A user, from all addresses.
-    Person(PersonName),
+    User(UserName),
     /// An address, for all users.
     Address(Option<IpAddr>),
     /// A user at an address.
-    Both(PersonName, Option<IpAddr>),
+    Both(UserName, Option<IpAddr>),
     /// The codes of a user's second factor.
-    Codes(PersonName),
+    Codes(UserName),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,134 +58,131 @@ struct FailedLogins {
 
 /// Counts wrong passwords.
 #[derive(Debug, Default)]
-pub(crate) struct Guesses(Mutex<HashMap<Subject, FailedLogins>>);
+pub(crate) struct LoginThrottle(Mutex<HashMap<Subject, FailedLogins>>);
 
-impl Guesses {
+impl LoginThrottle {
     /// Counts an attempt as wrong before the password is checked, or says how long to wait.
-    pub(crate) fn take(&self, person: &PersonName, address: Option<IpAddr>) -> ApiResult<()> {
-        answer(self.take_at(person, address, Instant::now()))
+    pub(crate) fn take(&self, user: &UserName, address: Option<IpAddr>) -> ApiResult<()> {
+        to_result(self.take_at(user, address, Instant::now()))
     }
 
     /// Takes back an attempt that turned out to be right.
-    pub(crate) fn forgive(&self, person: &PersonName, address: Option<IpAddr>) {
-        let [person, address, both] = subjects(person, address);
+    pub(crate) fn refund(&self, user: &UserName, address: Option<IpAddr>) {
+        let [user, address, both] = subjects(user, address);
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         counts.remove(&both);
-        for subject in [person, address] {
-            forgive_one(&mut counts, &subject);
+        for subject in [user, address] {
+            refund_one(&mut counts, &subject);
         }
     }
 
     /// Counts an attempt that names no user, or says how long to wait.
-    pub(crate) fn take_from(&self, address: Option<IpAddr>) -> ApiResult<()> {
+    pub(crate) fn take_address(&self, address: Option<IpAddr>) -> ApiResult<()> {
         let subject = Subject::Address(address.map(network));
-        answer(self.take_one(subject, FREE_OF_ADDRESS, Instant::now()))
+        to_result(self.take_one(subject, FREE_PER_ADDRESS, Instant::now()))
     }
 
     /// Takes back such an attempt.
-    pub(crate) fn forgive_from(&self, address: Option<IpAddr>) {
+    pub(crate) fn refund_address(&self, address: Option<IpAddr>) {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        forgive_one(&mut counts, &Subject::Address(address.map(network)));
+        refund_one(&mut counts, &Subject::Address(address.map(network)));
     }
 
     /// Counts a code as wrong before it is checked, or says how long to wait.
-    pub(crate) fn take_code(&self, person: &PersonName) -> ApiResult<()> {
-        answer(self.take_one(Subject::Codes(person.clone()), FREE, Instant::now()))
+    pub(crate) fn take_code(&self, user: &UserName) -> ApiResult<()> {
+        to_result(self.take_one(Subject::Codes(user.clone()), FREE_ATTEMPTS, Instant::now()))
     }
 
     /// Forgets the wrong codes of a user.
-    pub(crate) fn forgive_codes(&self, person: &PersonName) {
+    pub(crate) fn reset_codes(&self, user: &UserName) {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.remove(&Subject::Codes(person.clone()));
+        counts.remove(&Subject::Codes(user.clone()));
     }
 
     fn take_one(&self, subject: Subject, free: u32, now: Instant) -> Option<Duration> {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let wait = left(&counts, &subject, free, now);
+        let wait = wait_time(&counts, &subject, free, now);
         if wait.is_none() {
             count(&mut counts, [subject], now);
         }
         wait
     }
 
-    fn take_at(
-        &self,
-        person: &PersonName,
-        address: Option<IpAddr>,
-        now: Instant,
-    ) -> Option<Duration> {
+    fn take_at(&self, user: &UserName, address: Option<IpAddr>, now: Instant) -> Option<Duration> {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let [person, address, both] = subjects(person, address);
-        let is_hunted = counts
-            .get(&person)
-            .is_some_and(|wrong| wrong.is_kept(&person, now) && wrong.count >= MANY);
-        let free = if is_hunted { 1 } else { FREE };
-        let wait = left(&counts, &both, free, now);
-        let wait = wait.max(left(&counts, &address, FREE_OF_ADDRESS, now));
+        let [user, address, both] = subjects(user, address);
+        let is_attacked = counts.get(&user).is_some_and(|failures| {
+            failures.is_recent(&user, now) && failures.count >= ATTACK_THRESHOLD
+        });
+        let free = if is_attacked { 1 } else { FREE_ATTEMPTS };
+        let wait = wait_time(&counts, &both, free, now);
+        let wait = wait.max(wait_time(&counts, &address, FREE_PER_ADDRESS, now));
         if wait.is_none() {
-            count(&mut counts, [person, address, both], now);
+            count(&mut counts, [user, address, both], now);
         }
         wait
     }
 }
 
 impl FailedLogins {
-    fn is_kept(self, subject: &Subject, now: Instant) -> bool {
-        let kept = match subject {
-            Subject::Codes(_) => CODES_KEPT,
-            Subject::Person(_) | Subject::Address(_) | Subject::Both(..) => KEPT,
+    fn is_recent(self, subject: &Subject, now: Instant) -> bool {
+        let retention = match subject {
+            Subject::Codes(_) => CODE_RETENTION,
+            Subject::User(_) | Subject::Address(_) | Subject::Both(..) => RETENTION,
         };
-        now.saturating_duration_since(self.last) < kept
+        now.saturating_duration_since(self.last) < retention
     }
 }
 
 type Counts = HashMap<Subject, FailedLogins>;
 
 /// How long the next attempt still has to wait.
-fn left(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<Duration> {
-    let wrong = counts
+fn wait_time(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<Duration> {
+    let failures = counts
         .get(subject)
-        .filter(|wrong| wrong.is_kept(subject, now))?;
-    let longest = match subject {
+        .filter(|failures| failures.is_recent(subject, now))?;
+    let max_delay = match subject {
         Subject::Codes(_) => CODE_WAIT_MAX,
-        Subject::Person(_) | Subject::Address(_) | Subject::Both(..) => WAIT_MAX,
+        Subject::User(_) | Subject::Address(_) | Subject::Both(..) => WAIT_MAX,
     };
-    wait_after(wrong.count, free, longest)
-        .checked_sub(now.saturating_duration_since(wrong.last))
+    wait_after(failures.count, free, max_delay)
+        .checked_sub(now.saturating_duration_since(failures.last))
         .filter(|left| !left.is_zero())
 }
 
 fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: Instant) {
-    if counts.len() >= COUNTED_MAX {
-        counts.retain(|subject, wrong| wrong.is_kept(subject, now));
+    if counts.len() >= ENTRIES_MAX {
+        counts.retain(|subject, failures| failures.is_recent(subject, now));
     }
-    if counts.len() >= COUNTED_MAX {
-        let mut times: Vec<Instant> = counts.values().map(|wrong| wrong.last).collect();
+    if counts.len() >= ENTRIES_MAX {
+        let mut times: Vec<Instant> = counts.values().map(|failures| failures.last).collect();
         times.sort_unstable();
-        let cut = times.get(COUNTED_MAX / 10).copied().unwrap_or(now);
+        let cutoff = times.get(ENTRIES_MAX / 10).copied().unwrap_or(now);
         // Otherwise, a flood of other names would reset the wait for codes. There is at most one such count per user.
-        counts.retain(|subject, wrong| wrong.last > cut || matches!(subject, Subject::Codes(_)));
+        counts.retain(|subject, failures| {
+            failures.last > cutoff || matches!(subject, Subject::Codes(_))
+        });
     }
     for subject in subjects {
-        let wrong = counts.entry(subject.clone()).or_insert(FailedLogins {
+        let failures = counts.entry(subject.clone()).or_insert(FailedLogins {
             count: 0,
             last: now,
         });
-        if !wrong.is_kept(&subject, now) {
-            wrong.count = 0;
+        if !failures.is_recent(&subject, now) {
+            failures.count = 0;
         }
-        wrong.count = wrong.count.saturating_add(1);
-        wrong.last = now;
+        failures.count = failures.count.saturating_add(1);
+        failures.last = now;
     }
 }
 
-fn forgive_one(counts: &mut Counts, subject: &Subject) {
-    if let Some(wrong) = counts.get_mut(subject) {
-        wrong.count = wrong.count.saturating_sub(1);
+fn refund_one(counts: &mut Counts, subject: &Subject) {
+    if let Some(failures) = counts.get_mut(subject) {
+        failures.count = failures.count.saturating_sub(1);
     }
 }
 
-fn answer(wait: Option<Duration>) -> ApiResult<()> {
+fn to_result(wait: Option<Duration>) -> ApiResult<()> {
     let Some(wait) = wait else {
         return Ok(());
     };
@@ -201,12 +198,12 @@ fn answer(wait: Option<Duration>) -> ApiResult<()> {
     .with_header(RETRY_AFTER, seconds))
 }
 
-fn subjects(person: &PersonName, address: Option<IpAddr>) -> [Subject; 3] {
+fn subjects(user: &UserName, address: Option<IpAddr>) -> [Subject; 3] {
     let address = address.map(network);
     [
-        Subject::Person(person.clone()),
+        Subject::User(user.clone()),
         Subject::Address(address),
-        Subject::Both(person.clone(), address),
+        Subject::Both(user.clone(), address),
     ]
 }
 
@@ -221,11 +218,11 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-fn wait_after(wrong: u32, free: u32, longest: Duration) -> Duration {
-    let Some(beyond) = wrong.checked_sub(free) else {
+fn wait_after(failures: u32, free: u32, max_delay: Duration) -> Duration {
+    let Some(excess) = failures.checked_sub(free) else {
         return Duration::ZERO;
     };
-    host::Backoff::new(Duration::from_secs(1), longest).wait_after(beyond.saturating_add(1))
+    host::Backoff::new(Duration::from_secs(1), max_delay).wait_after(excess.saturating_add(1))
 }
 
 #[cfg(test)]
@@ -235,76 +232,78 @@ mod tests {
     const OFFICE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 18, 0, 1)));
     const ELSEWHERE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 18, 0, 2)));
 
-    fn name(text: &str) -> PersonName {
+    fn name(text: &str) -> UserName {
         text.parse().unwrap()
     }
 
     #[test]
     fn guessing_is_slow_and_keeps_nobody_out() {
-        let guesses = Guesses::default();
+        let throttle = LoginThrottle::default();
         let (ada, start) = (name("ada"), Instant::now());
         let second = Duration::from_secs(1);
 
         let mut now = start;
-        let mut taken = 0;
-        while now < start + KEPT {
-            taken += u32::from(guesses.take_at(&ada, OFFICE, now).is_none());
+        let mut allowed = 0;
+        while now < start + RETENTION {
+            allowed += u32::from(throttle.take_at(&ada, OFFICE, now).is_none());
             now += second;
         }
-        assert!((60..75).contains(&taken), "{taken} attempts in an hour");
+        assert!((60..75).contains(&allowed), "{allowed} attempts in an hour");
 
-        assert_eq!(guesses.take_at(&ada, ELSEWHERE, now), None);
-        guesses.forgive(&ada, ELSEWHERE);
-        for _ in 0..FREE {
-            assert_eq!(guesses.take_at(&ada, ELSEWHERE, now), None);
+        assert_eq!(throttle.take_at(&ada, ELSEWHERE, now), None);
+        throttle.refund(&ada, ELSEWHERE);
+        for _ in 0..FREE_ATTEMPTS {
+            assert_eq!(throttle.take_at(&ada, ELSEWHERE, now), None);
         }
-        assert!(guesses.take_at(&ada, ELSEWHERE, now).is_some());
-        assert_eq!(guesses.take_at(&ada, ELSEWHERE, now + KEPT), None);
+        assert!(throttle.take_at(&ada, ELSEWHERE, now).is_some());
+        assert_eq!(throttle.take_at(&ada, ELSEWHERE, now + RETENTION), None);
     }
 
     #[test]
     fn first_attempt_from_an_address_is_free_while_many_guess() {
-        let guesses = Guesses::default();
+        let throttle = LoginThrottle::default();
         let (ada, now) = (name("ada"), Instant::now());
         for last in 0..=200 {
             let address = Some(IpAddr::V6(Ipv6Addr::new(
                 0x2001, 0xdb8, 0, last, 1, 2, 3, 4,
             )));
-            assert_eq!(guesses.take_at(&ada, address, now), None);
+            assert_eq!(throttle.take_at(&ada, address, now), None);
         }
-        assert_eq!(guesses.take_at(&ada, OFFICE, now), None);
-        assert!(guesses.take_at(&ada, OFFICE, now).is_some());
-        assert_eq!(guesses.take_at(&name("omar"), OFFICE, now), None);
+        assert_eq!(throttle.take_at(&ada, OFFICE, now), None);
+        assert!(throttle.take_at(&ada, OFFICE, now).is_some());
+        assert_eq!(throttle.take_at(&name("omar"), OFFICE, now), None);
     }
 
     #[test]
     fn codes_can_be_guessed_about_a_hundred_times_a_day() {
-        let guesses = Guesses::default();
+        let throttle = LoginThrottle::default();
         let start = Instant::now();
 
         let seconds = (0..24 * 3600).map(|second| start + Duration::from_secs(second));
-        let waits = seconds.map(|now| guesses.take_one(Subject::Codes(name("ada")), FREE, now));
-        let taken = waits.filter(Option::is_none).count();
+        let waits =
+            seconds.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
+        let allowed = waits.filter(Option::is_none).count();
 
-        assert!((96..115).contains(&taken), "{taken} attempts in a day");
-        let after_a_pause = start + Duration::from_secs(26 * 3600);
-        let burst = (0..600).map(|second| after_a_pause + Duration::from_secs(second));
-        let waits = burst.map(|now| guesses.take_one(Subject::Codes(name("ada")), FREE, now));
+        assert!((96..115).contains(&allowed), "{allowed} attempts in a day");
+        let next_day = start + Duration::from_secs(26 * 3600);
+        let burst = (0..600).map(|second| next_day + Duration::from_secs(second));
+        let waits =
+            burst.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
         assert_eq!(waits.filter(Option::is_none).count(), 1);
     }
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let guesses = Guesses::default();
+        let throttle = LoginThrottle::default();
         let mut now = Instant::now();
-        for number in 0..COUNTED_MAX {
+        for number in 0..ENTRIES_MAX {
             let address = Some(IpAddr::from(u32::try_from(number).unwrap().to_be_bytes()));
             now += Duration::from_millis(1);
-            guesses.take_at(&name(&format!("p{number}")), address, now);
+            throttle.take_at(&name(&format!("p{number}")), address, now);
         }
-        let count = guesses.0.lock().unwrap().len();
+        let count = throttle.0.lock().unwrap().len();
         assert!(
-            (COUNTED_MAX / 2..COUNTED_MAX + 3).contains(&count),
+            (ENTRIES_MAX / 2..ENTRIES_MAX + 3).contains(&count),
             "{count}"
         );
     }

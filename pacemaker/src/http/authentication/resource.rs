@@ -16,9 +16,9 @@ pub(super) enum Resource {
 }
 
 /// Reads `path` by its endpoint's pattern, such as `/v1/jobs/{job}/log`.
-pub(super) fn named(state: &State, route: &str, path: &str) -> Resource {
+pub(super) fn from_path(state: &State, route: &str, path: &str) -> Resource {
     for (name, value) in route.split('/').zip(path.split('/')) {
-        let place = match name {
+        let scope = match name {
             "{application}" => value
                 .parse()
                 .ok()
@@ -26,16 +26,16 @@ pub(super) fn named(state: &State, route: &str, path: &str) -> Resource {
                 .map(Scope::Application),
             "{workspace}" => WorkspaceStub::parse(value)
                 .ok()
-                .and_then(|stub| state.place_of_workspace(&stub)),
-            "{job}" => value.parse().ok().and_then(|job| state.place_of_job(job)),
+                .and_then(|stub| state.workspace_scope(&stub)),
+            "{job}" => value.parse().ok().and_then(|job| state.job_scope(job)),
             "{instance}" => value
                 .parse()
                 .ok()
-                .and_then(|instance| state.place_of_instance(instance)),
-            "{run}" => value.parse().ok().and_then(|run| state.place_of_run(run)),
+                .and_then(|instance| state.instance_scope(instance)),
+            "{run}" => value.parse().ok().and_then(|run| state.run_scope(run)),
             _ => continue,
         };
-        return place.map_or(Resource::Unknown, Resource::Place);
+        return scope.map_or(Resource::Unknown, Resource::Place);
     }
     Resource::Nothing
 }

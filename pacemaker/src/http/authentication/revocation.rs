@@ -13,21 +13,21 @@ use crate::http::authentication::{Caller, caller, user};
 use crate::http::error::Failure;
 
 /// How often rights are checked, so that requests end within a second.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The caller of a stream has lost the right to it.
 #[derive(Debug, thiserror::Error)]
 #[error("the node was removed from the cluster, or the token was revoked")]
 struct Revoked;
 
-/// Answers like `answering`, unless the caller's rights end before the last byte.
+/// Answers like `handler`, unless the caller's rights end before the last byte.
 pub(crate) async fn until_revoked(
     replica: &Arc<Replica>,
     caller: &Caller,
-    answering: impl Future<Output = Response>,
+    handler: impl Future<Output = Response>,
 ) -> Response {
     let response = tokio::select! {
-        response = answering => response,
+        response = handler => response,
         failure = revocation(Arc::clone(replica), caller.clone()) => return failure.into_response(),
     };
     if response.body().size_hint().exact().is_some() {
@@ -54,7 +54,7 @@ pub(crate) async fn until_revoked(
 
 /// Resolves when the caller's rights have ended.
 async fn revocation(replica: Arc<Replica>, caller: Caller) -> Failure {
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         interval.tick().await;

@@ -18,7 +18,7 @@ use pacemaker_core::users::Holder;
 use crate::http::error::Failure;
 
 /// How precisely the last use of a token is recorded.
-const NOTED_EVERY: Span = Span::seconds(3600);
+const RECORD_INTERVAL: Span = Span::seconds(3600);
 /// How many of the user's roles a refusal names.
 const ROLES_NAMED: usize = 3;
 
@@ -34,7 +34,7 @@ pub(crate) struct User {
 
 impl User {
     /// The holder of the token with this SHA-256; none if it is unknown or belongs to a node.
-    pub(super) fn of(state: &State, hash: &str, address: Option<IpAddr>) -> Option<Self> {
+    pub(super) fn from_token(state: &State, hash: &str, address: Option<IpAddr>) -> Option<Self> {
         Some(Self {
             hash: Secret::new(hash.to_owned()),
             holder: state.holder(hash)?,
@@ -45,11 +45,11 @@ impl User {
     /// True while the token is neither revoked nor expired, and has not lost any of its rights.
     pub(super) fn counts(&self, state: &State) -> bool {
         let now = state.holder(self.hash.reveal());
-        now.is_some_and(|now| now.rights.include(&self.holder.rights))
-            && !self.has_ended(wall_clock())
+        now.is_some_and(|now| now.rights.includes(&self.holder.rights))
+            && !self.has_expired(wall_clock())
     }
 
-    pub(crate) fn has_ended(&self, now: Timestamp) -> bool {
+    pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
         self.holder.expires.is_some_and(|expires| expires <= now)
     }
 
@@ -62,33 +62,38 @@ impl User {
     }
 
     /// The refusal that names the missing role, and the roles that the user has.
-    pub(crate) fn lacks(&self, state: &State, role: UserRole, place: Option<Scope>) -> Failure {
-        let wanted = place.map_or_else(String::new, |place| state.scope_in_words(place));
+    pub(crate) fn missing_role(
+        &self,
+        state: &State,
+        role: UserRole,
+        scope: Option<Scope>,
+    ) -> Failure {
+        let wanted = scope.map_or_else(String::new, |scope| state.describe_scope(scope));
         let grants = self.holder.rights.grants.iter().take(ROLES_NAMED);
-        let own = grants.map(|grant| {
-            let place = state.scope_in_words(grant.scope);
-            format!("the role `{}`{place}", grant.role)
+        let roles = grants.map(|grant| {
+            let scope = state.describe_scope(grant.scope);
+            format!("the role `{}`{scope}", grant.role)
         });
-        let own: Vec<String> = own.collect();
-        let own = match own.is_empty() {
+        let roles: Vec<String> = roles.collect();
+        let roles = match roles.is_empty() {
             true => "no role".to_owned(),
-            false => own.join(" and "),
+            false => roles.join(" and "),
         };
         let name = &self.holder.name;
-        let who = match &self.holder.person {
-            Some(_) if self.holder.is_login => format!("`{name}` has {own}"),
-            Some(person) => {
+        let subject = match &self.holder.user {
+            Some(_) if self.holder.is_login => format!("`{name}` has {roles}"),
+            Some(user) => {
                 format!(
-                    "the token `{name}` has {own}, and can do no more than `{person}`, who created it"
+                    "the token `{name}` has {roles}, and can do no more than `{user}`, who created it"
                 )
             }
-            None => format!("the token `{name}` has {own}"),
+            None => format!("the token `{name}` has {roles}"),
         };
         Failure::new(
             StatusCode::FORBIDDEN,
             "forbidden",
             "This token does not allow that.",
-            format!("This needs the role `{role}`{wanted}, but {who}."),
+            format!("This needs the role `{role}`{wanted}, but {subject}."),
         )
     }
 }
@@ -110,7 +115,7 @@ pub(super) fn revoked() -> Failure {
 }
 
 /// Says the same whether something does not exist or is hidden from the user, so that nobody learns which.
-pub(super) fn not_seen() -> Failure {
+pub(super) fn not_visible() -> Failure {
     Failure::not_found(
         "not_found",
         "This does not exist, or your token has no access to it; `pm status` shows what you can see.",
@@ -125,16 +130,16 @@ impl TokenUses {
     /// The token, if its use should be recorded now.
     pub(super) fn is_due(&self, user: &User, now: Timestamp) -> Option<TokenId> {
         let token = user.holder.token?;
-        let is_recent = |noted: Timestamp| now < noted.after(NOTED_EVERY);
+        let is_recent = |recorded: Timestamp| now < recorded.after(RECORD_INTERVAL);
         if user.holder.last_used.is_some_and(is_recent) {
             return None;
         }
-        let mut noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.retain(|_, noted| is_recent(*noted));
-        let Entry::Vacant(place) = noted.entry(token) else {
+        let mut recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recorded.retain(|_, recorded| is_recent(*recorded));
+        let Entry::Vacant(entry) = recorded.entry(token) else {
             return None;
         };
-        place.insert(now);
+        entry.insert(now);
         Some(token)
     }
 }

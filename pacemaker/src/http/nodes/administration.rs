@@ -15,18 +15,18 @@ use pacemaker_core::State;
 use pacemaker_core::command::{
     Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode,
 };
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 
 use crate::consensus::membership::RemoveError;
 use crate::http::Api;
-use crate::http::cluster::member_removal;
+use crate::http::cluster::removal_failure;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 use crate::http::protocol::protocol_of;
 
 /// A node is silent after three missed reports.
-const SILENT: Span = Span(3 * REPORT_INTERVAL.0);
+const SILENT_AFTER: Span = Span(3 * REPORT_INTERVAL.0);
 
 pub(super) fn endpoints() -> Vec<Route> {
     vec![
@@ -50,15 +50,15 @@ async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
     });
     let (node, instances, data) = found.ok_or_else(|| missing(id))?;
     // Without a leader, the rest can still be shown.
-    let sightings = api.leader.sightings().await.ok();
-    let heart = sightings.as_ref();
-    let heart = heart.and_then(|sightings| Some(&sightings.hearts.get(&id)?.report));
+    let reports = api.leader.node_reports().await.ok();
+    let heart = reports.as_ref();
+    let heart = heart.and_then(|reports| Some(&reports.hearts.get(&id)?.report));
     let load = heart.map(|report| report.load);
     let isolation = heart.and_then(|report| report.isolation.clone());
     Ok(NodeView {
-        protocol: protocol_of(&api, sightings.as_ref(), id),
+        protocol: protocol_of(&api, reports.as_ref(), id),
         node,
-        silent_for: sightings.and_then(|sightings| silent_for(&sightings, id)),
+        silent_for: reports.and_then(|reports| silent_for(&reports, id)),
         load,
         isolation,
         instances: instances as u64,
@@ -67,10 +67,10 @@ async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
     })
 }
 
-fn silent_for(sightings: &Sightings, node: NodeId) -> Option<Span> {
-    let heart = sightings.hearts.get(&node).map(|sighting| sighting.at);
-    let router = sightings.routers.get(&node).map(|sighting| sighting.at);
-    Some(sightings.now.since(heart.max(router)?))
+fn silent_for(reports: &NodeReports, node: NodeId) -> Option<Span> {
+    let heart = reports.hearts.get(&node).map(|report| report.at);
+    let router = reports.routers.get(&node).map(|report| report.at);
+    Some(reports.now.since(heart.max(router)?))
 }
 
 fn certificate_expires(api: &Api, node: NodeId) -> Option<Timestamp> {
@@ -99,7 +99,7 @@ async fn shutdown(
     call: Call<(), NoQuery, ShutdownNotice>,
 ) -> ApiResult<ShutdownProgress> {
     let node = call.body.node;
-    call.caller.speaks_for(node)?;
+    call.caller.check_acts_for(node)?;
     // A pacemaker that is cut off would report the same instances forever, and delay the shutdown.
     api.proposer.barrier().await?;
     let (was_draining, has_others) = api
@@ -123,10 +123,10 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
     let command = Command::RemoveNode(RemoveNode { node, loses_data });
     let command = call.key.once(command);
     let now = api.replica.now();
-    let may_go = api
+    let removal_check = api
         .replica
         .read(|state| state.check_removal(node, now).is_ok());
-    if !may_go && let Some(silent_for) = silent_and_not_down(&api, node).await {
+    if !removal_check && let Some(silent_for) = silent_and_not_down(&api, node).await {
         let ttl = api.replica.read(State::settings).node_ttl;
         return Err(Failure::new(
             StatusCode::CONFLICT,
@@ -138,7 +138,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
             ),
         ));
     }
-    if is_member(&api, node) && api.proposer.reaches(node.0) {
+    if is_member(&api, node) && api.proposer.can_reach(node.0) {
         return Err(Failure::new(
             StatusCode::CONFLICT,
             "node_in_group",
@@ -148,15 +148,15 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
             ),
         ));
     }
-    if may_go && !loses_data {
+    if removal_check && !loses_data {
         // The log checks this too, but only once every pacemaker has been upgraded.
         api.replica.read(|state| state.check_only_copies(node))?;
     }
     // The log refuses to remove a node that is still in use, which would then have left the group for nothing.
-    if may_go && is_member(&api, node) {
+    if removal_check && is_member(&api, node) {
         match api.members.remove(node).await {
             Ok(()) | Err(RemoveError::NotMember(_)) => {}
-            Err(error) => return Err(member_removal(error)),
+            Err(error) => return Err(removal_failure(error)),
         }
     }
     api.propose(command).await?;
@@ -179,8 +179,8 @@ async fn silent_and_not_down(api: &Api, node: NodeId) -> Option<Span> {
     if state == NodeState::Down {
         return None;
     }
-    let sightings = api.leader.sightings().await.ok()?;
-    silent_for(&sightings, node).filter(|silent| *silent > SILENT)
+    let reports = api.leader.node_reports().await.ok()?;
+    silent_for(&reports, node).filter(|silent| *silent > SILENT_AFTER)
 }
 
 fn is_member(api: &Api, node: NodeId) -> bool {

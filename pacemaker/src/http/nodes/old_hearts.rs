@@ -13,7 +13,7 @@ const REFUSAL: &str = "echo 'the pm of this node is too old for shared directori
 /// Makes every process with either of them fail at its start, if the heart that sent this request is too old.
 pub(super) fn refuse_new_directories(assignment: &mut Assignment, request: &HeaderMap) {
     let protocol = request.get(RELEASE).and_then(|value| value.to_str().ok());
-    if ProtocolVersion::of_header(protocol) >= ProtocolVersion::THIRD {
+    if ProtocolVersion::from_header(protocol) >= ProtocolVersion::THIRD {
         return;
     }
     let instances = assignment.instances.iter_mut();

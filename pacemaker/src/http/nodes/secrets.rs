@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::{Assignment, ServiceCredentials};
 use common::credentials::{self, SEALED};
-use common::secret::{Hidden, MASK, Secret, names_a_secret, texts_to_mask};
+use common::secret::{Hidden, MASK, Secret, is_secret_name, texts_to_mask};
 use serde_json::Value;
 
 use crate::auth::sealing::{OpenError, Sealer};
@@ -27,14 +27,14 @@ pub(super) fn disclose(
     sealer: &Sealer,
 ) -> ApiResult<Assignment> {
     if caller.user().is_some() {
-        hide(&mut assignment);
+        redact(&mut assignment);
         return Ok(assignment);
     }
     match open(&mut assignment, sealer) {
         Ok(()) => Ok(assignment),
         Err(error) => {
-            let doing = "opening the secrets of an application";
-            Err(Failure::internal(doing, &error))
+            let action = "opening the secrets of an application";
+            Err(Failure::internal(action, &error))
         }
     }
 }
@@ -73,7 +73,7 @@ fn open(assignment: &mut Assignment, sealer: &Sealer) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn hide(assignment: &mut Assignment) {
+fn redact(assignment: &mut Assignment) {
     for (env, secrets, services) in environments(assignment) {
         for service in services.values_mut() {
             let Value::Object(mut known) = service.reveal().clone() else {
@@ -88,7 +88,7 @@ fn hide(assignment: &mut Assignment) {
             *service = Hidden::new(Value::Object(known));
         }
         for (name, value) in env {
-            if secrets.contains(name) || names_a_secret(name) {
+            if secrets.contains(name) || is_secret_name(name) {
                 MASK.clone_into(value);
             } else if let Some(filled) = credentials::fill(value, services) {
                 *value = filled;

@@ -12,7 +12,7 @@ use common::id::{
     ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, LogDrainId, NodeId,
     PluginName, RunId, ServiceName, TokenId, VersionNumber, WorkspaceStub,
 };
-use common::user::PersonName;
+use common::user::UserName;
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
 
@@ -49,8 +49,8 @@ pub(super) fn parameters(
     }
     let key = endpoint.takes_key.then_some((IDEMPOTENCY_KEY, false));
     for (name, is_required) in endpoint.headers.iter().copied().chain(key) {
-        let mut header = told(name);
-        header["name"] = spelled(name).into();
+        let mut header = describe_header(name);
+        header["name"] = canonical_name(name).into();
         header["in"] = "header".into();
         header["required"] = is_required.into();
         parameters.push(header);
@@ -70,7 +70,7 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
         "job" => generator.subschema_for::<JobId>(),
         "node" => generator.subschema_for::<NodeId>(),
         "offer" => generator.subschema_for::<PluginName>(),
-        "person" => generator.subschema_for::<PersonName>(),
+        "person" => generator.subschema_for::<UserName>(),
         // It may end in `.git`, which names may contain.
         "repository" => generator.subschema_for::<ApplicationName>(),
         "run" => generator.subschema_for::<RunId>(),
@@ -91,10 +91,10 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
 }
 
 /// The meaning and the type of a header.
-pub(super) fn told(name: &str) -> Value {
+pub(super) fn describe_header(name: &str) -> Value {
     let number = || json!({ "type": "integer", "minimum": 0 });
     let text = || json!({ "type": "string" });
-    let (meaning, schema) = match name {
+    let (description, schema) = match name {
         IDEMPOTENCY_KEY => (
             "A random value that the client chooses for each change. A request that is repeated with the same key takes effect only once, and gets the same answer.",
             json!({ "type": "string", "minLength": 1, "maxLength": KEY_MAX_CHARACTERS }),
@@ -133,11 +133,11 @@ pub(super) fn told(name: &str) -> Value {
         ),
         _ => ("", text()),
     };
-    json!({ "description": meaning, "schema": schema })
+    json!({ "description": description, "schema": schema })
 }
 
 /// The usual spelling of a header's name: `Upload-Offset`, `PM-Log-End`.
-pub(super) fn spelled(name: &str) -> String {
+pub(super) fn canonical_name(name: &str) -> String {
     let words = name.split('-').map(|word| match word.split_at_checked(1) {
         Some(_) if word == "pm" => "PM".to_owned(),
         Some((first, rest)) => first.to_ascii_uppercase() + rest,

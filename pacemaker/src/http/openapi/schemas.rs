@@ -4,7 +4,7 @@ use schemars::Schema;
 use serde_json::{Value, json};
 
 /// Simplifies one schema; the caller visits those inside it.
-pub(super) fn tidy(schema: &mut Schema) {
+pub(super) fn simplify(schema: &mut Schema) {
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = without_links(text);
     }
@@ -21,21 +21,21 @@ fn list_texts(schema: &mut Schema) {
     let Some(texts) = choices.iter().map(text_of).collect::<Option<Vec<_>>>() else {
         return;
     };
-    let mut words = schema
+    let mut description = schema
         .get("description")
         .and_then(Value::as_str)
         .unwrap_or_default()
         .to_owned();
-    words.push('\n');
+    description.push('\n');
     for (text, choice) in texts.iter().zip(choices) {
-        let meaning = choice.get("description").and_then(Value::as_str);
-        let meaning = without_links(meaning.unwrap_or_default()).replace('\n', " ");
-        words.push_str(&format!("\n- `{text}`: {meaning}"));
+        let doc = choice.get("description").and_then(Value::as_str);
+        let doc = without_links(doc.unwrap_or_default()).replace('\n', " ");
+        description.push_str(&format!("\n- `{text}`: {doc}"));
     }
     schema.remove("oneOf");
     schema.insert("type".to_owned(), json!("string"));
     schema.insert("enum".to_owned(), json!(texts));
-    schema.insert("description".to_owned(), json!(words));
+    schema.insert("description".to_owned(), json!(description));
 }
 
 /// Replaces links to other parts of the source with their names.
@@ -72,7 +72,7 @@ mod tests {
         .try_into()
         .unwrap();
 
-        tidy(&mut schema);
+        simplify(&mut schema);
 
         let expected = json!({
             "description": "Where a `Job` is.\n\n- `waiting`: Not begun: see `Job`.\n- `done`: ",
@@ -87,7 +87,7 @@ mod tests {
         let choice = json!({ "oneOf": [{ "const": "a" }, { "type": "object" }] });
         let mut schema: Schema = choice.clone().try_into().unwrap();
 
-        tidy(&mut schema);
+        simplify(&mut schema);
 
         assert_eq!(schema.to_value(), choice);
     }

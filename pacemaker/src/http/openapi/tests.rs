@@ -34,8 +34,8 @@ fn every_declared_endpoint_is_served() {
         });
         for (method, path) in declared {
             // Served by hearts, routers and nodes, not by pacemakers.
-            let elsewhere = ["/v1/heart/", "/v1/router/", "/v1/node/"];
-            if !elsewhere.iter().any(|other| path.starts_with(other)) {
+            let node_prefixes = ["/v1/heart/", "/v1/router/", "/v1/node/"];
+            if !node_prefixes.iter().any(|other| path.starts_with(other)) {
                 count += 1;
                 let methods = documented.get(path);
                 let is_served = methods.is_some_and(|methods| methods.get(method).is_some());
@@ -123,7 +123,7 @@ struct Comparison<'a> {
 
 /// Whether a schema belongs to a request or an answer.
 #[derive(Clone, Copy, PartialEq)]
-enum Of {
+enum Direction {
     Request,
     Answer,
 }
@@ -150,7 +150,12 @@ impl Comparison<'_> {
         for name in names(old).difference(&names(new)) {
             self.missing.push(format!("{at}, {name}"));
         }
-        self.content(&old["requestBody"], &new["requestBody"], Of::Request, at);
+        self.content(
+            &old["requestBody"],
+            &new["requestBody"],
+            Direction::Request,
+            at,
+        );
         for (status, response) in old["responses"].as_object().unwrap() {
             let now = &new["responses"][status];
             if now.is_null() {
@@ -158,22 +163,28 @@ impl Comparison<'_> {
             } else if at.starts_with("head") {
                 // Its answers have no bodies, whatever the document says.
             } else {
-                self.content(response, now, Of::Answer, &format!("{at}, {status}"));
+                self.content(response, now, Direction::Answer, &format!("{at}, {status}"));
             }
         }
     }
 
-    fn content(&mut self, old: &Value, new: &Value, of: Of, at: &str) {
+    fn content(&mut self, old: &Value, new: &Value, direction: Direction, at: &str) {
         let (old, new) = (resolve(self.old, old), resolve(self.new, new));
         for (kind, content) in old["content"].as_object().into_iter().flatten() {
             match new["content"].get(kind) {
-                Some(now) => self.schema((&content["schema"], &now["schema"]), of, at, 0),
+                Some(now) => self.schema((&content["schema"], &now["schema"]), direction, at, 0),
                 None => self.missing.push(format!("{at}, {kind}")),
             }
         }
     }
 
-    fn schema(&mut self, (old, new): (&Value, &Value), of: Of, at: &str, depth: usize) {
+    fn schema(
+        &mut self,
+        (old, new): (&Value, &Value),
+        direction: Direction,
+        at: &str,
+        depth: usize,
+    ) {
         /// Deeper than any schema that does not contain itself.
         const DEPTH_MAX: usize = 24;
         let (old, new) = (resolve(self.old, old), resolve(self.new, new));
@@ -189,10 +200,10 @@ impl Comparison<'_> {
                 .map(|name| name.as_str().unwrap().to_owned())
                 .collect()
         };
-        let (was, is) = (required(old), required(new));
-        let changed = match of {
-            Of::Request => is.difference(&was),
-            Of::Answer => was.difference(&is),
+        let (old_required, new_required) = (required(old), required(new));
+        let changed = match direction {
+            Direction::Request => new_required.difference(&old_required),
+            Direction::Answer => old_required.difference(&new_required),
         };
         for name in changed {
             self.missing
@@ -201,15 +212,20 @@ impl Comparison<'_> {
         for (name, property) in old["properties"].as_object().into_iter().flatten() {
             let at = format!("{at}.{name}");
             match new["properties"].get(name) {
-                Some(now) => self.schema((property, now), of, &at, depth + 1),
+                Some(now) => self.schema((property, now), direction, &at, depth + 1),
                 None => self.missing.push(at),
             }
         }
         for part in ["items", "additionalProperties"] {
-            self.schema((&old[part], &new[part]), of, &format!("{at}[]"), depth + 1);
+            self.schema(
+                (&old[part], &new[part]),
+                direction,
+                &format!("{at}[]"),
+                depth + 1,
+            );
         }
         for (index, one) in old["anyOf"].as_array().into_iter().flatten().enumerate() {
-            self.schema((one, &new["anyOf"][index]), of, at, depth + 1);
+            self.schema((one, &new["anyOf"][index]), direction, at, depth + 1);
         }
         if old["type"] != new["type"] && old.get("type").is_some() {
             self.missing.push(format!("{at}: {}", old["type"]));

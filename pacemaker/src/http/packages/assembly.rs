@@ -11,7 +11,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
-use common::api::packages::{Piece, RECIPE_MAX_BYTES, Recipe, SourceView};
+use common::api::packages::{RECIPE_MAX_BYTES, Recipe, RecipeChunk, SourceView};
 use common::assignment::PACKAGE_MAX_BYTES;
 use common::digest::Digest;
 use common::id::ApplicationId;
@@ -20,7 +20,7 @@ use http::StatusCode;
 use pacemaker_client::parts_of;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 
-use super::{absent, commit, incoming, refusal};
+use super::{commit, incoming, not_found, refusal};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
@@ -50,10 +50,10 @@ pub(super) async fn source(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResul
 }
 
 async fn open(api: &Api, package: &Digest) -> ApiResult<File> {
-    let opened = api.packages.store.open_whole(package).await;
+    let opened = api.packages.store.open_complete(package).await;
     let opened = opened.map_err(|error| Failure::internal("opening a package", &error))?;
     // Other pacemakers may have it, but it is not worth fetching for this.
-    opened.ok_or_else(|| absent(package, 0))
+    opened.ok_or_else(|| not_found(package, 0))
 }
 
 /// Stores a package that is described by a recipe.
@@ -64,7 +64,7 @@ pub(super) async fn assemble(
     request: Request,
 ) -> ApiResult<Response> {
     let mut body = request.into_body().into_data_stream();
-    let (recipe, held) = recipe(&mut body).await?;
+    let (recipe, buffered) = read_recipe(&mut body).await?;
     let total = recipe.length();
     if total > PACKAGE_MAX_BYTES {
         return Err(invalid("the package would be too large"));
@@ -77,20 +77,20 @@ pub(super) async fn assemble(
         versions.any(|version| version.source.digest == recipe.base)
     });
     if !is_own {
-        return Err(absent(&recipe.base, 0));
+        return Err(not_found(&recipe.base, 0));
     }
     let sent = recipe.sent();
     let assembly = Assembly {
         base: open(&api, &recipe.base).await?.into(),
-        pieces: recipe.pieces.into(),
+        chunks: recipe.pieces.into(),
         body,
-        held,
+        buffered,
     };
     // The garbage collector must not delete the package between its last byte and the log entry.
-    let kept = api.packages.store.keep(&digest);
+    let gc_guard = api.packages.store.pin(&digest);
     let assembled = Box::pin(stream::try_unfold(assembly, async |mut assembly| {
         let next = assembly.next().await?;
-        Ok::<_, io::Error>(next.map(|piece| (piece, assembly)))
+        Ok::<_, io::Error>(next.map(|chunk| (chunk, assembly)))
     }));
     let file = incoming(&api, &caller, &digest).await;
     let uploader = caller.author().filter(|_| !file.is_shared());
@@ -102,32 +102,35 @@ pub(super) async fn assemble(
         .map_err(|error| refusal(error, total))?;
     api.metrics.package_bytes_received.inc_by(sent);
     commit(&api, digest, received, uploader).await?;
-    drop(kept);
+    drop(gc_guard);
     Ok(StatusCode::CREATED.into_response())
 }
 
-fn invalid(why: &str) -> Failure {
-    Failure::bad_request("recipe_invalid", format!("The recipe is not valid: {why}."))
+fn invalid(reason: &str) -> Failure {
+    Failure::bad_request(
+        "recipe_invalid",
+        format!("The recipe is not valid: {reason}."),
+    )
 }
 
 /// The first line of a body, and the bytes that arrived after it.
-async fn recipe<E>(
+async fn read_recipe<E>(
     body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin),
 ) -> ApiResult<(Recipe, Bytes)> {
-    let mut held = BytesMut::new();
+    let mut buffered = BytesMut::new();
     loop {
-        if let Some(end) = held.iter().position(|byte| *byte == b'\n') {
-            let line = held.split_to(end + 1);
+        if let Some(end) = buffered.iter().position(|byte| *byte == b'\n') {
+            let line = buffered.split_to(end + 1);
             let recipe = serde_json::from_slice(&line);
             let recipe =
                 recipe.map_err(|_| invalid("it does not match its schema in /v1/openapi.json"))?;
-            return Ok((recipe, held.freeze()));
+            return Ok((recipe, buffered.freeze()));
         }
-        if held.len() > RECIPE_MAX_BYTES {
+        if buffered.len() > RECIPE_MAX_BYTES {
             return Err(invalid("it is too long"));
         }
         match body.next().await {
-            Some(Ok(piece)) => held.extend_from_slice(&piece),
+            Some(Ok(chunk)) => buffered.extend_from_slice(&chunk),
             Some(Err(_)) | None => return Err(invalid("its line does not end")),
         }
     }
@@ -136,23 +139,23 @@ async fn recipe<E>(
 /// A package that is being assembled.
 struct Assembly<Body> {
     base: tokio::fs::File,
-    pieces: VecDeque<Piece>,
+    chunks: VecDeque<RecipeChunk>,
     body: Body,
     /// New bytes that have arrived, but are not in the package yet.
-    held: Bytes,
+    buffered: Bytes,
 }
 
 impl<E, Body: Stream<Item = Result<Bytes, E>> + Unpin> Assembly<Body> {
     /// The next bytes; none at the end.
     async fn next(&mut self) -> io::Result<Option<Bytes>> {
-        while self.pieces.front().is_some_and(|piece| piece.length == 0) {
-            self.pieces.pop_front();
+        while self.chunks.front().is_some_and(|chunk| chunk.length == 0) {
+            self.chunks.pop_front();
         }
-        let Some(piece) = self.pieces.front_mut() else {
+        let Some(chunk) = self.chunks.front_mut() else {
             return Ok(None);
         };
-        let wanted = usize::try_from(piece.length).unwrap_or(usize::MAX);
-        let bytes = match &mut piece.at {
+        let wanted = usize::try_from(chunk.length).unwrap_or(usize::MAX);
+        let bytes = match &mut chunk.at {
             Some(at) => {
                 self.base.seek(io::SeekFrom::Start(*at)).await?;
                 let mut bytes = BytesMut::zeroed(wanted.min(READ_BYTES));
@@ -161,18 +164,18 @@ impl<E, Body: Stream<Item = Result<Bytes, E>> + Unpin> Assembly<Body> {
                 bytes.freeze()
             }
             None => {
-                while self.held.is_empty() {
-                    self.held = match self.body.next().await {
+                while self.buffered.is_empty() {
+                    self.buffered = match self.body.next().await {
                         Some(Ok(bytes)) => bytes,
                         Some(Err(_)) | None => {
                             return Err(io::ErrorKind::UnexpectedEof.into());
                         }
                     };
                 }
-                self.held.split_to(wanted.min(self.held.len()))
+                self.buffered.split_to(wanted.min(self.buffered.len()))
             }
         };
-        piece.length -= bytes.len() as u64;
+        chunk.length -= bytes.len() as u64;
         Ok(Some(bytes))
     }
 }

@@ -11,7 +11,7 @@ use crate::http::error::Failure;
 use crate::storage::blobs::{FetchError, PushError, ReceiveError};
 
 /// A package that the cluster knows could not be fetched.
-pub(super) fn not_fetched(error: &io::Error, package: &PackageReference) -> Failure {
+pub(super) fn fetch_failed(error: &io::Error, package: &PackageReference) -> Failure {
     let reason = error.get_ref().and_then(|error| error.downcast_ref());
     match reason {
         Some(FetchError::Nowhere) => Failure::not_found(
@@ -32,7 +32,7 @@ pub(super) fn not_fetched(error: &io::Error, package: &PackageReference) -> Fail
 }
 
 /// An upload did not reach a majority.
-pub(super) fn not_pushed(error: &PushError, package: &PackageReference) -> Failure {
+pub(super) fn push_failed(error: &PushError, package: &PackageReference) -> Failure {
     match error {
         PushError::NoMajority { stored, voters } => Failure::unavailable(
             "package_not_replicated",
@@ -89,7 +89,7 @@ pub(super) fn refusal(error: ReceiveError, total: u64) -> Failure {
 }
 
 /// A package is missing or incomplete here.
-pub(super) fn absent(digest: &Digest, offset: u64) -> Failure {
+pub(super) fn not_found(digest: &Digest, offset: u64) -> Failure {
     Failure::not_found(
         "package_not_found",
         format!("Package {digest} is not stored; {offset} bytes of it have arrived."),

@@ -26,13 +26,13 @@ pub(super) struct Appender {
     tail: Arc<Mutex<Tail>>,
     flush_seconds: Histogram,
     /// Frames since the last one that said what is committed.
-    silent: u32,
+    since_commit: u32,
     /// True while nothing follows the last frame.
     is_unsealed: bool,
     /// When the last write ended.
     written: Option<Instant>,
     /// False while the disk has no room for the next write.
-    has_room: bool,
+    has_space: bool,
     /// The first error. After it, nothing more is written: what is on disk is unknown, every waiting request gets the
     /// error, and openraft stops for good.
     failed: Option<String>,
@@ -44,10 +44,10 @@ impl Appender {
             journal,
             tail,
             flush_seconds,
-            silent: 0,
+            since_commit: 0,
             is_unsealed: false,
             written: None,
-            has_room: true,
+            has_space: true,
             failed: None,
         }
     }
@@ -59,12 +59,12 @@ impl Appender {
         if self.failed.is_none() {
             match self.commit(batch) {
                 Ok(WriteResult::Done) => {
-                    if !std::mem::replace(&mut self.has_room, true) {
+                    if !std::mem::replace(&mut self.has_space, true) {
                         tracing::info!("the disk has room for the log again");
                     }
                 }
                 Ok(WriteResult::NoRoom(error)) if !is_last => {
-                    if std::mem::take(&mut self.has_room) {
+                    if std::mem::take(&mut self.has_space) {
                         tracing::error!(%error, "the disk has no room for the log: waiting until it has");
                         self.seal();
                     }
@@ -75,8 +75,8 @@ impl Appender {
             self.flush_seconds.observe(started.elapsed().as_secs_f64());
         }
         self.written = Some(Instant::now());
-        self.answer(batch.drain(..));
-        if let Err(error) = self.journal.remove_spent() {
+        self.acknowledge(batch.drain(..));
+        if let Err(error) = self.journal.remove_obsolete() {
             tracing::warn!(%error, "could not remove an old segment of the log");
         }
         self.is_unsealed = true;
@@ -85,13 +85,13 @@ impl Appender {
 
     /// Seals the log if nothing was written for long enough. Otherwise, returns how much longer to wait.
     pub(super) fn rest(&mut self) -> Option<Duration> {
-        let quiet = self.written.filter(|_| self.is_unsealed)?.elapsed();
-        let left = SEAL_AFTER.saturating_sub(quiet);
-        if left.is_zero() {
+        let idle = self.written.filter(|_| self.is_unsealed)?.elapsed();
+        let remaining = SEAL_AFTER.saturating_sub(idle);
+        if remaining.is_zero() {
             self.seal();
             return None;
         }
-        Some(left)
+        Some(remaining)
     }
 
     /// Writes the seal behind the last frame.
@@ -109,7 +109,7 @@ impl Appender {
     pub(super) fn close(&mut self) {
         let has_committed = self.tail().is_ok_and(|tail| tail.is_commit_new());
         if self.failed.is_none() && has_committed {
-            self.silent = COMMITTED_EVERY;
+            self.since_commit = COMMITTED_EVERY;
             match self.commit(&[]) {
                 Ok(WriteResult::Done) => self.is_unsealed = true,
                 Ok(WriteResult::NoRoom(error)) => {
@@ -137,7 +137,7 @@ impl Appender {
             Write::Append { write, .. } => Some(*write),
             Write::Vote { .. } | Write::Truncate { .. } | Write::Purge { .. } => None,
         });
-        let is_due = self.silent + 1 >= COMMITTED_EVERY;
+        let is_due = self.since_commit + 1 >= COMMITTED_EVERY;
         let committed = if is_due {
             self.tail()?.commit_within(last)
         } else {
@@ -147,7 +147,7 @@ impl Appender {
         let record = record.transpose()?;
         let written = self.journal.write(batch, record.as_deref())?;
         if matches!(written, WriteResult::Done) {
-            self.silent = if is_due { 0 } else { self.silent + 1 };
+            self.since_commit = if is_due { 0 } else { self.since_commit + 1 };
             if let Some(committed) = committed {
                 self.tail()?.commit_is_written(committed);
             }
@@ -155,9 +155,9 @@ impl Appender {
         Ok(written)
     }
 
-    fn answer(&self, batch: impl Iterator<Item = Write>) {
+    fn acknowledge(&self, batch: impl Iterator<Item = Write>) {
         let result = || match &self.failed {
-            Some(why) => Err(io::Error::other(why.clone())),
+            Some(reason) => Err(io::Error::other(reason.clone())),
             None => Ok(()),
         };
         for write in batch {
@@ -166,7 +166,7 @@ impl Appender {
                     if self.failed.is_none()
                         && let Ok(mut tail) = self.tail()
                     {
-                        tail.durable(write);
+                        tail.mark_durable(write);
                     }
                     done.io_completed(result());
                 }

@@ -13,31 +13,31 @@ use crate::raft::types::{self, Entry, damaged};
 #[derive(Debug)]
 pub(super) struct Disk {
     segments: Arc<dyn Segments>,
-    places: Mutex<EntryLocations>,
+    locations: Mutex<EntryLocations>,
     /// Bytes that are reserved for the log and not written yet.
-    kept_room: Arc<AtomicU64>,
+    reserved_bytes: Arc<AtomicU64>,
 }
 
 impl Disk {
     /// A disk with these entries.
-    pub(super) fn new(segments: Arc<dyn Segments>, places: EntryLocations) -> Self {
+    pub(super) fn new(segments: Arc<dyn Segments>, locations: EntryLocations) -> Self {
         Self {
             segments,
-            places: Mutex::new(places),
-            kept_room: Arc::default(),
+            locations: Mutex::new(locations),
+            reserved_bytes: Arc::default(),
         }
     }
 
     /// Reads entries that are no longer in memory.
     pub(super) fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let end = range.end;
-        let found: Vec<(u64, EntryLocation)> = self.places().of(range).collect();
+        let found: Vec<(u64, EntryLocation)> = self.locations().in_range(range).collect();
         let mut entries = Vec::with_capacity(found.len());
-        for (index, place) in found {
-            match self.entry(place) {
+        for (index, location) in found {
+            match self.entry(location) {
                 Ok((entry, _)) => entries.push(entry),
                 // The entry was purged meanwhile, with its segment and everything before it.
-                Err(_) if self.places().first > index => entries.clear(),
+                Err(_) if self.locations().first > index => entries.clear(),
                 Err(error) => return Err(error),
             }
         }
@@ -50,11 +50,11 @@ impl Disk {
     }
 
     /// Reads an entry. Also returns its size in bytes.
-    pub(super) fn entry(&self, place: EntryLocation) -> io::Result<(Entry, usize)> {
-        let length = usize::try_from(place.length).map_err(damaged)?;
+    pub(super) fn entry(&self, location: EntryLocation) -> io::Result<(Entry, usize)> {
+        let length = usize::try_from(location.length).map_err(damaged)?;
         let mut bytes = vec![0; length];
         self.segments
-            .read_at(place.segment, place.offset, &mut bytes)?;
+            .read_at(location.segment, location.offset, &mut bytes)?;
         Ok((types::decode_entry(&bytes)?, length))
     }
 
@@ -63,18 +63,18 @@ impl Disk {
     }
 
     /// Bytes that are reserved for the log and not written yet.
-    pub(super) fn kept_room(&self) -> Arc<AtomicU64> {
-        Arc::clone(&self.kept_room)
+    pub(super) fn reserved_bytes(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.reserved_bytes)
     }
 
     /// Records how many bytes are left in the segment that is being written.
-    pub(super) fn has_left(&self, bytes: u64) {
-        let room = bytes + self.segments.spare();
-        self.kept_room.store(room, Ordering::Relaxed);
+    pub(super) fn set_remaining(&self, bytes: u64) {
+        let reserved = bytes + self.segments.spare();
+        self.reserved_bytes.store(reserved, Ordering::Relaxed);
     }
 
-    pub(super) fn places(&self) -> MutexGuard<'_, EntryLocations> {
-        self.places
+    pub(super) fn locations(&self) -> MutexGuard<'_, EntryLocations> {
+        self.locations
             .lock()
             .expect("nothing panics while holding this lock")
     }

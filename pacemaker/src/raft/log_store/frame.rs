@@ -1,6 +1,6 @@
 //! The frames of a segment. A flush writes one frame, completely or not at all.
 //!
-//! A frame consists of a header of [`HEAD_BYTES`] and a payload, padded with zeros to a multiple of [`ALIGNMENT`].
+//! A frame consists of a header of [`HEADER_BYTES`] and a payload, padded with zeros to a multiple of [`ALIGNMENT`].
 //! Numbers are little-endian:
 //!
 //! | bytes | what |
@@ -34,7 +34,7 @@
 use std::ops::Range;
 
 /// The size of a frame's header.
-pub(super) const HEAD_BYTES: usize = 24;
+pub(super) const HEADER_BYTES: usize = 24;
 /// Frames begin at multiples of this.
 const ALIGNMENT: usize = 8;
 /// How many bytes a disk writes completely or not at all.
@@ -46,13 +46,13 @@ const AHEAD_MAX: u64 = 1 << 32;
 
 /// The size of a frame with a payload of this length.
 pub(super) fn length_of(payload: usize) -> usize {
-    (HEAD_BYTES + payload).next_multiple_of(ALIGNMENT)
+    (HEADER_BYTES + payload).next_multiple_of(ALIGNMENT)
 }
 
 /// The first position from `at` on where a frame may begin, so that its header is within one sector.
 pub(super) fn start_from(at: u64) -> u64 {
     let sector = SECTOR as u64;
-    if sector - at % sector < HEAD_BYTES as u64 {
+    if sector - at % sector < HEADER_BYTES as u64 {
         at.next_multiple_of(sector)
     } else {
         at
@@ -63,26 +63,26 @@ fn start_at(at: usize) -> usize {
     usize::try_from(start_from(at as u64)).expect("it is just behind `at`")
 }
 
-/// Turns the bytes from `start` on into a frame. The first [`HEAD_BYTES`] of them are reserved for its header.
+/// Turns the bytes from `start` on into a frame. The first [`HEADER_BYTES`] of them are reserved for its header.
 ///
 /// # Panics
 /// When the payload has 4 GiB or more; nothing that large is ever gathered.
 pub(super) fn finish(salt: u64, number: u64, bytes: &mut Vec<u8>, start: usize) {
-    let length = bytes.len() - start - HEAD_BYTES;
+    let length = bytes.len() - start - HEADER_BYTES;
     bytes.resize(start + length_of(length), 0);
-    let (head, payload) = bytes[start..].split_at_mut(HEAD_BYTES);
+    let (header, payload) = bytes[start..].split_at_mut(HEADER_BYTES);
     let check = crc32c::crc32c(&payload[..length]);
     let length = u32::try_from(length).expect("a frame is far shorter");
-    head[0..8].copy_from_slice(&number.to_le_bytes());
-    head[8..12].copy_from_slice(&length.to_le_bytes());
-    head[12..16].copy_from_slice(&check.to_le_bytes());
-    let check = head_check(salt, &head[..CHECKED_BYTES]);
-    head[16..20].copy_from_slice(&check.to_le_bytes());
-    head[20..24].fill(0);
+    header[0..8].copy_from_slice(&number.to_le_bytes());
+    header[8..12].copy_from_slice(&length.to_le_bytes());
+    header[12..16].copy_from_slice(&check.to_le_bytes());
+    let check = header_checksum(salt, &header[..CHECKED_BYTES]);
+    header[16..20].copy_from_slice(&check.to_le_bytes());
+    header[20..24].fill(0);
 }
 
-fn head_check(salt: u64, head: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&salt.to_le_bytes()), head)
+fn header_checksum(salt: u64, header: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&salt.to_le_bytes()), header)
 }
 
 /// A complete frame.
@@ -95,35 +95,35 @@ pub(super) struct Frame {
 }
 
 /// A valid header.
-struct Head {
+struct Header {
     number: u64,
     payload: Range<usize>,
     check: u32,
 }
 
-fn head(salt: u64, bytes: &[u8], at: usize) -> Option<Head> {
-    let head = bytes.get(at..at.checked_add(HEAD_BYTES)?)?;
+fn read_header(salt: u64, bytes: &[u8], at: usize) -> Option<Header> {
+    let header = bytes.get(at..at.checked_add(HEADER_BYTES)?)?;
     let number =
-        |range: Range<usize>| u32::from_le_bytes(head[range].try_into().expect("four bytes"));
-    if number(16..20) != head_check(salt, &head[..CHECKED_BYTES]) || number(20..24) != 0 {
+        |range: Range<usize>| u32::from_le_bytes(header[range].try_into().expect("four bytes"));
+    if number(16..20) != header_checksum(salt, &header[..CHECKED_BYTES]) || number(20..24) != 0 {
         return None;
     }
-    let start = at + HEAD_BYTES;
+    let start = at + HEADER_BYTES;
     let end = start.checked_add(usize::try_from(number(8..12)).ok()?)?;
-    Some(Head {
-        number: u64::from_le_bytes(head[0..8].try_into().expect("eight bytes")),
+    Some(Header {
+        number: u64::from_le_bytes(header[0..8].try_into().expect("eight bytes")),
         payload: start..end,
         check: number(12..16),
     })
 }
 
 /// The frame that begins at `at`, if there is a complete one.
-fn at(salt: u64, bytes: &[u8], at: usize) -> Option<Frame> {
-    let head = head(salt, bytes, at)?;
-    let payload = bytes.get(head.payload.clone())?;
-    (crc32c::crc32c(payload) == head.check).then_some(Frame {
-        number: head.number,
-        payload: head.payload,
+fn read_at(salt: u64, bytes: &[u8], at: usize) -> Option<Frame> {
+    let header = read_header(salt, bytes, at)?;
+    let payload = bytes.get(header.payload.clone())?;
+    (crc32c::crc32c(payload) == header.check).then_some(Frame {
+        number: header.number,
+        payload: header.payload,
     })
 }
 
@@ -145,7 +145,7 @@ pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> SegmentSca
     let mut frames = Vec::new();
     let mut end = 0;
     let mut seal = 0;
-    while let Some(frame) = at(salt, bytes, end)
+    while let Some(frame) = read_at(salt, bytes, end)
         && next.is_none_or(|next| next == frame.number)
     {
         let length = length_of(frame.payload.len());
@@ -160,8 +160,8 @@ pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> SegmentSca
     let rest = bytes.get(end + seal..).unwrap_or_default();
     let is_clean = is_zero(rest);
     let is_damaged = !is_clean
-        && (seal == 0 && was_whole(salt, bytes, end, next)
-            || has_frame_behind(salt, bytes, end + seal, next));
+        && (seal == 0 && is_corrupt(salt, bytes, end, next)
+            || has_later_frame(salt, bytes, end + seal, next));
     SegmentScan {
         frames,
         end,
@@ -171,23 +171,23 @@ pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> SegmentSca
 }
 
 /// True if the data at `at` is neither a frame nor what is left of a torn one.
-fn was_whole(salt: u64, bytes: &[u8], at: usize, next: Option<u64>) -> bool {
-    match head(salt, bytes, at) {
-        Some(head) => {
-            let behind = bytes.get(head.payload.end..).unwrap_or_default();
-            next.is_some_and(|next| next != head.number)
-                || !is_zero(behind)
-                || !misses_a_sector(bytes, at, head.payload.end)
+fn is_corrupt(salt: u64, bytes: &[u8], at: usize, next: Option<u64>) -> bool {
+    match read_header(salt, bytes, at) {
+        Some(header) => {
+            let trailing = bytes.get(header.payload.end..).unwrap_or_default();
+            next.is_some_and(|next| next != header.number)
+                || !is_zero(trailing)
+                || !has_missing_sector(bytes, at, header.payload.end)
         }
         None => {
-            let end = bytes.len().min(at + HEAD_BYTES);
+            let end = bytes.len().min(at + HEADER_BYTES);
             !is_zero(bytes.get(at..end).unwrap_or_default())
         }
     }
 }
 
 /// True if a sector between `at` and `end` was not written, other than the one with the header.
-fn misses_a_sector(bytes: &[u8], at: usize, end: usize) -> bool {
+fn has_missing_sector(bytes: &[u8], at: usize, end: usize) -> bool {
     let second = (at / SECTOR + 1) * SECTOR;
     let mut sectors = (second..end).step_by(SECTOR);
     sectors.any(|start| {
@@ -201,13 +201,15 @@ fn is_zero(bytes: &[u8]) -> bool {
 }
 
 /// True if there is a complete frame behind `from` that can only have been written after `next` was flushed.
-fn has_frame_behind(salt: u64, bytes: &[u8], from: usize, next: Option<u64>) -> bool {
+fn has_later_frame(salt: u64, bytes: &[u8], from: usize, next: Option<u64>) -> bool {
     let numbers = match next {
         Some(next) => next..next.saturating_add(AHEAD_MAX),
         None => 0..u64::MAX,
     };
     let mut starts = (from..bytes.len()).step_by(ALIGNMENT);
-    starts.any(|start| at(salt, bytes, start).is_some_and(|frame| numbers.contains(&frame.number)))
+    starts.any(|start| {
+        read_at(salt, bytes, start).is_some_and(|frame| numbers.contains(&frame.number))
+    })
 }
 
 #[cfg(test)]
@@ -231,7 +233,7 @@ mod tests {
     }
 
     fn frame(number: u64, payload: &[u8]) -> Vec<u8> {
-        let mut bytes = vec![0; HEAD_BYTES];
+        let mut bytes = vec![0; HEADER_BYTES];
         bytes.extend_from_slice(payload);
         finish(SALT, number, &mut bytes, 0);
         bytes
@@ -260,14 +262,14 @@ mod tests {
     fn bit_that_turned_is_damage_and_costs_no_whole_frame_where_it_is_none() {
         let good = segment(&[b"one", b"two", b"three"]);
         let sealed = scan(SALT, &good, Some(5)).end;
-        for bit in 0..(sealed + HEAD_BYTES) * 8 {
+        for bit in 0..(sealed + HEADER_BYTES) * 8 {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
             let scanned = scan(SALT, &bad, Some(5));
-            let is_whole = scanned.frames.len() == 3;
+            let is_complete = scanned.frames.len() == 3;
             // The padding of a frame has no meaning.
-            assert!(is_whole || scanned.is_damaged, "bit {bit}");
-            assert!(bit / 8 < sealed || is_whole, "bit {bit}");
+            assert!(is_complete || scanned.is_damaged, "bit {bit}");
+            assert!(bit / 8 < sealed || is_complete, "bit {bit}");
         }
     }
 
@@ -290,35 +292,35 @@ mod tests {
         for before in 1..300 {
             let first = vec![1; before];
             let short = segment(&[b"first", &first]);
-            let whole = segment(&[b"first", &first, &[7; 2_000]]);
+            let complete = segment(&[b"first", &first, &[7; 2_000]]);
             let from = scan(SALT, &short, Some(5)).end;
             let last = from + length_of(2_000);
             let sectors: Vec<usize> = (from / SECTOR..=(last - 1) / SECTOR).collect();
-            for there in 0..1_u32 << sectors.len() {
+            for mask in 0..1_u32 << sectors.len() {
                 // The seal behind the frame was not written yet.
-                let mut bytes = whole.clone();
+                let mut bytes = complete.clone();
                 bytes[last..].fill(0);
                 for (bit, sector) in sectors.iter().enumerate() {
-                    if there & 1 << bit == 0 {
+                    if mask & 1 << bit == 0 {
                         let sector = sector * SECTOR..(sector + 1) * SECTOR;
-                        let former = short.get(sector.clone()).unwrap_or(&[0; SECTOR]);
-                        bytes[sector].copy_from_slice(former);
+                        let previous = short.get(sector.clone()).unwrap_or(&[0; SECTOR]);
+                        bytes[sector].copy_from_slice(previous);
                     }
                 }
                 let scanned = scan(SALT, &bytes, Some(5));
-                let is_whole = bytes[..last] == whole[..last];
-                assert_eq!(scanned.frames.len(), 2 + usize::from(is_whole));
-                assert!(!scanned.is_damaged, "{before} {there:b}");
+                let is_complete = bytes[..last] == complete[..last];
+                assert_eq!(scanned.frames.len(), 2 + usize::from(is_complete));
+                assert!(!scanned.is_damaged, "{before} {mask:b}");
             }
         }
     }
 
     #[test]
     fn bit_that_turned_in_the_last_frame_is_damage_without_a_seal_too() {
-        let whole = segment(&[b"first", &[7; 1_500]]);
-        let end = scan(SALT, &whole, Some(5)).end;
+        let complete = segment(&[b"first", &[7; 1_500]]);
+        let end = scan(SALT, &complete, Some(5)).end;
         for bit in 0..end * 8 {
-            let mut bytes = whole.clone();
+            let mut bytes = complete.clone();
             bytes[end..].fill(0);
             bytes[bit / 8] ^= 1 << (bit % 8);
             let scanned = scan(SALT, &bytes, Some(5));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use host::is_full;
 
 use super::disk::Disk;
-use super::frame::{self, HEAD_BYTES};
+use super::frame::{self, HEADER_BYTES};
 use super::locations::EntryLocation;
 use super::record::{self, Summary};
 use super::write::Write;
@@ -57,7 +57,7 @@ pub(super) enum WriteResult {
 }
 
 /// The index of an entry, and where it is in the frame buffer.
-type Gathered = (u64, Range<usize>);
+type EntryRange = (u64, Range<usize>);
 
 impl Journal {
     /// Writes a batch. After [`WriteResult::Done`], all of it is on disk. After [`WriteResult::NoRoom`], nothing has happened.
@@ -69,19 +69,19 @@ impl Journal {
     ) -> io::Result<WriteResult> {
         let mut frame = std::mem::take(&mut self.frame);
         // Leaves room at the front for the summary that begins a segment.
-        let room = record::summary_length(&self.summary);
+        let headroom = record::summary_length(&self.summary);
         frame.clear();
-        frame.resize(room + HEAD_BYTES, 0);
-        let gathered = gather(&mut frame, batch, committed);
-        if frame.len() == room + HEAD_BYTES {
+        frame.resize(headroom + HEADER_BYTES, 0);
+        let ranges = encode_batch(&mut frame, batch, committed);
+        if frame.len() == headroom + HEADER_BYTES {
             // An empty frame would be a seal.
             return Ok(WriteResult::Done);
         }
-        self.disk.places().check(batch)?;
-        let longest = frame::length_of(frame.len() - HEAD_BYTES) as u64;
-        let end_with_seal = |offset: u64| frame::start_from(offset + longest) + HEAD_BYTES as u64;
+        self.disk.locations().check(batch)?;
+        let longest = frame::length_of(frame.len() - HEADER_BYTES) as u64;
+        let end_with_seal = |offset: u64| frame::start_from(offset + longest) + HEADER_BYTES as u64;
         if end_with_seal(self.offset) > self.length {
-            match self.turn(end_with_seal(0)) {
+            match self.rotate(end_with_seal(0)) {
                 Err(error) if is_full(&error) => return Ok(WriteResult::NoRoom(error)),
                 turned => turned?,
             }
@@ -90,19 +90,19 @@ impl Journal {
             self.put_summary(&mut frame);
             0
         } else {
-            room
+            headroom
         };
         frame::finish(self.salt, self.next, &mut frame, start);
         let segments = self.disk.segments();
         segments.commit(self.segment, self.offset, &frame[start..])?;
-        self.remember(batch, committed, &gathered, start);
+        self.record_written(batch, committed, &ranges, start);
         self.offset = frame::start_from(self.offset + (frame.len() - start) as u64);
         self.next += 1;
         if self.offset * 2 > self.length {
             segments.prepare(self.lengths.others);
         }
-        let left = self.length.saturating_sub(self.offset);
-        self.disk.has_left(left);
+        let remaining = self.length.saturating_sub(self.offset);
+        self.disk.set_remaining(remaining);
         if frame.capacity() <= FRAME_KEPT_BYTES {
             self.frame = frame;
         }
@@ -111,20 +111,23 @@ impl Journal {
 
     /// Writes the seal behind the last frame, for when nothing else follows soon.
     pub(super) fn seal(&self) -> io::Result<()> {
-        let mut seal = vec![0; HEAD_BYTES];
+        let mut seal = vec![0; HEADER_BYTES];
         frame::finish(self.salt, self.next, &mut seal, 0);
         let segments = self.disk.segments();
         segments.write(self.segment, self.offset, &seal)
     }
 
     /// Starts the next segment.
-    fn turn(&mut self, needed: u64) -> io::Result<()> {
+    fn rotate(&mut self, needed: u64) -> io::Result<()> {
         let length = self.lengths.others.max(needed);
-        self.disk.segments().make(self.segment + 1, length)?;
+        self.disk.segments().allocate(self.segment + 1, length)?;
         self.segment += 1;
         self.length = length;
         self.offset = 0;
-        self.disk.places().segments.push_back((self.segment, None));
+        self.disk
+            .locations()
+            .segments
+            .push_back((self.segment, None));
         Ok(())
     }
 
@@ -132,42 +135,42 @@ impl Journal {
     fn put_summary(&self, frame: &mut [u8]) {
         let mut summary = Vec::new();
         record::put_summary(&mut summary, self.length, &self.summary);
-        frame[HEAD_BYTES..HEAD_BYTES + summary.len()].copy_from_slice(&summary);
+        frame[HEADER_BYTES..HEADER_BYTES + summary.len()].copy_from_slice(&summary);
     }
 
     /// Records what is on disk now.
-    fn remember(
+    fn record_written(
         &mut self,
         batch: &[Write],
         committed: Option<&[u8]>,
-        gathered: &[Gathered],
+        ranges: &[EntryRange],
         start: usize,
     ) {
         if let Some(committed) = committed {
             self.summary.committed = committed.to_vec();
         }
-        let mut gathered = gathered.iter();
-        let mut places = self.disk.places();
+        let mut ranges = ranges.iter();
+        let mut locations = self.disk.locations();
         for write in batch {
             match write {
                 Write::Append { records, .. } => {
-                    for (index, range) in gathered.by_ref().take(records.len()) {
-                        let place = EntryLocation {
+                    for (index, range) in ranges.by_ref().take(records.len()) {
+                        let location = EntryLocation {
                             segment: self.segment,
                             offset: self.offset + (range.start - start) as u64,
                             length: u32::try_from(range.len())
                                 .expect("`put_entry` has checked the length"),
                         };
                         assert!(
-                            places.put(*index, place),
+                            locations.put(*index, location),
                             "openraft leaves no hole in its log"
                         );
                     }
                 }
                 Write::Vote { record, .. } => self.summary.vote.clone_from(record),
-                Write::Truncate { from } => places.truncate(*from),
+                Write::Truncate { from } => locations.truncate(*from),
                 Write::Purge { to, record } => {
-                    places.purge(*to);
+                    locations.purge(*to);
                     self.summary.purged.clone_from(record);
                 }
             }
@@ -175,23 +178,25 @@ impl Journal {
     }
 
     /// Removes the segments that are not needed anymore, once the batch is answered.
-    pub(super) fn remove_spent(&self) -> io::Result<()> {
+    pub(super) fn remove_obsolete(&self) -> io::Result<()> {
         loop {
-            let spent = self.disk.places().spent();
-            let Some(number) = spent else { return Ok(()) };
+            let obsolete = self.disk.locations().obsolete();
+            let Some(number) = obsolete else {
+                return Ok(());
+            };
             self.disk.segments().remove(number)?;
-            self.disk.places().segments.pop_front();
+            self.disk.locations().segments.pop_front();
         }
     }
 }
 
-fn gather(frame: &mut Vec<u8>, batch: &[Write], committed: Option<&[u8]>) -> Vec<Gathered> {
-    let mut gathered = Vec::new();
+fn encode_batch(frame: &mut Vec<u8>, batch: &[Write], committed: Option<&[u8]>) -> Vec<EntryRange> {
+    let mut ranges = Vec::new();
     for write in batch {
         match write {
             Write::Append { records, .. } => {
                 for (index, bytes) in records {
-                    gathered.push((*index, record::put_entry(frame, *index, bytes)));
+                    ranges.push((*index, record::put_entry(frame, *index, bytes)));
                 }
             }
             Write::Vote { record, .. } => record::put_vote(frame, record),
@@ -202,5 +207,5 @@ fn gather(frame: &mut Vec<u8>, batch: &[Write], committed: Option<&[u8]>) -> Vec
     if let Some(committed) = committed {
         record::put_committed(frame, committed);
     }
-    gathered
+    ranges
 }

@@ -20,23 +20,23 @@ pub(super) struct EntryLocations {
     /// The index of the first entry. If there is none, that of the next one, as far as it is known.
     pub(super) first: u64,
     /// The locations from `first` on, without gaps.
-    pub(super) places: VecDeque<EntryLocation>,
+    pub(super) locations: VecDeque<EntryLocation>,
     /// All segments, oldest first, each with the highest index of any entry that was ever written there.
     pub(super) segments: VecDeque<(u64, Option<u64>)>,
 }
 
 impl EntryLocations {
     /// Adds an entry at the end, in place of those from its index on. Returns false if that would leave a gap.
-    pub(super) fn put(&mut self, index: u64, place: EntryLocation) -> bool {
-        if self.places.is_empty() || index < self.first {
-            self.places.clear();
+    pub(super) fn put(&mut self, index: u64, location: EntryLocation) -> bool {
+        if self.locations.is_empty() || index < self.first {
+            self.locations.clear();
             self.first = index;
         }
         self.truncate(index);
-        if index != self.first + self.places.len() as u64 {
+        if index != self.first + self.locations.len() as u64 {
             return false;
         }
-        self.places.push_back(place);
+        self.locations.push_back(location);
         if let Some((_, highest)) = self.segments.back_mut() {
             *highest = (*highest).max(Some(index));
         }
@@ -45,32 +45,32 @@ impl EntryLocations {
 
     /// Removes `from` and all after it.
     pub(super) fn truncate(&mut self, from: u64) {
-        let kept = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
-        self.places.truncate(kept);
+        let length = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
+        self.locations.truncate(length);
     }
 
     /// Removes `to` and all before it.
     pub(super) fn purge(&mut self, to: u64) {
-        while self.first <= to && self.places.pop_front().is_some() {
+        while self.first <= to && self.locations.pop_front().is_some() {
             self.first += 1;
         }
-        if self.places.is_empty() {
+        if self.locations.is_empty() {
             self.first = self.first.max(to + 1);
         }
     }
 
     /// The oldest segment, if nothing in it is needed. It is replaced by the summary at the beginning of the next one.
-    pub(super) fn spent(&self) -> Option<u64> {
+    pub(super) fn obsolete(&self) -> Option<u64> {
         let (number, highest) = *self.segments.front()?;
-        let is_spent = highest.is_none_or(|highest| highest < self.first);
-        (self.segments.len() > 1 && is_spent).then_some(number)
+        let is_obsolete = highest.is_none_or(|highest| highest < self.first);
+        (self.segments.len() > 1 && is_obsolete).then_some(number)
     }
 
     /// Fails if the entries of a batch would leave a gap in the log.
     pub(super) fn check(&self, batch: &[Write]) -> io::Result<()> {
         /// The next index if the log is empty.
         const ANYWHERE: u64 = u64::MAX;
-        let mut next = match self.places.len() as u64 {
+        let mut next = match self.locations.len() as u64 {
             0 => ANYWHERE,
             count => self.first + count,
         };
@@ -79,10 +79,10 @@ impl EntryLocations {
                 Write::Append { records, .. } => {
                     for (index, _) in records {
                         if *index > next {
-                            let why = format!(
+                            let reason = format!(
                                 "entry {index} cannot be written, because the log lacks entry {next}"
                             );
-                            return Err(io::Error::other(why));
+                            return Err(io::Error::other(reason));
                         }
                         next = index + 1;
                     }
@@ -96,13 +96,13 @@ impl EntryLocations {
     }
 
     /// The locations of the entries in a range, each with the index of its entry.
-    pub(super) fn of(&self, range: Range<u64>) -> impl Iterator<Item = (u64, EntryLocation)> {
+    pub(super) fn in_range(&self, range: Range<u64>) -> impl Iterator<Item = (u64, EntryLocation)> {
         let at = |index: u64| {
             let at = usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX);
-            at.min(self.places.len())
+            at.min(self.locations.len())
         };
         let (start, end) = (at(range.start), at(range.end));
-        let places = self.places.range(start..end.max(start)).copied();
-        (self.first + start as u64..).zip(places)
+        let locations = self.locations.range(start..end.max(start)).copied();
+        (self.first + start as u64..).zip(locations)
     }
 }

@@ -48,7 +48,7 @@ pub(super) enum Record<'a> {
         /// Its index.
         index: u64,
         /// Its position in the payload.
-        place: Range<usize>,
+        range: Range<usize>,
     },
     /// A vote.
     Vote(&'a [u8]),
@@ -118,7 +118,7 @@ pub(super) fn put_committed(out: &mut Vec<u8>, id: &[u8]) {
 /// program.
 pub(super) fn read(
     payload: &[u8],
-    mut each: impl FnMut(Record<'_>) -> io::Result<()>,
+    mut visit: impl FnMut(Record<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut rest = UnreadBytes(payload);
     while !rest.0.is_empty() {
@@ -137,7 +137,7 @@ pub(super) fn read(
                 let end = payload.len() - rest.0.len();
                 Record::Entry {
                     index,
-                    place: end - length..end,
+                    range: end - length..end,
                 }
             }
             VOTE => Record::Vote(rest.bytes()?),
@@ -149,7 +149,7 @@ pub(super) fn read(
             COMMITTED => Record::Committed(rest.bytes()?),
             other => return Err(damaged(UnknownRecord(other))),
         };
-        each(record)?;
+        visit(record)?;
     }
     Ok(())
 }
@@ -190,7 +190,7 @@ mod tests {
         let mut payload = Vec::new();
         put_summary(&mut payload, 4_096, &summary);
         assert_eq!(payload.len(), summary_length(&summary));
-        let place = put_entry(&mut payload, 7, b"entry");
+        let range = put_entry(&mut payload, 7, b"entry");
         put_vote(&mut payload, b"vote");
         put_truncate(&mut payload, 7);
         put_purge(&mut payload, 3, b"id");
@@ -204,7 +204,7 @@ mod tests {
             },
             Record::Entry {
                 index: 7,
-                place: place.clone(),
+                range: range.clone(),
             },
             Record::Vote(b"vote"),
             Record::Truncate(7),
@@ -219,7 +219,7 @@ mod tests {
         .unwrap();
 
         assert_eq!(count, expected.len());
-        assert_eq!(&payload[place], b"entry");
+        assert_eq!(&payload[range], b"entry");
         for end in 1..payload.len() {
             // Cut anywhere, it gives complete records or an error, but never a panic.
             read(&payload[..end], |_| Ok(())).unwrap_or_default();

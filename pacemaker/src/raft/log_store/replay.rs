@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::disk::Disk;
-use super::frame::{self, HEAD_BYTES, SegmentScan};
+use super::frame::{self, HEADER_BYTES, SegmentScan};
 use super::journal::{Journal, Lengths};
 use super::locations::{EntryLocation, EntryLocations};
 use super::record::{self, Record, Summary, UnknownRecord};
@@ -92,7 +92,7 @@ pub(super) fn open_segments(
             _ => OpenError::Io { path, source },
         }
     };
-    Replay::of(segments.as_ref(), salt)
+    Replay::run(segments.as_ref(), salt)
         .and_then(|replay| replay.open(segments, salt, lengths))
         .map_err(failed)
 }
@@ -106,7 +106,7 @@ fn is_from_newer_version(error: &io::Error) -> bool {
 /// The log as read from its segments, one after the other.
 #[derive(Debug, Default)]
 struct Replay {
-    places: EntryLocations,
+    locations: EntryLocations,
     summary: Summary,
     purged: Option<u64>,
     /// The number of the next frame; `None` before the first.
@@ -126,7 +126,7 @@ struct LastSegment {
 }
 
 impl Replay {
-    fn of(segments: &dyn Segments, salt: u64) -> io::Result<Self> {
+    fn run(segments: &dyn Segments, salt: u64) -> io::Result<Self> {
         let numbers = segments.numbers()?;
         let Some(last) = numbers.last().copied() else {
             return Err(damaged("it has no segments"));
@@ -152,7 +152,7 @@ impl Replay {
                 is_clean: scanned.is_clean,
             };
         }
-        if replay.next.is_none() && (numbers[0] != 1 || replay.last.bytes.len() < HEAD_BYTES) {
+        if replay.next.is_none() && (numbers[0] != 1 || replay.last.bytes.len() < HEADER_BYTES) {
             return Err(damaged("its beginning is missing"));
         }
         Ok(replay)
@@ -167,9 +167,9 @@ impl Replay {
                 "segment {number} is damaged at byte {end}"
             )));
         }
-        self.places.segments.push_back((number, None));
+        self.locations.segments.push_back((number, None));
         for (position, frame) in scanned.frames.iter().enumerate() {
-            let place = |range: Range<usize>| -> io::Result<EntryLocation> {
+            let location = |range: Range<usize>| -> io::Result<EntryLocation> {
                 Ok(EntryLocation {
                     segment: number,
                     offset: (frame.payload.start + range.start) as u64,
@@ -188,12 +188,12 @@ impl Replay {
                     Record::Summary { length, .. } if length != bytes.len() as u64 => Err(damaged(
                         format!("segment {number} does not have its original length"),
                     )),
-                    Record::Entry { index, place: at } => {
-                        let is_next = self.places.put(index, place(at)?);
-                        let hole = || damaged(format!("entries before {index} are missing"));
-                        is_next.then_some(()).ok_or_else(hole)
+                    Record::Entry { index, range: at } => {
+                        let is_next = self.locations.put(index, location(at)?);
+                        let gap_error = || damaged(format!("entries before {index} are missing"));
+                        is_next.then_some(()).ok_or_else(gap_error)
                     }
-                    record => self.take(record),
+                    record => self.apply(record),
                 }
             })?;
             self.next = Some(frame.number + 1);
@@ -201,7 +201,7 @@ impl Replay {
         Ok(scanned)
     }
 
-    fn take(&mut self, record: Record<'_>) -> io::Result<()> {
+    fn apply(&mut self, record: Record<'_>) -> io::Result<()> {
         match record {
             Record::Summary { summary, .. } => {
                 if !summary.purged.is_empty() {
@@ -211,7 +211,7 @@ impl Replay {
             }
             Record::Entry { .. } => {}
             Record::Vote(vote) => self.summary.vote = vote.to_vec(),
-            Record::Truncate(from) => self.places.truncate(from),
+            Record::Truncate(from) => self.locations.truncate(from),
             Record::Purge { to, id } => {
                 self.purge(to);
                 self.summary.purged = id.to_vec();
@@ -223,7 +223,7 @@ impl Replay {
 
     fn purge(&mut self, to: u64) {
         self.purged = self.purged.max(Some(to));
-        self.places.purge(to);
+        self.locations.purge(to);
     }
 
     /// Reads the entries, and prepares to continue where the frames end.
@@ -236,9 +236,9 @@ impl Replay {
         let first = self.purged.map_or(0, |purged| purged + 1);
         if let Some(purged) = self.purged {
             // Segments that should have been removed may still be there.
-            self.places.purge(purged);
+            self.locations.purge(purged);
         }
-        if !self.places.places.is_empty() && self.places.first != first {
+        if !self.locations.locations.is_empty() && self.locations.first != first {
             return Err(damaged(format!("entry {first} is missing")));
         }
         let mut tail = Tail::default();
@@ -252,10 +252,10 @@ impl Replay {
             let committed = types::decode::<StoredLogId>(&self.summary.committed)?.into();
             tail.load_commit(Some(committed));
         }
-        let disk = Disk::new(segments, self.places);
-        let places: Vec<EntryLocation> = disk.places().places.iter().copied().collect();
-        for (index, place) in (first..).zip(places) {
-            let (entry, bytes) = disk.entry(place)?;
+        let disk = Disk::new(segments, self.locations);
+        let locations: Vec<EntryLocation> = disk.locations().locations.iter().copied().collect();
+        for (index, location) in (first..).zip(locations) {
+            let (entry, bytes) = disk.entry(location)?;
             if entry.log_id.index() != index {
                 let found = entry.log_id.index();
                 return Err(damaged(format!(
@@ -293,7 +293,7 @@ impl Replay {
         disk.segments().write(number, 0, &bytes)?;
         journal.seal()?;
         disk.segments().flush(number)?;
-        disk.has_left(journal.length.saturating_sub(journal.offset));
+        disk.set_remaining(journal.length.saturating_sub(journal.offset));
         Ok(OpenedLog {
             journal,
             disk,

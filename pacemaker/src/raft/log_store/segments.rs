@@ -29,12 +29,12 @@ use crate::raft::types::damaged;
 pub(super) const FORMAT_VERSION: &str = "2";
 const FORMAT: &str = "format";
 const SPARE: &str = "spare";
-const HALF_MADE: &str = "spare.new";
+const PARTIAL: &str = "spare.new";
 const SUFFIX: &str = ".log";
 /// How many bytes of zeros to write at once.
 const ZEROS_BYTES: usize = 256 * 1024;
 /// How long to wait for a process that is about to end to release the log.
-const BUSY_PATIENCE: Duration = Duration::from_secs(3);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two attempts to lock a log that is in use.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -49,7 +49,7 @@ pub(crate) trait Segments: fmt::Debug + Send + Sync {
     /// Reads a part of a segment.
     fn read_at(&self, number: u64, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
     /// Creates a segment.
-    fn make(&self, number: u64, length: u64) -> io::Result<()>;
+    fn allocate(&self, number: u64, length: u64) -> io::Result<()>;
     /// Announces that a segment of this length will soon be needed.
     fn prepare(&self, length: u64);
     /// The size of the segment that was prepared, once it exists.
@@ -84,14 +84,14 @@ pub(super) struct Directory {
 struct SpareSegment {
     length: u64,
     /// `None` if an earlier process created it.
-    making: Option<JoinHandle<io::Result<()>>>,
+    creation: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl SpareSegment {
     /// True if it exists, or will soon.
-    fn is_made(&self, path: &Path) -> bool {
-        let is_being_made = |making: &JoinHandle<_>| !making.is_finished();
-        self.making.as_ref().is_some_and(is_being_made) || path.exists()
+    fn is_available(&self, path: &Path) -> bool {
+        let is_pending = |creation: &JoinHandle<_>| !creation.is_finished();
+        self.creation.as_ref().is_some_and(is_pending) || path.exists()
     }
 }
 
@@ -172,7 +172,7 @@ impl Directory {
         let Some(spare) = spare.take() else {
             return false;
         };
-        match spare.making.map(JoinHandle::join) {
+        match spare.creation.map(JoinHandle::join) {
             None | Some(Ok(Ok(()))) => spare.length == length,
             Some(Ok(Err(error))) => {
                 tracing::warn!(%error, "could not create the next segment of the log in advance");
@@ -211,7 +211,7 @@ impl Segments for Directory {
         self.file(number)?.read_exact_at(bytes, offset)
     }
 
-    fn make(&self, number: u64, length: u64) -> io::Result<()> {
+    fn allocate(&self, number: u64, length: u64) -> io::Result<()> {
         let spare = self.path.join(SPARE);
         if !self.take_spare(length) {
             fill(&spare, length)?;
@@ -227,17 +227,21 @@ impl Segments for Directory {
             .expect("nothing panics while holding this lock");
         let path = self.path.join(SPARE);
         let is_full = || free_bytes(&self.path).is_some_and(|free| free <= length);
-        if spare.as_ref().is_some_and(|spare| spare.is_made(&path)) || is_full() {
+        if spare
+            .as_ref()
+            .is_some_and(|spare| spare.is_available(&path))
+            || is_full()
+        {
             return;
         }
-        let making = std::thread::Builder::new()
+        let creation = std::thread::Builder::new()
             .name("raft-log-spare".to_owned())
-            .spawn(move || make_spare(&path, length));
-        match making {
-            Ok(making) => {
+            .spawn(move || create_spare(&path, length));
+        match creation {
+            Ok(creation) => {
                 *spare = Some(SpareSegment {
                     length,
-                    making: Some(making),
+                    creation: Some(creation),
                 });
             }
             Err(error) => {
@@ -276,32 +280,32 @@ fn name(number: u64) -> String {
 fn prepare(path: &Path) -> io::Result<Option<SpareSegment>> {
     let spare = path.join(SPARE);
     let length = fs::metadata(&spare).map_or(0, |spare| spare.len());
-    let is_whole = length == LENGTHS.others;
-    let mut left = vec![path.join(HALF_MADE)];
-    if is_whole {
+    let is_full_size = length == LENGTHS.others;
+    let mut remaining = vec![path.join(PARTIAL)];
+    if is_full_size {
         File::open(&spare)?.sync_all()?;
     } else {
-        left.push(spare);
+        remaining.push(spare);
     }
-    for left in left {
-        match fs::remove_file(left) {
+    for remaining in remaining {
+        match fs::remove_file(remaining) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
     }
     sync_directory(path)?;
     path.parent().map_or(Ok(()), sync_directory)?;
-    Ok(is_whole.then_some(SpareSegment {
+    Ok(is_full_size.then_some(SpareSegment {
         length,
-        making: None,
+        creation: None,
     }))
 }
 
 /// Creates a spare segment. Under its name, it is either complete or missing.
-fn make_spare(path: &Path, length: u64) -> io::Result<()> {
-    let half_made = path.with_file_name(HALF_MADE);
-    fill(&half_made, length)?;
-    fs::rename(half_made, path)
+fn create_spare(path: &Path, length: u64) -> io::Result<()> {
+    let partial = path.with_file_name(PARTIAL);
+    fill(&partial, length)?;
+    fs::rename(partial, path)
 }
 
 fn take_lock(path: &Path, lock: &File) -> Result<(), OpenError> {
@@ -309,7 +313,7 @@ fn take_lock(path: &Path, lock: &File) -> Result<(), OpenError> {
     loop {
         match lock.try_lock() {
             Ok(()) => return Ok(()),
-            Err(TryLockError::WouldBlock) if started.elapsed() < BUSY_PATIENCE => {
+            Err(TryLockError::WouldBlock) if started.elapsed() < BUSY_TIMEOUT => {
                 #[expect(
                     clippy::disallowed_methods,
                     reason = "a lock gives no event to wait for"
@@ -363,11 +367,12 @@ fn fill(path: &Path, length: u64) -> io::Result<()> {
 fn write_zeros(path: &Path, length: u64) -> io::Result<()> {
     let zeros = vec![0; ZEROS_BYTES];
     let mut file = File::create(path)?;
-    let mut left = length;
-    while left > 0 {
-        let piece = usize::try_from(left).map_or(ZEROS_BYTES, |left| left.min(ZEROS_BYTES));
-        file.write_all(&zeros[..piece])?;
-        left -= piece as u64;
+    let mut remaining = length;
+    while remaining > 0 {
+        let chunk =
+            usize::try_from(remaining).map_or(ZEROS_BYTES, |remaining| remaining.min(ZEROS_BYTES));
+        file.write_all(&zeros[..chunk])?;
+        remaining -= chunk as u64;
     }
     file.sync_all()
 }
@@ -395,15 +400,15 @@ mod tests {
 
     #[test]
     fn spare_becomes_the_next_segment_when_it_is_as_long() {
-        let above = tempfile::tempdir().unwrap();
-        let path = above.path().join("raft");
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join("raft");
         let (directory, _) = Directory::open(&path, 4_096).unwrap();
 
         directory.prepare(8_192);
-        directory.make(2, 8_192).unwrap();
+        directory.allocate(2, 8_192).unwrap();
         assert!(!path.join(SPARE).exists());
         directory.prepare(8_192);
-        directory.make(3, 4_096).unwrap();
+        directory.allocate(3, 4_096).unwrap();
 
         assert_eq!(directory.numbers().unwrap(), [1, 2, 3]);
         let lengths = [1, 2, 3].map(|number| directory.read(number).unwrap().len());
@@ -420,14 +425,14 @@ mod tests {
 
     #[test]
     fn what_a_killed_process_left_half_made_goes() {
-        let above = tempfile::tempdir().unwrap();
-        let path = above.path().join("raft");
-        let half_made = path.with_extension("new");
-        fs::create_dir(&half_made).unwrap();
-        fs::write(half_made.join(FORMAT), "").unwrap();
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join("raft");
+        let partial = path.with_extension("new");
+        fs::create_dir(&partial).unwrap();
+        fs::write(partial.join(FORMAT), "").unwrap();
 
         let (directory, salt) = Directory::open(&path, 4_096).unwrap();
-        assert!(!half_made.exists());
+        assert!(!partial.exists());
         drop(directory);
         fs::write(path.join(SPARE), "zeros").unwrap();
         fs::write(path.join("notes.log"), "of an administrator").unwrap();
@@ -442,7 +447,7 @@ mod tests {
         fs::write(path.join(SPARE), vec![0; 8 << 20]).unwrap();
         let (directory, _) = Directory::open(&path, 4_096).unwrap();
         assert_eq!(directory.spare(), 8 << 20);
-        directory.make(2, 8 << 20).unwrap();
+        directory.allocate(2, 8 << 20).unwrap();
         assert!(!path.join(SPARE).exists());
     }
 }

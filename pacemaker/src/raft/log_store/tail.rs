@@ -117,7 +117,7 @@ impl Tail {
                 self.first = index;
             }
             let has_record = types::attach(&mut entry, &bytes);
-            self.keep(RecentEntry {
+            self.insert(RecentEntry {
                 bytes: bytes.len(),
                 write,
                 has_record,
@@ -128,22 +128,22 @@ impl Tail {
         (write, records)
     }
 
-    fn keep(&mut self, kept: RecentEntry) {
-        let index = kept.entry.log_id.index();
-        self.bytes += kept.bytes;
-        if kept.has_record {
-            self.record_bytes += kept.bytes;
+    fn insert(&mut self, recent: RecentEntry) {
+        let index = recent.entry.log_id.index();
+        self.bytes += recent.bytes;
+        if recent.has_record {
+            self.record_bytes += recent.bytes;
             self.first_record = self.first_record.min(index);
         }
-        if let Some(replaced) = self.entries.insert(index, kept) {
-            self.gone(&replaced);
+        if let Some(replaced) = self.entries.insert(index, recent) {
+            self.on_removed(&replaced);
         }
     }
 
-    fn gone(&mut self, kept: &RecentEntry) {
-        self.bytes -= kept.bytes;
-        if kept.has_record {
-            self.record_bytes -= kept.bytes;
+    fn on_removed(&mut self, recent: &RecentEntry) {
+        self.bytes -= recent.bytes;
+        if recent.has_record {
+            self.record_bytes -= recent.bytes;
         }
     }
 
@@ -153,15 +153,15 @@ impl Tail {
     /// [`Tail::restore`] before anything else reads the tail, because the end of the log must always be known here.
     #[must_use]
     pub(super) fn truncate(&mut self, from: u64) -> Option<u64> {
-        for (_, kept) in self.entries.split_off(&from) {
-            self.gone(&kept);
+        for (_, recent) in self.entries.split_off(&from) {
+            self.on_removed(&recent);
         }
         (self.entries.is_empty() && self.first < from).then(|| from - 1)
     }
 
     /// Puts back the last entry, which was read from disk.
     pub(super) fn restore(&mut self, entry: Entry, bytes: usize) {
-        self.keep(RecentEntry {
+        self.insert(RecentEntry {
             entry,
             bytes,
             write: 0,
@@ -172,30 +172,30 @@ impl Tail {
     /// Removes `to` and all before it.
     pub(super) fn purge(&mut self, to: LogId) {
         let rest = self.entries.split_off(&(to.index() + 1));
-        for kept in std::mem::replace(&mut self.entries, rest).values() {
-            self.gone(kept);
+        for recent in std::mem::replace(&mut self.entries, rest).values() {
+            self.on_removed(recent);
         }
         self.purged = self.purged.max(Some(to));
         self.first = self.first.max(to.index() + 1);
     }
 
     /// Records that all appends up to `write` are on disk, and evicts the oldest entries if there are too many.
-    pub(super) fn durable(&mut self, write: u64) {
+    pub(super) fn mark_durable(&mut self, write: u64) {
         self.durable_write = self.durable_write.max(write);
-        self.forget_records();
+        self.drop_records();
         self.evict();
     }
 
     /// Drops the oldest records. If a peer still lacks one of these entries, it is encoded again.
-    fn forget_records(&mut self) {
+    fn drop_records(&mut self) {
         while self.record_bytes > RECORDS_MAX_BYTES {
-            let Some((index, kept)) = self.entries.range_mut(self.first_record..).next() else {
+            let Some((index, recent)) = self.entries.range_mut(self.first_record..).next() else {
                 return;
             };
             self.first_record = index + 1;
-            if std::mem::take(&mut kept.has_record) {
-                self.record_bytes -= kept.bytes;
-                types::detach(&mut kept.entry);
+            if std::mem::take(&mut recent.has_record) {
+                self.record_bytes -= recent.bytes;
+                types::detach(&mut recent.entry);
             }
         }
     }
@@ -210,7 +210,7 @@ impl Tail {
                 return;
             }
             let oldest = oldest.remove();
-            self.gone(&oldest);
+            self.on_removed(&oldest);
         }
     }
 
@@ -218,7 +218,7 @@ impl Tail {
     pub(super) fn last(&self) -> Option<LogId> {
         self.entries
             .last_key_value()
-            .map(|(_, kept)| kept.entry.log_id)
+            .map(|(_, recent)| recent.entry.log_id)
             .or(self.purged)
     }
 
@@ -229,8 +229,8 @@ impl Tail {
 
     /// The entries of a range that are in memory, each with its encoded size.
     pub(super) fn lengths(&self, range: Range<u64>) -> impl Iterator<Item = (u64, usize)> {
-        let here = self.entries.range(range);
-        here.map(|(index, kept)| (*index, kept.bytes))
+        let in_memory = self.entries.range(range);
+        in_memory.map(|(index, recent)| (*index, recent.bytes))
     }
 
     /// The part of `start..end` that is only on disk, and the entries that are in memory.
@@ -244,8 +244,11 @@ impl Tail {
         if start >= end {
             return (None, Vec::new());
         }
-        let here = self.entries.range(start..end);
-        (evicted, here.map(|(_, kept)| kept.entry.clone()).collect())
+        let in_memory = self.entries.range(start..end);
+        (
+            evicted,
+            in_memory.map(|(_, recent)| recent.entry.clone()).collect(),
+        )
     }
 }
 
@@ -295,14 +298,14 @@ mod tests {
         let mut tail = Tail::default();
         for index in 1..=10 {
             let (write, _) = tail.append(vec![entry(index, quarter)]);
-            tail.durable(write);
+            tail.mark_durable(write);
         }
         let lengths = |tail: &Tail| -> Vec<usize> {
             let (_, entries) = tail.read(1, 11);
             let records = entries.iter().map(|entry| encode_entry(entry).unwrap());
             records.map(|record| record.len()).collect()
         };
-        let kept = |tail: &Tail| {
+        let recent = |tail: &Tail| {
             let lengths = lengths(tail);
             (1..)
                 .zip(lengths)
@@ -310,13 +313,13 @@ mod tests {
                 .map(|(index, _)| index)
                 .collect::<Vec<u64>>()
         };
-        assert_eq!(kept(&tail), [7, 8, 9, 10]);
+        assert_eq!(recent(&tail), [7, 8, 9, 10]);
 
         assert_eq!(tail.truncate(9), None);
         tail.purge(log_id(7));
         assert_eq!(tail.record_bytes, quarter);
         let (write, _) = tail.append((9..=12).map(|index| entry(index, quarter)).collect());
-        tail.durable(write);
+        tail.mark_durable(write);
         assert_eq!(tail.record_bytes, RECORDS_MAX_BYTES);
     }
 }

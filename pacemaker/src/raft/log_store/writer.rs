@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use super::appender::Appender;
 use super::write::Write;
 #[cfg(test)]
-use crate::raft::simulation::runtime::pass;
+use crate::raft::simulation::runtime::advance;
 
 /// The most writes in one frame, which limits how long the first of them waits.
 const BATCH_LENGTH: usize = 1024;
@@ -18,7 +18,7 @@ const BATCH_LENGTH: usize = 1024;
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// Time between two checks whether a full disk has room again.
-const ROOM_INTERVAL: Duration = Duration::from_millis(100);
+const DISK_FULL_RETRY: Duration = Duration::from_millis(100);
 
 /// Wakes the writing thread.
 struct Unpark(Thread);
@@ -31,16 +31,16 @@ impl Wake for Unpark {
 
 /// Writes what waits. It runs on a thread; in a simulation, it is a task.
 pub(crate) struct Writer {
-    pen: Appender,
+    appender: Appender,
     waiting: mpsc::Receiver<Write>,
     /// What goes into the next frame.
     batch: Vec<Write>,
 }
 
 impl Writer {
-    pub(super) fn new(pen: Appender, waiting: mpsc::Receiver<Write>) -> Self {
+    pub(super) fn new(appender: Appender, waiting: mpsc::Receiver<Write>) -> Self {
         Self {
-            pen,
+            appender,
             waiting,
             batch: Vec::new(),
         }
@@ -51,16 +51,16 @@ impl Writer {
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
         let mut context = Context::from_waker(&waker);
         loop {
-            let patience = match self.waiting.poll_recv(&mut context) {
+            let timeout = match self.waiting.poll_recv(&mut context) {
                 Poll::Ready(Some(first)) => {
                     self.write(first);
                     continue;
                 }
-                Poll::Ready(None) => return self.pen.close(),
-                Poll::Pending => self.pen.rest(),
+                Poll::Ready(None) => return self.appender.close(),
+                Poll::Pending => self.appender.rest(),
             };
-            match patience {
-                Some(patience) => thread::park_timeout(patience),
+            match timeout {
+                Some(timeout) => thread::park_timeout(timeout),
                 None => thread::park(),
             }
         }
@@ -68,34 +68,40 @@ impl Writer {
 
     fn write(&mut self, first: Write) {
         self.take(first);
-        while !self.pen.write(&mut self.batch, self.waiting.is_closed()) {
+        while !self
+            .appender
+            .write(&mut self.batch, self.waiting.is_closed())
+        {
             #[expect(
                 clippy::disallowed_methods,
                 reason = "a disk that has room again gives no event to wait for"
             )]
-            thread::sleep(ROOM_INTERVAL);
+            thread::sleep(DISK_FULL_RETRY);
         }
     }
 
-    /// Like [`Self::run`], on a simulated machine. `flushing` takes as long as a flush of its disk, and `is_quiet`
+    /// Like [`Self::run`], on a simulated machine. `flushing` takes as long as a flush of its disk, and `is_idle`
     /// says whether there is time for a seal afterwards.
     #[cfg(test)]
     pub(crate) async fn run_simulated<F: Future<Output = ()>>(
         mut self,
         flushing: impl Fn() -> F,
-        is_quiet: impl Fn() -> bool,
+        is_idle: impl Fn() -> bool,
     ) {
         while let Some(first) = self.waiting.recv().await {
             self.take(first);
             flushing().await;
-            while !self.pen.write(&mut self.batch, self.waiting.is_closed()) {
-                pass(ROOM_INTERVAL).await;
+            while !self
+                .appender
+                .write(&mut self.batch, self.waiting.is_closed())
+            {
+                advance(DISK_FULL_RETRY).await;
             }
-            if self.waiting.is_empty() && is_quiet() {
-                self.pen.seal();
+            if self.waiting.is_empty() && is_idle() {
+                self.appender.seal();
             }
         }
-        self.pen.close();
+        self.appender.close();
     }
 
     fn take(&mut self, first: Write) {

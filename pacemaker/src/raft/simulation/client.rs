@@ -11,16 +11,16 @@ use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::Linearizer;
 use pacemaker_core::command::{Command, CreateWorkspace, Outcome};
 
-use crate::raft::simulation::history::{Done, History, Operation};
+use crate::raft::simulation::history::{History, OpOutcome, Operation};
 use crate::raft::simulation::machine::{Machine, Running};
 use crate::raft::simulation::network::{CLIENTS, Network};
-use crate::raft::simulation::runtime::pass;
+use crate::raft::simulation::runtime::advance;
 use crate::raft::types::Proposal;
 
 /// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest pause between two operations of a client, in milliseconds.
-const THINKS_MS: u64 = 80;
+const THINK_TIME_MS: u64 = 80;
 
 /// The answer of a machine to a write.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub(crate) enum Written {
 
 /// The answer of a machine to a read.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Seen {
+pub(crate) enum ReadResult {
     /// The state after this entry has this many workspaces that clients created.
     At(u64, usize),
     /// The machine could not read reliably.
@@ -59,7 +59,7 @@ impl Client {
         let random = Arc::clone(&self.network.random);
         let mut count = 0;
         while !self.is_done.load(Ordering::Relaxed) {
-            pass(random.milliseconds(0..THINKS_MS)).await;
+            advance(random.milliseconds(0..THINK_TIME_MS)).await;
             if random.chance(35) {
                 self.read().await;
             } else {
@@ -71,88 +71,96 @@ impl Client {
 
     async fn write(&self, count: u64) {
         let key = format!("c{}-{count}", self.number);
-        let begun = self.now();
-        let mut target = self.any();
+        let started = self.now();
+        let mut target = self.random_machine();
         // An answer may get lost, so the client retries until it gets one, or until the run ends.
         let mut tries = 0;
         loop {
             tries += 1;
-            let answer = self.ask(target, &key).await;
+            let answer = self.try_write(target, &key).await;
             match answer {
                 Some(Written::At(index, outcome)) => {
-                    let effect = self.network.witness.effect(&key);
+                    let effect = self.network.checker.effect(&key);
                     if effect.is_none_or(|effect| effect > index) {
-                        self.network.witness.wrong(format_args!(
+                        self.network.checker.violation(format_args!(
                             "{key} was answered as entry {index}, but took effect at {effect:?}"
                         ));
                     }
-                    self.keep(begun, Done::Write { key, outcome });
+                    self.record(started, OpOutcome::Write { key, outcome });
                     return;
                 }
                 Some(Written::Elsewhere(Some(leader))) if tries % 4 != 0 => target = leader,
-                Some(Written::Refused(why)) => {
-                    self.network.witness.wrong(format_args!("{key}: {why}"));
+                Some(Written::Refused(reason)) => {
+                    self.network
+                        .checker
+                        .violation(format_args!("{key}: {reason}"));
                     return;
                 }
-                Some(Written::Elsewhere(_) | Written::Unknown) | None => target = self.any(),
+                Some(Written::Elsewhere(_) | Written::Unknown) | None => {
+                    target = self.random_machine()
+                }
             }
             if self.is_done.load(Ordering::Relaxed) && tries > 400 {
                 self.network
-                    .witness
-                    .wrong(format_args!("{key} never got an answer"));
+                    .checker
+                    .violation(format_args!("{key} never got an answer"));
                 return;
             }
-            pass(self.network.random.milliseconds(1..40)).await;
+            advance(self.network.random.milliseconds(1..40)).await;
         }
     }
 
-    async fn ask(&self, target: u64, key: &str) -> Option<Written> {
+    async fn try_write(&self, target: u64, key: &str) -> Option<Written> {
         let machine = self.network.machine(target)?;
         let command = workspace(key);
         let answer = self
             .network
-            .call((CLIENTS, target), PATIENCE, move |running| {
+            .call((CLIENTS, target), TIMEOUT, move |running| {
                 write(machine, running, command)
             })
             .await;
         self.network
-            .witness
-            .note(format_args!("client>{target} {key} {answer:?}"));
+            .checker
+            .record(format_args!("client>{target} {key} {answer:?}"));
         answer.ok()
     }
 
     async fn read(&self) {
-        let begun = self.now();
-        let target = self.any();
+        let started = self.now();
+        let target = self.random_machine();
         let network = Arc::clone(&self.network);
         let answer = self
             .network
-            .call((CLIENTS, target), PATIENCE, move |running| {
+            .call((CLIENTS, target), TIMEOUT, move |running| {
                 read(target, network, running)
             })
             .await;
         self.network
-            .witness
-            .note(format_args!("client>{target} read {answer:?}"));
-        if let Ok(Seen::At(index, count)) = answer {
-            self.keep(begun, Done::Read { index, count });
+            .checker
+            .record(format_args!("client>{target} read {answer:?}"));
+        if let Ok(ReadResult::At(index, count)) = answer {
+            self.record(started, OpOutcome::Read { index, count });
         }
     }
 
-    fn keep(&self, begun: u64, done: Done) {
+    fn record(&self, started: u64, outcome: OpOutcome) {
         let ended = self.now();
         let mut history = self.history.lock().expect("one thread");
-        history.keep(Operation { begun, ended, done });
+        history.record(Operation {
+            started,
+            ended,
+            outcome,
+        });
     }
 
-    fn any(&self) -> u64 {
+    fn random_machine(&self) -> u64 {
         let machines = self.network.machines();
         let ids: Vec<u64> = machines.iter().map(|machine| machine.id).collect();
         self.network.random.pick(&ids)
     }
 
     fn now(&self) -> u64 {
-        self.network.witness.now()
+        self.network.checker.now()
     }
 }
 
@@ -187,34 +195,34 @@ pub(crate) async fn write(machine: Arc<Machine>, running: Running, command: Comm
 }
 
 /// How a machine handles a read: the leader says up to which entry, and the machine reads its own state.
-async fn read(id: u64, network: Arc<Network>, running: Running) -> Seen {
-    let own = running
+async fn read(id: u64, network: Arc<Network>, running: Running) -> ReadResult {
+    let local = running
         .raft
         .get_read_linearizer(ReadPolicy::ReadIndex)
         .await;
-    let linearizer = match own {
+    let linearizer = match local {
         Ok(linearizer) => linearizer,
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
             let Some(leader) = forward.leader_id.filter(|&leader| leader != id) else {
-                return Seen::Unknown;
+                return ReadResult::Unknown;
             };
-            let asked = network
-                .call((id, leader), PATIENCE, |running| async move {
+            let request = network
+                .call((id, leader), TIMEOUT, |running| async move {
                     running.raft.get_read_log_id(ReadPolicy::ReadIndex).await
                 })
                 .await;
-            let Ok(Ok((read_log_id, _))) = asked else {
-                return Seen::Unknown;
+            let Ok(Ok((read_log_id, _))) = request else {
+                return ReadResult::Unknown;
             };
             Linearizer::new(id, read_log_id, None)
         }
-        Err(_) => return Seen::Unknown,
+        Err(_) => return ReadResult::Unknown,
     };
     if linearizer.await_ready(&running.raft).await.is_err() {
-        return Seen::Unknown;
+        return ReadResult::Unknown;
     }
     let index = running.replica.applied().0;
     // A new cluster already has one workspace.
     let count = running.replica.read(|state| state.workspaces().len());
-    Seen::At(index, count.saturating_sub(1))
+    ReadResult::At(index, count.saturating_sub(1))
 }

@@ -19,19 +19,19 @@ const SECTOR: usize = 512;
 /// A cloneable handle to the disk of a machine. The disk outlives the machine's processes.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
-    inside: Arc<Mutex<Inside>>,
+    inner: Arc<Mutex<Inner>>,
     random: Arc<Random>,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
+struct Inner {
     /// By number.
     segments: BTreeMap<u64, Segment>,
     /// Counts processes. Only the newest may use the disk.
-    opened: u64,
+    generation: u64,
     process: Option<Process>,
     /// The flush that fails, and how.
-    fails: Option<(u64, Failure)>,
+    failing_flush: Option<(u64, Failure)>,
     /// True if there is no room for new segments.
     is_full: bool,
     flushes: u64,
@@ -74,57 +74,57 @@ impl Disk {
     /// An empty disk.
     pub(crate) fn new(random: Arc<Random>) -> Self {
         Self {
-            inside: Arc::default(),
+            inner: Arc::default(),
             random,
         }
     }
 
     /// Opens the disk for a new process. Earlier processes can no longer use it.
     pub(crate) fn open(&self, process: &Process) -> Handle {
-        let mut inside = self.inside();
-        inside.opened += 1;
-        inside.process = Some(process.clone());
+        let mut inner = self.inner();
+        inner.generation += 1;
+        inner.process = Some(process.clone());
         Handle {
-            opened: inside.opened,
+            generation: inner.generation,
             disk: self.clone(),
         }
     }
 
     /// Takes the disk away from its process.
-    pub(crate) fn stop(&self, how: Stop) {
-        let mut inside = self.inside();
-        inside.opened += 1;
-        inside.process = None;
-        inside.fails = None;
-        match how {
+    pub(crate) fn stop(&self, mode: Stop) {
+        let mut inner = self.inner();
+        inner.generation += 1;
+        inner.process = None;
+        inner.failing_flush = None;
+        match mode {
             Stop::Process => {}
-            Stop::Power => inside.lose(|| false),
-            Stop::PowerTorn => inside.lose(|| self.random.chance(50)),
+            Stop::Power => inner.lose_power(|| false),
+            Stop::PowerTorn => inner.lose_power(|| self.random.chance(50)),
         }
     }
 
     /// Makes a flush fail, after `after` others.
-    pub(crate) fn fail(&self, after: u64, how: Failure) {
-        let mut inside = self.inside();
-        inside.fails = Some((inside.flushes + after, how));
+    pub(crate) fn fail(&self, after: u64, mode: Failure) {
+        let mut inner = self.inner();
+        inner.failing_flush = Some((inner.flushes + after, mode));
     }
 
     /// Leaves no room for new segments.
     pub(crate) fn fill(&self) {
-        self.inside().is_full = true;
+        self.inner().is_full = true;
     }
 
     /// Ends all faults.
-    pub(crate) fn mend(&self) {
-        let mut inside = self.inside();
-        inside.fails = None;
-        inside.is_full = false;
+    pub(crate) fn repair(&self) {
+        let mut inner = self.inner();
+        inner.failing_flush = None;
+        inner.is_full = false;
     }
 
     /// Flips one bit in a byte that is in use, as a reader sees it.
     pub(crate) fn damage(&self) {
-        let mut inside = self.inside();
-        let used = inside.segments.iter().flat_map(|(number, segment)| {
+        let mut inner = self.inner();
+        let used = inner.segments.iter().flat_map(|(number, segment)| {
             let bytes = segment.cached.iter().enumerate();
             bytes
                 .filter(|(_, byte)| **byte != 0)
@@ -136,34 +136,34 @@ impl Disk {
         }
         let (number, at) = self.random.pick(&used);
         let bit = 1 << self.random.within(0..8);
-        if let Some(segment) = inside.segments.get_mut(&number) {
+        if let Some(segment) = inner.segments.get_mut(&number) {
             segment.cached[at] ^= bit;
             segment.dirty.insert(at / SECTOR);
             segment.flush();
         }
     }
 
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner
             .lock()
             .expect("the simulation has a single thread")
     }
 }
 
-impl Inside {
+impl Inner {
     /// Simulates a power failure. `survives` decides about each sector that was not flushed.
-    fn lose(&mut self, survives: impl Fn() -> bool) {
+    fn lose_power(&mut self, survives: impl Fn() -> bool) {
         for segment in self.segments.values_mut() {
-            segment.lose(&survives);
+            segment.lose_power(&survives);
         }
     }
 
     /// Flushes some sectors, and considers the others flushed, too.
-    fn forget(&mut self, survives: impl Fn() -> bool) {
+    fn partial_flush(&mut self, survives: impl Fn() -> bool) {
         for segment in self.segments.values_mut() {
             for sector in std::mem::take(&mut segment.dirty) {
                 if survives() {
-                    segment.keep(sector);
+                    segment.persist(sector);
                 }
             }
         }
@@ -176,17 +176,17 @@ impl Inside {
 }
 
 impl Segment {
-    fn lose(&mut self, survives: impl Fn() -> bool) {
+    fn lose_power(&mut self, survives: impl Fn() -> bool) {
         for sector in std::mem::take(&mut self.dirty) {
             if survives() {
-                self.keep(sector);
+                self.persist(sector);
             }
         }
         self.cached.clone_from(&self.flushed);
     }
 
     /// Writes one sector to the disk.
-    fn keep(&mut self, sector: usize) {
+    fn persist(&mut self, sector: usize) {
         let start = sector * SECTOR;
         let end = (start + SECTOR).min(self.cached.len());
         self.flushed[start..end].copy_from_slice(&self.cached[start..end]);
@@ -194,7 +194,7 @@ impl Segment {
 
     fn flush(&mut self) {
         for sector in std::mem::take(&mut self.dirty) {
-            self.keep(sector);
+            self.persist(sector);
         }
     }
 }
@@ -202,15 +202,15 @@ impl Segment {
 /// A process's access to the disk.
 #[derive(Debug)]
 pub(crate) struct Handle {
-    opened: u64,
+    generation: u64,
     disk: Disk,
 }
 
 impl Handle {
-    fn inside(&self) -> io::Result<MutexGuard<'_, Inside>> {
-        let inside = self.disk.inside();
-        if inside.opened == self.opened {
-            Ok(inside)
+    fn inner(&self) -> io::Result<MutexGuard<'_, Inner>> {
+        let inner = self.disk.inner();
+        if inner.generation == self.generation {
+            Ok(inner)
         } else {
             Err(io::Error::other("the process has ended"))
         }
@@ -224,24 +224,24 @@ fn range(offset: u64, length: usize) -> io::Result<Range<usize>> {
 
 impl Segments for Handle {
     fn numbers(&self) -> io::Result<Vec<u64>> {
-        Ok(self.inside()?.segments.keys().copied().collect())
+        Ok(self.inner()?.segments.keys().copied().collect())
     }
 
     fn read(&self, number: u64) -> io::Result<Vec<u8>> {
-        Ok(self.inside()?.segment(number)?.cached.clone())
+        Ok(self.inner()?.segment(number)?.cached.clone())
     }
 
     fn read_at(&self, number: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let mut inside = self.inside()?;
-        let segment = inside.segment(number)?;
+        let mut inner = self.inner()?;
+        let segment = inner.segment(number)?;
         let bytes = segment.cached.get(range(offset, out.len())?);
         out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
-    fn make(&self, number: u64, length: u64) -> io::Result<()> {
-        let mut inside = self.inside()?;
-        if inside.is_full {
+    fn allocate(&self, number: u64, length: u64) -> io::Result<()> {
+        let mut inner = self.inner()?;
+        if inner.is_full {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let zeros = vec![0; usize::try_from(length).map_err(io::Error::other)?];
@@ -250,17 +250,17 @@ impl Segments for Handle {
             flushed: zeros,
             dirty: BTreeSet::new(),
         };
-        inside.segments.insert(number, segment);
+        inner.segments.insert(number, segment);
         Ok(())
     }
 
     fn prepare(&self, _length: u64) {}
 
     fn write(&self, number: u64, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut inside = self.inside()?;
+        let mut inner = self.inner()?;
         let range = range(offset, data.len())?;
         let sectors = range.start / SECTOR..=range.end.saturating_sub(1) / SECTOR;
-        let segment = inside.segment(number)?;
+        let segment = inner.segment(number)?;
         segment
             .cached
             .get_mut(range)
@@ -271,22 +271,22 @@ impl Segments for Handle {
     }
 
     fn flush(&self, number: u64) -> io::Result<()> {
-        let mut inside = self.inside()?;
-        inside.flushes += 1;
-        let flushes = inside.flushes;
-        let Some((_, how)) = inside.fails.filter(|(at, _)| *at <= flushes) else {
-            inside.segment(number)?.flush();
+        let mut inner = self.inner()?;
+        inner.flushes += 1;
+        let flushes = inner.flushes;
+        let Some((_, mode)) = inner.failing_flush.filter(|(at, _)| *at <= flushes) else {
+            inner.segment(number)?.flush();
             return Ok(());
         };
-        inside.fails = None;
-        if how == Failure::Kept {
-            inside.forget(|| self.disk.random.chance(50));
+        inner.failing_flush = None;
+        if mode == Failure::Kept {
+            inner.partial_flush(|| self.disk.random.chance(50));
         } else {
-            inside.lose(|| self.disk.random.chance(50));
+            inner.lose_power(|| self.disk.random.chance(50));
         }
-        if how == Failure::Power {
-            inside.opened += 1;
-            if let Some(process) = inside.process.take() {
+        if mode == Failure::Power {
+            inner.generation += 1;
+            if let Some(process) = inner.process.take() {
                 process.kill();
             }
         }
@@ -294,7 +294,7 @@ impl Segments for Handle {
     }
 
     fn remove(&self, number: u64) -> io::Result<()> {
-        self.inside()?.segments.remove(&number);
+        self.inner()?.segments.remove(&number);
         Ok(())
     }
 }

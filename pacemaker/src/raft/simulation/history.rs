@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use pacemaker_core::command::Outcome;
 
-use crate::raft::simulation::witness::Witness;
+use crate::raft::simulation::witness::Checker;
 
 /// All operations that were answered, in the order of the answers.
 #[derive(Debug, Default)]
@@ -19,16 +19,16 @@ pub(crate) struct History {
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
     /// In milliseconds since the run began.
-    pub(crate) begun: u64,
+    pub(crate) started: u64,
     /// In milliseconds since the run began.
     pub(crate) ended: u64,
     /// Its result.
-    pub(crate) done: Done,
+    pub(crate) outcome: OpOutcome,
 }
 
 /// The result of an operation.
 #[derive(Clone, Debug)]
-pub(crate) enum Done {
+pub(crate) enum OpOutcome {
     /// A workspace was created.
     Write {
         /// Its idempotency key.
@@ -47,14 +47,14 @@ pub(crate) enum Done {
 
 impl History {
     /// Adds an operation.
-    pub(crate) fn keep(&mut self, operation: Operation) {
+    pub(crate) fn record(&mut self, operation: Operation) {
         self.operations.push(operation);
     }
 
     /// How many of the answered writes began at this time of the run or later.
     pub(crate) fn writes_since(&self, time: u64) -> usize {
         let is_write = |operation: &&Operation| {
-            operation.begun >= time && matches!(operation.done, Done::Write { .. })
+            operation.started >= time && matches!(operation.outcome, OpOutcome::Write { .. })
         };
         self.operations.iter().filter(is_write).count()
     }
@@ -66,18 +66,19 @@ impl History {
     }
 
     /// Reports everything that cannot be explained.
-    pub(crate) fn check(&self, witness: &Witness) {
+    pub(crate) fn check(&self, checker: &Checker) {
         let mut outcomes: BTreeMap<String, &str> = BTreeMap::new();
-        let mut begun: Vec<(u64, HistoryPoint<'_>)> = Vec::new();
+        let mut started: Vec<(u64, HistoryPoint<'_>)> = Vec::new();
         let mut ended: Vec<(u64, u64)> = Vec::new();
         for operation in &self.operations {
-            let place = match &operation.done {
-                Done::Write { key, outcome } => {
+            let point = match &operation.outcome {
+                OpOutcome::Write { key, outcome } => {
                     if let Some(other) = outcomes.insert(format!("{outcome:?}"), key) {
-                        witness.wrong(format_args!("{key} and {other} both created {outcome:?}"));
+                        checker
+                            .violation(format_args!("{key} and {other} both created {outcome:?}"));
                     }
-                    let Some(effect) = witness.effect(key) else {
-                        witness.wrong(format_args!("{key} was answered, but never applied"));
+                    let Some(effect) = checker.effect(key) else {
+                        checker.violation(format_args!("{key} was answered, but never applied"));
                         continue;
                     };
                     HistoryPoint {
@@ -86,10 +87,10 @@ impl History {
                         is_write: true,
                     }
                 }
-                Done::Read { index, count } => {
-                    let expected = witness.effects_up_to(*index);
+                OpOutcome::Read { index, count } => {
+                    let expected = checker.effects_up_to(*index);
                     if *count != expected {
-                        witness.wrong(format_args!(
+                        checker.violation(format_args!(
                             "a read at {index} saw {count} workspaces instead of {expected}"
                         ));
                     }
@@ -100,26 +101,26 @@ impl History {
                     }
                 }
             };
-            ended.push((operation.ended, place.index));
-            begun.push((operation.begun, place));
+            ended.push((operation.ended, point.index));
+            started.push((operation.started, point));
         }
-        begun.sort_by_key(|(time, _)| *time);
+        started.sort_by_key(|(time, _)| *time);
         ended.sort_unstable();
         let mut newest = 0;
         let mut ended = ended.into_iter().peekable();
-        for (time, place) in begun {
+        for (time, point) in started {
             while let Some((_, index)) = ended.next_if(|(at, _)| *at < time) {
                 newest = newest.max(index);
             }
-            let is_behind = if place.is_write {
-                place.index <= newest
+            let is_behind = if point.is_write {
+                point.index <= newest
             } else {
-                place.index < newest
+                point.index < newest
             };
             if is_behind && newest > 0 {
-                witness.wrong(format_args!(
+                checker.violation(format_args!(
                     "{:?} is at {} in the log, but began after {newest} was known",
-                    place.operation, place.index
+                    point.operation, point.index
                 ));
             }
         }

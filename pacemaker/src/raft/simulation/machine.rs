@@ -19,16 +19,16 @@ use crate::monitoring::metrics::Metrics;
 use crate::raft::log_store::{LogStore, SegmentLengths, Segments as _};
 use crate::raft::simulation::disk::{Disk, Stop};
 use crate::raft::simulation::network::{Connections, Network};
-use crate::raft::simulation::runtime::{Process, pass};
+use crate::raft::simulation::runtime::{Process, advance};
 use crate::raft::simulation::snapshots::SimulatedSnapshots;
-use crate::raft::simulation::watched::Watched;
-use crate::raft::simulation::witness::Witness;
+use crate::raft::simulation::watched::CheckedMachine;
+use crate::raft::simulation::witness::Checker;
 use crate::raft::snapshot_files::SnapshotFiles;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::TypeConfig;
 
 /// The real openraft, with a state machine that is being watched.
-pub(crate) type Raft = openraft::Raft<TypeConfig, Watched>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, CheckedMachine>;
 
 /// Entries between two snapshots: few, so that a short run makes many snapshots.
 const SNAPSHOT_EVERY: u64 = 60;
@@ -45,10 +45,10 @@ const EPOCH_MS: i64 = 1_700_000_000_000;
 pub(crate) struct Machine {
     pub(crate) id: u64,
     pub(crate) disk: Disk,
-    pub(crate) shelf: SimulatedSnapshots,
+    pub(crate) snapshots: SimulatedSnapshots,
     network: Arc<Network>,
     /// How wrong its wall clock is.
-    wall: Mutex<Wall>,
+    wall_clock: Mutex<SimulatedClock>,
     /// True once it has had a process.
     had_log: AtomicBool,
     /// How many milliseconds a flush takes at most.
@@ -58,7 +58,7 @@ pub(crate) struct Machine {
 
 /// How a wall clock differs from simulated time.
 #[derive(Clone, Copy, Debug)]
-struct Wall {
+struct SimulatedClock {
     /// How many milliseconds it is ahead; negative if it is behind.
     ahead: i64,
     /// How many milliseconds it gains per second; negative if it loses some.
@@ -87,9 +87,9 @@ impl Machine {
         let machine = Arc::new(Self {
             id,
             disk: Disk::new(Arc::clone(&network.random)),
-            shelf: SimulatedSnapshots::default(),
+            snapshots: SimulatedSnapshots::default(),
             had_log: AtomicBool::new(false),
-            wall: Mutex::new(Wall {
+            wall_clock: Mutex::new(SimulatedClock {
                 ahead: network.random.within(0..2_000).cast_signed(),
                 fast: 0,
             }),
@@ -111,42 +111,42 @@ impl Machine {
 
     /// The current time for a process on this machine: the wall clock, as far as it can be trusted.
     pub(crate) fn now(&self, running: &Running) -> Timestamp {
-        let wall = *self
-            .wall
+        let wall_clock = *self
+            .wall_clock
             .lock()
             .expect("the simulation has a single thread");
-        let passed = self.witness().now().cast_signed();
-        let told = EPOCH_MS + wall.ahead + passed + passed * wall.fast / 1_000;
-        let told = Timestamp(u64::try_from(told).unwrap_or_default());
+        let elapsed = self.checker().now().cast_signed();
+        let wall_ms = EPOCH_MS + wall_clock.ahead + elapsed + elapsed * wall_clock.fast / 1_000;
+        let wall_ms = Timestamp(u64::try_from(wall_ms).unwrap_or_default());
         let floor = running.replica.newest_time();
         let mut clock = running
             .clock
             .lock()
             .expect("the simulation has a single thread");
-        clock.read(Instant::now().into_std(), told, floor)
+        clock.read(Instant::now().into_std(), wall_ms, floor)
     }
 
     /// Moves the wall clock by `by` milliseconds, and lets it gain `fast` milliseconds per second from now on.
     pub(crate) fn set_clock(&self, by: i64, fast: i64) {
-        self.witness().note(format_args!(
+        self.checker().record(format_args!(
             "{} moves its clock by {by} ms, which now gains {fast} ms per second",
             self.id
         ));
-        let mut wall = self
-            .wall
+        let mut wall_clock = self
+            .wall_clock
             .lock()
             .expect("the simulation has a single thread");
         // The time that it has gained so far stays. Only the rate changes.
-        let passed = self.witness().now().cast_signed();
-        wall.ahead += by + passed * (wall.fast - fast) / 1_000;
-        wall.fast = fast;
+        let elapsed = self.checker().now().cast_signed();
+        wall_clock.ahead += by + elapsed * (wall_clock.fast - fast) / 1_000;
+        wall_clock.fast = fast;
     }
 
     /// Sets how long a flush takes at most.
     pub(crate) fn slow_down(&self, flush: Duration) {
         let milliseconds = u64::try_from(flush.as_millis()).expect("a flush is short");
-        self.witness()
-            .note(format_args!("{} flushes in {milliseconds} ms", self.id));
+        self.checker()
+            .record(format_args!("{} flushes in {milliseconds} ms", self.id));
         self.flush.store(milliseconds, Ordering::Relaxed);
     }
 
@@ -168,17 +168,17 @@ impl Machine {
                 *self.slot() = Some(running);
                 true
             }
-            Ok(Err(why)) => {
-                self.witness()
-                    .note(format_args!("{} does not start: {why}", self.id));
+            Ok(Err(reason)) => {
+                self.checker()
+                    .record(format_args!("{} does not start: {reason}", self.id));
                 process.kill();
                 false
             }
             // The power failed during the start, or the start panicked.
             Err(error) => {
                 if error.is_panic() {
-                    self.witness()
-                        .wrong(format_args!("{} panicked while it started", self.id));
+                    self.checker()
+                        .violation(format_args!("{} panicked while it started", self.id));
                 }
                 process.kill();
                 false
@@ -192,14 +192,14 @@ impl Machine {
         let disk = self.disk.open(process);
         if !self.had_log.swap(true, Ordering::Relaxed) {
             // In reality, the first segment is complete before the log has its name.
-            disk.make(1, LENGTHS.first)
+            disk.allocate(1, LENGTHS.first)
                 .map_err(|error| error.to_string())?;
         }
         let (mut log, writer) = LogStore::simulated(disk, LENGTHS, &metrics).map_err(|error| {
             let source = error.source().map(ToString::to_string);
             format!("{error} ({})", source.unwrap_or_default())
         })?;
-        let files = SnapshotFiles::simulated(self.shelf.clone());
+        let files = SnapshotFiles::simulated(self.snapshots.clone());
         let machine =
             StateMachine::open(files, Arc::clone(&replica)).map_err(|error| error.to_string())?;
         let applied = machine.applied();
@@ -209,17 +209,17 @@ impl Machine {
         let vote = log.read_vote().await.map_err(|error| error.to_string())?;
         let state = log.get_log_state().await;
         let last = state.map_err(|error| error.to_string())?.last_log_id;
-        let witness = Arc::clone(self.witness());
+        let checker = Arc::clone(self.checker());
         // A snapshot contains what the log before it contained.
-        witness.found(self.id, vote, last.max(applied));
-        witness.restored(self.id, applied.map(|applied| applied.index()), &replica);
+        checker.on_started(self.id, vote, last.max(applied));
+        checker.restored(self.id, applied.map(|applied| applied.index()), &replica);
         let (flush, random) = (Arc::clone(&self.flush), Arc::clone(&self.network.random));
-        let chance = Arc::clone(&random);
+        let rng = Arc::clone(&random);
         let flushing = move || {
-            let most = flush.load(Ordering::Relaxed);
-            pass(random.milliseconds(most / 2..most + 1))
+            let max_delay = flush.load(Ordering::Relaxed);
+            advance(random.milliseconds(max_delay / 2..max_delay + 1))
         };
-        process.spawn(writer.run_simulated(flushing, move || chance.chance(50)));
+        process.spawn(writer.run_simulated(flushing, move || rng.chance(50)));
         let config = openraft::Config {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
             max_in_snapshot_log_to_keep: SNAPSHOT_EVERY / 2,
@@ -230,11 +230,11 @@ impl Machine {
             from: self.id,
             network: Arc::clone(&self.network),
         };
-        let watched = Watched {
+        let watched = CheckedMachine {
             machine: self.id,
             inner: machine,
             replica: Arc::clone(&replica),
-            witness,
+            checker,
         };
         let raft = Raft::new(self.id, Arc::new(config), connections, log, watched)
             .await
@@ -251,16 +251,16 @@ impl Machine {
     fn watch(&self, running: &Running) {
         let mut metrics = running.raft.metrics();
         let process = running.process.clone();
-        let (id, witness) = (self.id, Arc::clone(self.witness()));
+        let (id, checker) = (self.id, Arc::clone(self.checker()));
         running.process.spawn(async move {
             loop {
                 let failed = metrics.borrow_and_update().running_state.clone().err();
                 if let Some(fatal) = failed {
                     // Only a disk may cause this. Anything else is a bug.
                     if matches!(fatal, Fatal::StorageError(_)) {
-                        witness.note(format_args!("{id} fails: {fatal}"));
+                        checker.record(format_args!("{id} fails: {fatal}"));
                     } else {
-                        witness.wrong(format_args!("{id} fails: {fatal}"));
+                        checker.violation(format_args!("{id} fails: {fatal}"));
                     }
                     return process.kill();
                 }
@@ -272,18 +272,18 @@ impl Machine {
     }
 
     /// Ends the process, or cuts the machine's power.
-    pub(crate) fn stop(&self, how: Stop) {
-        self.witness()
-            .note(format_args!("{} stops: {how:?}", self.id));
+    pub(crate) fn stop(&self, mode: Stop) {
+        self.checker()
+            .record(format_args!("{} stops: {mode:?}", self.id));
         if let Some(running) = self.slot().take() {
             running.process.kill();
         }
-        self.disk.stop(how);
+        self.disk.stop(mode);
     }
 
     /// Stops the process, like SIGSTOP.
     pub(crate) fn pause(&self) {
-        self.witness().note(format_args!("{} pauses", self.id));
+        self.checker().record(format_args!("{} pauses", self.id));
         if let Some(running) = self.running() {
             running.process.pause();
         }
@@ -291,14 +291,14 @@ impl Machine {
 
     /// Continues the process, like SIGCONT.
     pub(crate) fn resume(&self) {
-        self.witness().note(format_args!("{} resumes", self.id));
+        self.checker().record(format_args!("{} resumes", self.id));
         if let Some(running) = self.running() {
             running.process.resume();
         }
     }
 
-    fn witness(&self) -> &Arc<Witness> {
-        &self.network.witness
+    fn checker(&self) -> &Arc<Checker> {
+        &self.network.checker
     }
 
     fn slot(&self) -> MutexGuard<'_, Option<Running>> {

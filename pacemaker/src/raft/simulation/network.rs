@@ -22,8 +22,8 @@ use tokio::time::timeout;
 
 use crate::raft::simulation::machine::{Machine, Running};
 use crate::raft::simulation::random::Random;
-use crate::raft::simulation::runtime::{pass, spawn};
-use crate::raft::simulation::witness::Witness;
+use crate::raft::simulation::runtime::{advance, spawn};
+use crate::raft::simulation::witness::Checker;
 use crate::raft::types::{MemberNode, SnapshotBytes, TypeConfig};
 
 /// The number of the clients, which are close to every machine.
@@ -33,37 +33,37 @@ pub(crate) const CLIENTS: u64 = 0;
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) random: Arc<Random>,
-    pub(crate) witness: Arc<Witness>,
+    pub(crate) checker: Arc<Checker>,
     machines: Mutex<BTreeMap<u64, Arc<Machine>>>,
-    weather: Mutex<Weather>,
+    conditions: Mutex<Conditions>,
 }
 
 /// The condition of the network.
 #[derive(Clone, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct Conditions {
     /// The directions that are cut: from one machine, to another.
     pub(crate) cut: BTreeSet<(u64, u64)>,
     /// How many percent of the messages between machines are lost.
     pub(crate) loss: u64,
     /// How many percent of the requests arrive a second time, later.
-    pub(crate) repeated: u64,
-    /// How many percent of the messages take as long as [`Weather::slowly`].
+    pub(crate) duplicated: u64,
+    /// How many percent of the messages take as long as [`Conditions::slow_ms`].
     pub(crate) slow: u64,
     /// How many milliseconds a message normally takes.
     pub(crate) delay: Range<u64>,
     /// How many milliseconds a slow message takes.
-    pub(crate) slowly: Range<u64>,
+    pub(crate) slow_ms: Range<u64>,
 }
 
-impl Default for Weather {
+impl Default for Conditions {
     fn default() -> Self {
         Self {
             cut: BTreeSet::new(),
             loss: 0,
-            repeated: 1,
+            duplicated: 1,
             slow: 1,
             delay: 0..3,
-            slowly: 5..60,
+            slow_ms: 5..60,
         }
     }
 }
@@ -84,12 +84,12 @@ pub(crate) enum Lost {
 
 impl Network {
     /// A network without machines.
-    pub(crate) fn new(random: Arc<Random>, witness: Arc<Witness>) -> Self {
+    pub(crate) fn new(random: Arc<Random>, checker: Arc<Checker>) -> Self {
         Self {
             random,
-            witness,
+            checker,
             machines: Mutex::default(),
-            weather: Mutex::default(),
+            conditions: Mutex::default(),
         }
     }
 
@@ -121,27 +121,27 @@ impl Network {
     }
 
     /// The condition of the network, which the caller can change.
-    pub(crate) fn weather(&self) -> MutexGuard<'_, Weather> {
-        self.weather
+    pub(crate) fn conditions(&self) -> MutexGuard<'_, Conditions> {
+        self.conditions
             .lock()
             .expect("the simulation has a single thread")
     }
 
     /// Cuts one direction.
     pub(crate) fn cut(&self, from: u64, to: u64) {
-        self.witness.note(format_args!("cut {from}>{to}"));
-        self.weather().cut.insert((from, to));
+        self.checker.record(format_args!("cut {from}>{to}"));
+        self.conditions().cut.insert((from, to));
     }
 
     /// Restores one direction.
-    pub(crate) fn mend(&self, from: u64, to: u64) {
-        self.witness.note(format_args!("mend {from}>{to}"));
-        self.weather().cut.remove(&(from, to));
+    pub(crate) fn reconnect(&self, from: u64, to: u64) {
+        self.checker.record(format_args!("mend {from}>{to}"));
+        self.conditions().cut.remove(&(from, to));
     }
 
     /// Cuts all links between two groups, in both directions.
-    pub(crate) fn part(&self, some: &[u64], others: &[u64]) {
-        for &one in some {
+    pub(crate) fn partition(&self, group: &[u64], others: &[u64]) {
+        for &one in group {
             for &other in others {
                 self.cut(one, other);
                 self.cut(other, one);
@@ -151,15 +151,15 @@ impl Network {
 
     /// Ends all faults of the network.
     pub(crate) fn clear(&self) {
-        self.witness.note("the network heals");
-        *self.weather() = Weather::default();
+        self.checker.record("the network heals");
+        *self.conditions() = Conditions::default();
     }
 
     /// Runs `work` in the process of machine `to`, and returns its answer.
     pub(crate) async fn call<A, F>(
         &self,
         (from, to): (u64, u64),
-        patience: Duration,
+        time_limit: Duration,
         work: impl FnOnce(Running) -> F,
     ) -> Result<A, Lost>
     where
@@ -167,7 +167,7 @@ impl Network {
         F: Future<Output = A> + Send + 'static,
     {
         let exchange = async {
-            self.pass(from, to).await;
+            self.transmit(from, to).await;
             let running = self.machine(to).and_then(|machine| machine.running());
             let answer = match running {
                 None => Err(Lost::Refused),
@@ -177,39 +177,39 @@ impl Network {
                     work.await.map_err(|_| Lost::Broken)
                 }
             };
-            self.pass(to, from).await;
+            self.transmit(to, from).await;
             answer
         };
-        timeout(patience, exchange)
+        timeout(time_limit, exchange)
             .await
             .unwrap_or(Err(Lost::Silent))
     }
 
     /// Resolves when a message has arrived; never, if it is lost.
-    async fn pass(&self, from: u64, to: u64) {
+    async fn transmit(&self, from: u64, to: u64) {
         let (delay, is_lost) = {
-            let weather = self.weather();
+            let conditions = self.conditions();
             let is_between_machines = from != CLIENTS && to != CLIENTS;
-            let is_lost = is_between_machines && self.random.chance(weather.loss);
-            let delay = if self.random.chance(weather.slow) {
-                weather.slowly.clone()
+            let is_lost = is_between_machines && self.random.chance(conditions.loss);
+            let delay = if self.random.chance(conditions.slow) {
+                conditions.slow_ms.clone()
             } else {
-                weather.delay.clone()
+                conditions.delay.clone()
             };
             (self.random.milliseconds(delay), is_lost)
         };
         if !delay.is_zero() {
-            pass(delay).await;
+            advance(delay).await;
         }
-        if is_lost || self.weather().cut.contains(&(from, to)) {
+        if is_lost || self.conditions().cut.contains(&(from, to)) {
             pending::<()>().await;
         }
     }
 
-    fn is_repeated(&self) -> Option<Duration> {
-        let percent = self.weather().repeated;
-        let again = self.random.milliseconds(1..400);
-        self.random.chance(percent).then_some(again)
+    fn duplicate_delay(&self) -> Option<Duration> {
+        let percent = self.conditions().duplicated;
+        let delay = self.random.milliseconds(1..400);
+        self.random.chance(percent).then_some(delay)
     }
 }
 
@@ -223,7 +223,7 @@ pub(crate) struct Connections {
 impl RaftNetworkFactory<TypeConfig> for Connections {
     type Network = Connection;
 
-    async fn new_client(&mut self, target: u64, _seat: &MemberNode) -> Connection {
+    async fn new_client(&mut self, target: u64, _node: &MemberNode) -> Connection {
         Connection {
             link: (self.from, target),
             network: Arc::clone(&self.network),
@@ -238,10 +238,10 @@ pub(crate) struct Connection {
     network: Arc<Network>,
 }
 
-fn rpc_error(lost: Lost) -> RPCError<TypeConfig> {
-    match lost {
-        Lost::Refused | Lost::Silent => RPCError::Unreachable(Unreachable::new(&lost)),
-        Lost::Broken => RPCError::Network(NetworkError::new(&lost)),
+fn rpc_error(error: Lost) -> RPCError<TypeConfig> {
+    match error {
+        Lost::Refused | Lost::Silent => RPCError::Unreachable(Unreachable::new(&error)),
+        Lost::Broken => RPCError::Network(NetworkError::new(&error)),
     }
 }
 
@@ -250,26 +250,26 @@ fn failed<E: std::error::Error>(error: E) -> RPCError<TypeConfig> {
 }
 
 impl Connection {
-    fn note(&self, what: impl std::fmt::Display) {
+    fn trace(&self, message: impl std::fmt::Display) {
         let (from, to) = self.link;
         self.network
-            .witness
-            .note(format_args!("{from}>{to} {what}"));
+            .checker
+            .record(format_args!("{from}>{to} {message}"));
     }
 
     /// Sometimes sends the same request a second time, as if over a new connection.
-    fn repeat<F>(&self, work: impl FnOnce(Running) -> F + Send + 'static)
+    fn duplicate<F>(&self, work: impl FnOnce(Running) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if let Some(again) = self.network.is_repeated() {
+        if let Some(delay) = self.network.duplicate_delay() {
             let (network, link) = (Arc::clone(&self.network), self.link);
             spawn(async move {
-                pass(again).await;
-                let repeated = network.call(link, Duration::from_secs(1), work).await;
+                advance(delay).await;
+                let duplicated = network.call(link, Duration::from_secs(1), work).await;
                 network
-                    .witness
-                    .note(format_args!("{}>{} again {repeated:?}", link.0, link.1));
+                    .checker
+                    .record(format_args!("{}>{} again {duplicated:?}", link.0, link.1));
             });
         }
     }
@@ -286,9 +286,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let vote = request.vote;
         let last = request.entries.last().map(|entry| entry.log_id);
         let last = last.or(request.prev_log_id);
-        self.network.witness.leads(&vote);
+        self.network.checker.on_leading(&vote);
         let copy = request.clone();
-        self.repeat(async move |running| drop(running.raft.append_entries(copy).await));
+        self.duplicate(async move |running| drop(running.raft.append_entries(copy).await));
         let count = request.entries.len();
         let answer = self
             .network
@@ -296,10 +296,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 running.raft.append_entries(request).await
             })
             .await;
-        self.note(format_args!("append {count} {answer:?}"));
+        self.trace(format_args!("append {count} {answer:?}"));
         let answer = answer.map_err(rpc_error)?.map_err(failed)?;
         if answer == AppendEntriesResponse::Success {
-            self.network.witness.promised(self.link.1, vote, last);
+            self.network.checker.on_promised(self.link.1, vote, last);
         }
         Ok(answer)
     }
@@ -311,17 +311,17 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let vote = request.vote;
         let copy = request.clone();
-        self.repeat(async move |running| drop(running.raft.vote(copy).await));
+        self.duplicate(async move |running| drop(running.raft.vote(copy).await));
         let answer = self
             .network
             .call(self.link, option.soft_ttl(), move |running| async move {
                 running.raft.vote(request).await
             })
             .await;
-        self.note(format_args!("vote {vote} {answer:?}"));
+        self.trace(format_args!("vote {vote} {answer:?}"));
         let answer = answer.map_err(rpc_error)?.map_err(failed)?;
         if answer.vote_granted {
-            self.network.witness.promised(self.link.1, vote, None);
+            self.network.checker.on_promised(self.link.1, vote, None);
         }
         Ok(answer)
     }
@@ -337,7 +337,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 running.raft.pre_vote(request).await
             })
             .await;
-        self.note(format_args!("pre-vote {answer:?}"));
+        self.trace(format_args!("pre-vote {answer:?}"));
         answer.map_err(rpc_error)?.map_err(failed)
     }
 
@@ -348,15 +348,15 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let what = snapshot.meta.last_log_id;
+        let message = snapshot.meta.last_log_id;
         let answer = self
             .network
             .call(self.link, option.soft_ttl(), move |running| async move {
                 running.raft.install_full_snapshot(vote, snapshot).await
             })
             .await;
-        self.note(format_args!("snapshot {what:?} {answer:?}"));
-        let unreachable = |lost| StreamingError::Unreachable(Unreachable::new(&lost));
+        self.trace(format_args!("snapshot {message:?} {answer:?}"));
+        let unreachable = |error| StreamingError::Unreachable(Unreachable::new(&error));
         let answer = answer.map_err(unreachable)?;
         answer.map_err(|fatal| {
             StreamingError::Network(NetworkError::new(&io::Error::other(fatal.to_string())))
@@ -374,7 +374,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 running.raft.handle_transfer_leader(request).await
             })
             .await;
-        self.note(format_args!("transfer {answer:?}"));
+        self.trace(format_args!("transfer {answer:?}"));
         answer.map_err(rpc_error)?.map_err(failed)
     }
 }

@@ -42,7 +42,7 @@ where
     clippy::disallowed_methods,
     reason = "only this makes simulated time pass, and it costs nothing"
 )]
-pub(crate) async fn pass(time: Duration) {
+pub(crate) async fn advance(time: Duration) {
     tokio::time::sleep(time).await;
 }
 
@@ -52,13 +52,13 @@ pub(crate) struct Process(Arc<Mutex<Tasks>>);
 
 #[derive(Debug, Default)]
 struct Tasks {
-    stands: Stands,
+    status: RunStatus,
     waiting: Vec<Waker>,
     running: Vec<AbortHandle>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stands {
+enum RunStatus {
     #[default]
     Running,
     Paused,
@@ -88,8 +88,8 @@ impl Process {
     /// Pauses all tasks where they are, as SIGSTOP does.
     pub(crate) fn pause(&self) {
         let mut tasks = self.tasks();
-        if tasks.stands == Stands::Running {
-            tasks.stands = Stands::Paused;
+        if tasks.status == RunStatus::Running {
+            tasks.status = RunStatus::Paused;
         }
     }
 
@@ -97,8 +97,8 @@ impl Process {
     pub(crate) fn resume(&self) {
         let waiting = {
             let mut tasks = self.tasks();
-            if tasks.stands == Stands::Paused {
-                tasks.stands = Stands::Running;
+            if tasks.status == RunStatus::Paused {
+                tasks.status = RunStatus::Running;
             }
             std::mem::take(&mut tasks.waiting)
         };
@@ -111,7 +111,7 @@ impl Process {
     pub(crate) fn kill(&self) {
         let running = {
             let mut tasks = self.tasks();
-            tasks.stands = Stands::Dead;
+            tasks.status = RunStatus::Dead;
             tasks.waiting.clear();
             std::mem::take(&mut tasks.running)
         };
@@ -122,7 +122,7 @@ impl Process {
 
     /// True after [`Process::kill`].
     pub(crate) fn is_dead(&self) -> bool {
-        self.tasks().stands == Stands::Dead
+        self.tasks().status == RunStatus::Dead
     }
 
     fn tasks(&self) -> MutexGuard<'_, Tasks> {
@@ -141,13 +141,13 @@ impl<F: Future> Future for Guarded<F> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         {
             let mut tasks = self.process.tasks();
-            match tasks.stands {
-                Stands::Running => {}
-                Stands::Paused => {
+            match tasks.status {
+                RunStatus::Running => {}
+                RunStatus::Paused => {
                     tasks.waiting.push(context.waker().clone());
                     return Poll::Pending;
                 }
-                Stands::Dead => return Poll::Pending,
+                RunStatus::Dead => return Poll::Pending,
             }
         }
         self.work.as_mut().poll(context)

@@ -24,7 +24,7 @@ impl SimulatedSnapshots {
     }
 
     /// Sets whether there is room for another file.
-    pub(crate) fn fill(&self, is_full: bool) {
+    pub(crate) fn set_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);
     }
 

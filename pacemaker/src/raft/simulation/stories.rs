@@ -11,7 +11,7 @@ use crate::raft::simulation::world::{Verdict, World};
 
 /// The faults that happen in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Story {
+pub(crate) enum Scenario {
     /// R1: the leader's process is killed several times.
     KillLeader,
     /// R2: all processes are killed at once while they work.
@@ -27,7 +27,7 @@ pub(crate) enum Story {
     /// R7: links are cut one by one, and restored in another order.
     Swizzle,
     /// R8: the leader is paused for seconds, and then continues.
-    PauseLeader,
+    DelayLeader,
     /// R10: a follower accepts everything, but answers nothing.
     HungPeer,
     /// R11: the group has one voter, then three, five, and three others, while processes are killed.
@@ -46,7 +46,7 @@ pub(crate) enum Story {
     Mix,
 }
 
-impl Story {
+impl Scenario {
     /// All stories.
     pub(crate) const ALL: [Self; 16] = [
         Self::KillLeader,
@@ -56,7 +56,7 @@ impl Story {
         Self::OneWay,
         Self::Bridge,
         Self::Swizzle,
-        Self::PauseLeader,
+        Self::DelayLeader,
         Self::HungPeer,
         Self::Members,
         Self::FlushFails,
@@ -73,14 +73,14 @@ impl Story {
     }
 
     /// Plays the story.
-    pub(crate) async fn tell(self, seed: u64, is_verbose: bool) -> Verdict {
+    pub(crate) async fn run(self, seed: u64, is_verbose: bool) -> Verdict {
         let world = World::new(seed, self.machines(seed), is_verbose).await;
-        world.pass(100..400).await;
+        world.advance(100..400).await;
         match self {
             Self::KillLeader => crashes::kill_leader(&world).await,
             Self::KillAll => crashes::kill_all(&world).await,
             Self::PowerLoss => crashes::power_loss(&world).await,
-            Self::PauseLeader => crashes::pause_leader(&world).await,
+            Self::DelayLeader => crashes::pause_leader(&world).await,
             Self::PartitionLeader => links::partition_leader(&world).await,
             Self::OneWay => links::one_way(&world).await,
             Self::Bridge => links::bridge(&world).await,
@@ -88,11 +88,11 @@ impl Story {
             Self::HungPeer => links::hung_peer(&world).await,
             Self::Members => members::grow_and_shrink(&world).await,
             Self::FlushFails => disks::flush_fails(&world).await,
-            Self::BitTurns => disks::bit_turns(&world).await,
+            Self::BitTurns => disks::bit_flip(&world).await,
             Self::SlowDisk => disks::slow_disk(&world).await,
             Self::FullDisk => disks::full_disk(&world).await,
             Self::SetClocks => clocks::set_clocks(&world).await,
-            Self::Mix => mix::everything(&world).await,
+            Self::Mix => mix::random_faults(&world).await,
         }
         world.finish().await
     }
@@ -108,7 +108,7 @@ impl Story {
             | Self::PartitionLeader
             | Self::OneWay
             | Self::Swizzle
-            | Self::PauseLeader
+            | Self::DelayLeader
             | Self::HungPeer
             | Self::FlushFails
             | Self::BitTurns

@@ -5,7 +5,7 @@ use std::process::Command;
 use testing::{need, rounds};
 
 use super::runtime::seeded;
-use super::stories::Story;
+use super::stories::Scenario;
 use super::world::Verdict;
 
 /// Select the story and the seed.
@@ -15,95 +15,95 @@ const SEED: &str = "PAASMAKER_SIMULATION_SEED";
 const TRACE: &str = "PAASMAKER_SIMULATION_TRACE";
 
 /// The test that plays the selected story.
-const TELLER: &str = "raft::simulation::tests::one_story_is_told";
+const RUNNER_TEST: &str = "raft::simulation::tests::one_story_is_told";
 /// The beginning of the line with the result of a run.
 const SUMMARY: &str = "story ";
 
 #[test]
 fn r1_killed_leader_loses_nothing_in_simulation() {
-    tell_many(Story::KillLeader, 6);
+    run_seeds(Scenario::KillLeader, 6);
 }
 
 #[test]
 fn r2_killed_group_loses_nothing_in_simulation() {
-    tell_many(Story::KillAll, 5);
+    run_seeds(Scenario::KillAll, 5);
 }
 
 #[test]
 fn r3_power_loss_on_one_two_or_all_loses_nothing_in_simulation() {
-    tell_many(Story::PowerLoss, 12);
+    run_seeds(Scenario::PowerLoss, 12);
 }
 
 #[test]
 fn r4_leader_that_is_cut_off_acknowledges_nothing_in_simulation() {
-    tell_many(Story::PartitionLeader, 5);
+    run_seeds(Scenario::PartitionLeader, 5);
 }
 
 #[test]
 fn r5_leader_that_hears_nothing_gives_way_in_simulation() {
-    tell_many(Story::OneWay, 5);
+    run_seeds(Scenario::OneWay, 5);
 }
 
 #[test]
 fn r6_bridge_between_two_keeps_one_leader_in_simulation() {
-    tell_many(Story::Bridge, 5);
+    run_seeds(Scenario::Bridge, 5);
 }
 
 #[test]
 fn r7_clogged_links_heal_in_any_order_in_simulation() {
-    tell_many(Story::Swizzle, 10);
+    run_seeds(Scenario::Swizzle, 10);
 }
 
 #[test]
 fn r8_paused_leader_serves_nothing_stale_in_simulation() {
-    tell_many(Story::PauseLeader, 4);
+    run_seeds(Scenario::DelayLeader, 4);
 }
 
 #[test]
 fn r10_hung_peer_holds_nobody_up_in_simulation() {
-    tell_many(Story::HungPeer, 4);
+    run_seeds(Scenario::HungPeer, 4);
 }
 
 #[test]
 fn r11_members_change_under_kills_in_simulation() {
-    tell_many(Story::Members, 8);
+    run_seeds(Scenario::Members, 8);
 }
 
 #[test]
 fn e1_failed_flush_is_never_acknowledged_in_simulation() {
-    tell_many(Story::FlushFails, 8);
+    run_seeds(Scenario::FlushFails, 8);
 }
 
 #[test]
 fn e2_damaged_machine_stays_out_or_is_whole_in_simulation() {
-    tell_many(Story::BitTurns, 8);
+    run_seeds(Scenario::BitTurns, 8);
 }
 
 #[test]
 fn e3_slow_disk_costs_no_elections_in_simulation() {
-    tell_many(Story::SlowDisk, 4);
+    run_seeds(Scenario::SlowDisk, 4);
 }
 
 #[test]
 fn e4_full_disk_comes_back_by_itself_in_simulation() {
-    tell_many(Story::FullDisk, 4);
+    run_seeds(Scenario::FullDisk, 4);
 }
 
 #[test]
 fn e5_clocks_that_are_set_stop_nothing_in_simulation() {
-    tell_many(Story::SetClocks, 6);
+    run_seeds(Scenario::SetClocks, 6);
 }
 
 #[test]
 fn anything_at_any_time_loses_nothing() {
-    tell_many(Story::Mix, 24);
+    run_seeds(Scenario::Mix, 24);
 }
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    for story in [Story::PowerLoss, Story::Members, Story::Mix] {
-        let first = tell_in_process(story, 1).unwrap();
-        let second = tell_in_process(story, 1).unwrap();
+    for story in [Scenario::PowerLoss, Scenario::Members, Scenario::Mix] {
+        let first = run_in_process(story, 1).unwrap();
+        let second = run_in_process(story, 1).unwrap();
         assert_eq!(first, second, "{story:?}");
     }
 }
@@ -113,64 +113,66 @@ fn one_story_is_told() {
     let (Ok(story), Ok(seed)) = (std::env::var(STORY), std::env::var(SEED)) else {
         return;
     };
-    let known = Story::ALL.into_iter().find(|known| known.name() == story);
+    let known = Scenario::ALL
+        .into_iter()
+        .find(|known| known.name() == story);
     let story = known.expect("the variable names a story");
     let seed: u64 = seed.parse().expect("the seed is a number");
     let verdict = run(story, seed, std::env::var(TRACE).is_ok());
     eprintln!("{SUMMARY}{}", verdict.summary);
-    for wrong in &verdict.wrong {
-        eprintln!("wrong: {wrong}");
+    for violation in &verdict.violations {
+        eprintln!("wrong: {violation}");
     }
-    assert!(verdict.wrong.is_empty(), "{story:?} with seed {seed}");
+    assert!(verdict.violations.is_empty(), "{story:?} with seed {seed}");
 }
 
 #[cfg(tokio_unstable)]
-fn run(story: Story, seed: u64, is_verbose: bool) -> Verdict {
+fn run(story: Scenario, seed: u64, is_verbose: bool) -> Verdict {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
         .rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()))
         .build()
         .expect("a runtime can be created");
-    runtime.block_on(seeded(seed, story.tell(seed, is_verbose)))
+    runtime.block_on(seeded(seed, story.run(seed, is_verbose)))
 }
 
 #[cfg(not(tokio_unstable))]
-fn run(_: Story, _: u64, _: bool) -> Verdict {
+fn run(_: Scenario, _: u64, _: bool) -> Verdict {
     panic!(
         "build with RUSTFLAGS=\"--cfg tokio_unstable\": without it, a seed does not determine the run"
     )
 }
 
-fn tell_many(story: Story, seeds_in_ci: u16) {
+fn run_seeds(story: Scenario, seeds_in_ci: u16) {
     let seeds: u64 = rounds(1, seeds_in_ci, 10 * seeds_in_ci);
     let failed: Vec<String> = (1..=seeds)
-        .filter_map(|seed| tell_in_process(story, seed).err())
+        .filter_map(|seed| run_in_process(story, seed).err())
         .collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
 /// Returns the line with the result, or what went wrong, with the command that repeats the run.
-fn tell_in_process(story: Story, seed: u64) -> Result<String, String> {
+fn run_in_process(story: Scenario, seed: u64) -> Result<String, String> {
     if cfg!(not(tokio_unstable)) {
         need::TOKIO_UNSTABLE.skip();
     }
     let file = std::env::current_exe().map_err(|error| error.to_string())?;
     let output = Command::new(file)
-        .args([TELLER, "--exact", "--nocapture"])
+        .args([RUNNER_TEST, "--exact", "--nocapture"])
         .env(STORY, story.name())
         .env(SEED, seed.to_string())
         .output()
         .map_err(|error| error.to_string())?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    let summary = said.lines().find(|line| line.starts_with(SUMMARY));
+    let text = String::from_utf8_lossy(&output.stderr);
+    let summary = text.lines().find(|line| line.starts_with(SUMMARY));
     match summary {
         Some(summary) if output.status.success() => Ok(summary.to_owned()),
         _ => {
-            let end: Vec<&str> = said.lines().rev().take(30).collect();
+            let end: Vec<&str> = text.lines().rev().take(30).collect();
             let end: Vec<&str> = end.into_iter().rev().collect();
             Err(format!(
-                "{story:?} with seed {seed}:\n{}\nto repeat it: {STORY}={} {SEED}={seed} {TRACE}=1 cargo test -p pacemaker --lib {TELLER} -- --exact --nocapture\n",
+                "{story:?} with seed {seed}:\n{}\nto repeat it: {STORY}={} {SEED}={seed} {TRACE}=1 cargo test -p pacemaker --lib {RUNNER_TEST} -- --exact --nocapture\n",
                 end.join("\n"),
                 story.name(),
             ))

@@ -9,20 +9,20 @@ use openraft::alias::SnapshotOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 
 use crate::consensus::replica::Replica;
-use crate::raft::simulation::witness::Witness;
+use crate::raft::simulation::witness::Checker;
 use crate::raft::state_machine::{Builder, StateMachine};
 use crate::raft::types::{LogId, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Applies one entry at a time, and shows each to the witness.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub(crate) struct CheckedMachine {
     pub(crate) machine: u64,
     pub(crate) inner: StateMachine,
     pub(crate) replica: Arc<Replica>,
-    pub(crate) witness: Arc<Witness>,
+    pub(crate) checker: Arc<Checker>,
 }
 
-impl RaftStateMachine<TypeConfig> for Watched {
+impl RaftStateMachine<TypeConfig> for CheckedMachine {
     type SnapshotData = SnapshotBytes;
     type SnapshotBuilder = Builder;
 
@@ -39,14 +39,14 @@ impl RaftStateMachine<TypeConfig> for Watched {
             self.inner
                 .apply(stream::iter([Ok((entry, responder))]))
                 .await?;
-            self.witness.applied(self.machine, &seen, &self.replica);
+            self.checker.on_applied(self.machine, &seen, &self.replica);
         }
         Ok(())
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if let Some(applied) = self.inner.applied() {
-            self.witness
+            self.checker
                 .state(self.machine, applied.index(), &self.replica);
         }
         self.inner.try_create_snapshot_builder(force).await
@@ -63,11 +63,11 @@ impl RaftStateMachine<TypeConfig> for Watched {
     ) -> io::Result<()> {
         self.inner.install_snapshot(meta, snapshot).await?;
         let applied = self.inner.applied().map(|applied| applied.index());
-        self.witness.note(format_args!(
+        self.checker.record(format_args!(
             "{} installed snapshot {applied:?}",
             self.machine
         ));
-        self.witness.restored(self.machine, applied, &self.replica);
+        self.checker.restored(self.machine, applied, &self.replica);
         Ok(())
     }
 

@@ -21,18 +21,18 @@ const STATE_EVERY: u64 = 16;
 
 /// The observer that everything in a run shares.
 #[derive(Debug)]
-pub(crate) struct Witness {
-    inside: Mutex<Inside>,
+pub(crate) struct Checker {
+    inner: Mutex<Inner>,
     started: Instant,
     is_verbose: bool,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
+struct Inner {
     /// A hash of all lines of the trace.
     trace: Hash,
     lines: u64,
-    wrong: Vec<String>,
+    violations: Vec<String>,
     /// The hash of each entry by index, from the first machine that applied it.
     entries: BTreeMap<u64, u64>,
     /// The hash of the state by index, after the entry was applied.
@@ -53,11 +53,11 @@ struct Promise {
     log: Option<(Vote, LogId)>,
 }
 
-impl Witness {
+impl Checker {
     /// Starts to observe a run.
     pub(crate) fn new(is_verbose: bool) -> Self {
         Self {
-            inside: Mutex::default(),
+            inner: Mutex::default(),
             started: Instant::now(),
             is_verbose,
         }
@@ -69,67 +69,69 @@ impl Witness {
     }
 
     /// Adds a line to the trace.
-    pub(crate) fn note(&self, line: impl Display) {
+    pub(crate) fn record(&self, line: impl Display) {
         let line = format!("{:>7} {line}", self.now());
         if self.is_verbose {
-            say(&line);
+            print(&line);
         }
-        let mut inside = self.inside();
-        inside.lines += 1;
-        inside.trace.add(line.as_bytes());
+        let mut inner = self.inner();
+        inner.lines += 1;
+        inner.trace.add(line.as_bytes());
     }
 
     /// Reports something that must not happen.
-    pub(crate) fn wrong(&self, what: impl Display) {
-        self.note(format_args!("WRONG {what}"));
+    pub(crate) fn violation(&self, message: impl Display) {
+        self.record(format_args!("WRONG {message}"));
         let at = self.now();
-        self.inside().wrong.push(format!("at {at} ms: {what}"));
+        self.inner()
+            .violations
+            .push(format!("at {at} ms: {message}"));
     }
 
     /// Called when a machine has applied an entry.
-    pub(crate) fn applied(&self, machine: u64, entry: &Entry, replica: &Replica) {
+    pub(crate) fn on_applied(&self, machine: u64, entry: &Entry, replica: &Replica) {
         let index = entry.log_id.index();
-        self.note(format_args!("{machine} applies {}", entry.log_id));
+        self.record(format_args!("{machine} applies {}", entry.log_id));
         // Compares the entry that was applied, not the bytes from which it was decoded.
         let mut content = entry.clone();
         detach(&mut content);
         let bytes = encode_entry(&content).expect("an entry from a log can be encoded");
         let digest = Hash::of(&bytes);
         let before = {
-            let mut inside = self.inside();
+            let mut inner = self.inner();
             if let EntryPayload::Normal(proposal) = &entry.payload
                 && let Command::Once(Once { key, .. }) = &*proposal.command
             {
-                inside.effects.entry(key.clone()).or_insert(index);
+                inner.effects.entry(key.clone()).or_insert(index);
             }
             (
-                *inside.entries.entry(index).or_insert(digest),
-                inside.applied.insert(machine, index),
+                *inner.entries.entry(index).or_insert(digest),
+                inner.applied.insert(machine, index),
             )
         };
         if before.0 != digest {
-            self.wrong(format_args!(
+            self.violation(format_args!(
                 "machine {machine} applied a different entry {index} than others"
             ));
         }
         if before.1.is_some_and(|before| before + 1 != index) {
-            self.wrong(format_args!(
+            self.violation(format_args!(
                 "machine {machine} applied {index} after {:?}",
                 before.1
             ));
         }
-        if index.is_multiple_of(STATE_EVERY) || self.inside().states.contains_key(&index) {
+        if index.is_multiple_of(STATE_EVERY) || self.inner().states.contains_key(&index) {
             self.state(machine, index, replica);
         }
     }
 
     /// Called with the state of a machine at this index.
     pub(crate) fn state(&self, machine: u64, index: u64, replica: &Replica) {
-        let held = replica.copy();
-        let bytes = rmp_serde::to_vec(&(held.state, held.now)).expect("a state can be written");
+        let copy = replica.copy();
+        let bytes = rmp_serde::to_vec(&(copy.state, copy.now)).expect("a state can be written");
         let hash = Hash::of(&bytes);
-        if *self.inside().states.entry(index).or_insert(hash) != hash {
-            self.wrong(format_args!(
+        if *self.inner().states.entry(index).or_insert(hash) != hash {
+            self.violation(format_args!(
                 "machine {machine} has a different state at {index} than others"
             ));
         }
@@ -137,27 +139,27 @@ impl Witness {
 
     /// Called when a machine continues from a snapshot, or from nothing.
     pub(crate) fn restored(&self, machine: u64, index: Option<u64>, replica: &Replica) {
-        let mut inside = self.inside();
+        let mut inner = self.inner();
         match index {
-            Some(index) => inside.applied.insert(machine, index),
-            None => inside.applied.remove(&machine),
+            Some(index) => inner.applied.insert(machine, index),
+            None => inner.applied.remove(&machine),
         };
-        drop(inside);
+        drop(inner);
         if let Some(index) = index {
             self.state(machine, index, replica);
         }
     }
 
     /// Called when a machine sends entries or a heartbeat as the leader with this vote.
-    pub(crate) fn leads(&self, vote: &Vote) {
+    pub(crate) fn on_leading(&self, vote: &Vote) {
         let (term, machine) = (vote.leader_id.term, vote.leader_id.voted_for);
-        let known = self.inside().leaders.get(&term).copied();
+        let known = self.inner().leaders.get(&term).copied();
         match known {
             None => {
-                self.inside().leaders.insert(term, machine);
-                self.note(format_args!("{machine} leads term {term}"));
+                self.inner().leaders.insert(term, machine);
+                self.record(format_args!("{machine} leads term {term}"));
             }
-            Some(known) if known != machine => self.wrong(format_args!(
+            Some(known) if known != machine => self.violation(format_args!(
                 "machines {known} and {machine} both lead term {term}"
             )),
             Some(_) => {}
@@ -165,9 +167,9 @@ impl Witness {
     }
 
     /// Called when a machine has told another that it keeps this vote, and has the log up to this entry.
-    pub(crate) fn promised(&self, machine: u64, vote: Vote, log: Option<LogId>) {
-        let mut inside = self.inside();
-        let promise = inside.promises.entry(machine).or_default();
+    pub(crate) fn on_promised(&self, machine: u64, vote: Vote, log: Option<LogId>) {
+        let mut inner = self.inner();
+        let promise = inner.promises.entry(machine).or_default();
         if promise.vote.is_none_or(|before| before < vote) {
             promise.vote = Some(vote);
         }
@@ -179,61 +181,61 @@ impl Witness {
     }
 
     /// Called when a machine has started with this on its disk.
-    pub(crate) fn found(&self, machine: u64, vote: Option<Vote>, last: Option<LogId>) {
+    pub(crate) fn on_started(&self, machine: u64, vote: Option<Vote>, last: Option<LogId>) {
         let vote_text = vote.map_or_else(|| "no vote".to_owned(), |vote| vote.to_string());
         let last_text = last.map_or_else(|| "no log".to_owned(), |last| last.to_string());
-        self.note(format_args!("{machine} starts, {vote_text}, {last_text}"));
-        let promise = self.inside().promises.get(&machine).copied();
+        self.record(format_args!("{machine} starts, {vote_text}, {last_text}"));
+        let promise = self.inner().promises.get(&machine).copied();
         let promise = promise.unwrap_or_default();
         if !matches!(
             vote.partial_cmp(&promise.vote),
             Some(Ordering::Equal | Ordering::Greater)
         ) {
-            self.wrong(format_args!(
+            self.violation(format_args!(
                 "machine {machine} promised {:?}, but came back with {vote_text}",
                 promise.vote
             ));
         }
-        if let Some((under, log)) = promise.log
-            && vote == Some(under)
+        if let Some((log_vote, log)) = promise.log
+            && vote == Some(log_vote)
             && last < Some(log)
         {
-            self.wrong(format_args!(
-                "machine {machine} had {log} under {under}, but came back with {last_text}"
+            self.violation(format_args!(
+                "machine {machine} had {log} under {log_vote}, but came back with {last_text}"
             ));
         }
     }
 
     /// The index at which a key first took effect.
     pub(crate) fn effect(&self, key: &str) -> Option<u64> {
-        self.inside().effects.get(key).copied()
+        self.inner().effects.get(key).copied()
     }
 
     /// How many keys took effect up to this index.
     pub(crate) fn effects_up_to(&self, index: u64) -> usize {
-        let inside = self.inside();
-        inside.effects.values().filter(|&&at| at <= index).count()
+        let inner = self.inner();
+        inner.effects.values().filter(|&&at| at <= index).count()
     }
 
     /// How many terms had a leader.
     pub(crate) fn leaders(&self) -> usize {
-        self.inside().leaders.len()
+        self.inner().leaders.len()
     }
 
     /// What went wrong, the number of lines, and the hash of the trace.
     pub(crate) fn verdict(&self) -> (Vec<String>, u64, u64) {
-        let inside = self.inside();
-        (inside.wrong.clone(), inside.lines, inside.trace.0)
+        let inner = self.inner();
+        (inner.violations.clone(), inner.lines, inner.trace.0)
     }
 
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner
             .lock()
             .expect("the simulation has a single thread")
     }
 }
 
-fn say(line: &str) {
+fn print(line: &str) {
     eprintln!("{line}");
 }
 

@@ -17,31 +17,31 @@ use crate::raft::simulation::history::History;
 use crate::raft::simulation::machine::{Machine, Raft};
 use crate::raft::simulation::network::{CLIENTS, Network};
 use crate::raft::simulation::random::Random;
-use crate::raft::simulation::runtime::{pass, spawn};
-use crate::raft::simulation::witness::Witness;
+use crate::raft::simulation::runtime::{advance, spawn};
+use crate::raft::simulation::witness::Checker;
 use crate::raft::types::MemberNode;
 
 /// How many clients work at the same time.
 const CLIENT_COUNT: u64 = 3;
 /// How soon the group must be writable again after the last fault (R7).
-const HEALS_WITHIN: Duration = Duration::from_secs(5);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How soon after that all machines must have the same log.
-const AGREES_WITHIN: Duration = Duration::from_secs(10);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a change of the members may take, whatever is killed meanwhile.
-const MEMBERS_WITHIN: Duration = Duration::from_secs(20);
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait for one request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two checks of a condition.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Everything in one run.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) random: Arc<Random>,
-    pub(crate) witness: Arc<Witness>,
+    pub(crate) checker: Arc<Checker>,
     pub(crate) network: Arc<Network>,
     pub(crate) history: Arc<Mutex<History>>,
-    given_up: Mutex<BTreeSet<u64>>,
+    excluded: Mutex<BTreeSet<u64>>,
     is_done: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
 }
@@ -50,7 +50,7 @@ pub(crate) struct World {
 #[derive(Debug)]
 pub(crate) struct Verdict {
     /// What went wrong; empty if nothing did.
-    pub(crate) wrong: Vec<String>,
+    pub(crate) violations: Vec<String>,
     /// Always the same for the same seed.
     pub(crate) summary: String,
 }
@@ -59,14 +59,14 @@ impl World {
     /// Starts `count` machines that form a group, and the clients.
     pub(crate) async fn new(seed: u64, count: u64, is_verbose: bool) -> Self {
         let random = Arc::new(Random::new(seed));
-        let witness = Arc::new(Witness::new(is_verbose));
-        let network = Arc::new(Network::new(Arc::clone(&random), Arc::clone(&witness)));
+        let checker = Arc::new(Checker::new(is_verbose));
+        let network = Arc::new(Network::new(Arc::clone(&random), Arc::clone(&checker)));
         let mut world = Self {
             random,
-            witness,
+            checker,
             network,
             history: Arc::default(),
-            given_up: Mutex::default(),
+            excluded: Mutex::default(),
             is_done: Arc::default(),
             clients: Vec::new(),
         };
@@ -88,16 +88,17 @@ impl World {
     }
 
     async fn initialize(&self, members: &[u64]) {
-        let members: BTreeMap<u64, MemberNode> = members.iter().map(|&id| (id, seat(id))).collect();
-        let made = self
+        let members: BTreeMap<u64, MemberNode> =
+            members.iter().map(|&id| (id, member_node(id))).collect();
+        let result = self
             .network
-            .call((CLIENTS, 1), HEALS_WITHIN, |running| async move {
+            .call((CLIENTS, 1), HEAL_TIMEOUT, |running| async move {
                 running.raft.initialize(members).await
             })
             .await;
-        if !matches!(made, Ok(Ok(()))) {
-            self.witness
-                .wrong(format_args!("could not create the group: {made:?}"));
+        if !matches!(result, Ok(Ok(()))) {
+            self.checker
+                .violation(format_args!("could not create the group: {result:?}"));
         }
         let command = Command::InitializeCluster(InitializeCluster {
             id: "simulated".to_owned(),
@@ -107,15 +108,15 @@ impl World {
             join_tokens: Vec::new(),
             founder: None,
         });
-        let written = self.write_within(&self.ids(), HEALS_WITHIN, &command).await;
+        let written = self.write_within(&self.ids(), HEAL_TIMEOUT, &command).await;
         if written.is_none() {
-            self.witness.wrong("the group never became writable");
+            self.checker.violation("the group never became writable");
         }
     }
 
     /// Lets time pass.
-    pub(crate) async fn pass(&self, milliseconds: std::ops::Range<u64>) {
-        pass(self.random.milliseconds(milliseconds)).await;
+    pub(crate) async fn advance(&self, milliseconds: std::ops::Range<u64>) {
+        advance(self.random.milliseconds(milliseconds)).await;
     }
 
     /// The machine with this number, which must exist.
@@ -132,33 +133,33 @@ impl World {
     }
 
     /// All machines but these.
-    pub(crate) fn others(&self, but: &[u64]) -> Vec<u64> {
+    pub(crate) fn others(&self, except: &[u64]) -> Vec<u64> {
         let mut ids = self.ids();
-        ids.retain(|id| !but.contains(id));
+        ids.retain(|id| !except.contains(id));
         ids
     }
 
     /// The machines that have not been given up.
     fn members(&self) -> Vec<u64> {
-        let given_up = self
-            .given_up
+        let excluded = self
+            .excluded
             .lock()
             .expect("the simulation has a single thread");
         let mut ids = self.ids();
-        ids.retain(|id| !given_up.contains(id));
+        ids.retain(|id| !excluded.contains(id));
         ids
     }
 
     /// The machine that believes it leads; if there are several, the one with the newest term.
     pub(crate) fn leader(&self) -> Option<u64> {
-        let believers = self.network.machines().into_iter().filter_map(|machine| {
+        let leaders = self.network.machines().into_iter().filter_map(|machine| {
             let running = machine.running()?;
             let metrics = running.raft.server_metrics();
             let metrics = metrics.borrow_watched();
-            let leads = metrics.current_leader == Some(machine.id);
-            leads.then_some((metrics.vote.leader_id.term, machine.id))
+            let is_leader = metrics.current_leader == Some(machine.id);
+            is_leader.then_some((metrics.vote.leader_id.term, machine.id))
         });
-        believers.max().map(|(_, id)| id)
+        leaders.max().map(|(_, id)| id)
     }
 
     /// Waits until a machine leads, and returns its number.
@@ -167,34 +168,34 @@ impl World {
             if let Some(leader) = self.leader() {
                 return leader;
             }
-            pass(LOOK).await;
+            advance(POLL_INTERVAL).await;
         }
     }
 
     /// Stops a machine and starts it again after a time.
-    pub(crate) async fn restart(&self, id: u64, how: Stop, after: std::ops::Range<u64>) {
-        self.machine(id).stop(how);
-        self.pass(after).await;
+    pub(crate) async fn restart(&self, id: u64, mode: Stop, after: std::ops::Range<u64>) {
+        self.machine(id).stop(mode);
+        self.advance(after).await;
         self.machine(id).start().await;
     }
 
     /// Writes through any of these machines, and reports an error if that takes longer than `limit`.
     pub(crate) async fn majority_writes(&self, ids: &[u64], limit: Duration) {
-        let begun = self.witness.now();
-        let command = workspace(&format!("probe-{begun}"));
+        let started = self.checker.now();
+        let command = workspace(&format!("probe-{started}"));
         if self.write_within(ids, limit, &command).await.is_none() {
-            self.witness.wrong(format_args!(
+            self.checker.violation(format_args!(
                 "machines {ids:?} did not write within {limit:?}"
             ));
         }
-        let took = self.witness.now() - begun;
-        self.witness
-            .note(format_args!("{ids:?} wrote in {took} ms"));
+        let elapsed = self.checker.now() - started;
+        self.checker
+            .record(format_args!("{ids:?} wrote in {elapsed} ms"));
     }
 
     /// Checks that the group becomes writable in time.
-    pub(crate) async fn is_writable(&self) {
-        self.majority_writes(&self.members(), HEALS_WITHIN).await;
+    pub(crate) async fn check_writable(&self) {
+        self.majority_writes(&self.members(), HEAL_TIMEOUT).await;
     }
 
     /// The newest time in the log that any machine has applied.
@@ -214,7 +215,7 @@ impl World {
         limit: Duration,
         command: &Command,
     ) -> Option<Written> {
-        let patience = PATIENCE.max(limit / 3);
+        let timeout = TIMEOUT.max(limit / 3);
         let tries = async {
             loop {
                 for &id in ids {
@@ -222,7 +223,7 @@ impl World {
                     let command = command.clone();
                     let written = self
                         .network
-                        .call((CLIENTS, id), patience, move |running| {
+                        .call((CLIENTS, id), timeout, move |running| {
                             write(machine, running, command)
                         })
                         .await;
@@ -230,7 +231,7 @@ impl World {
                         return written;
                     }
                 }
-                pass(LOOK).await;
+                advance(POLL_INTERVAL).await;
             }
         };
         tokio::time::timeout(limit, tries).await.ok()
@@ -240,26 +241,26 @@ impl World {
     pub(crate) async fn heal(&self) {
         self.network.clear();
         for machine in self.network.machines() {
-            machine.disk.mend();
+            machine.disk.repair();
             machine.slow_down(Duration::from_millis(1));
             machine.resume();
             machine.start().await;
         }
-        self.is_writable().await;
+        self.check_writable().await;
     }
 
     /// Hands leadership to another machine, which may fail.
     pub(crate) async fn hand_over(&self, leader: u64, to: u64) {
-        self.witness
-            .note(format_args!("{leader} hands over to {to}"));
-        let asked = self
+        self.checker
+            .record(format_args!("{leader} hands over to {to}"));
+        let request = self
             .network
-            .call((CLIENTS, leader), PATIENCE, move |running| async move {
+            .call((CLIENTS, leader), TIMEOUT, move |running| async move {
                 running.raft.trigger().transfer_leader(to).await
             })
             .await;
-        self.witness
-            .note(format_args!("{leader} handed over: {asked:?}"));
+        self.checker
+            .record(format_args!("{leader} handed over: {request:?}"));
     }
 
     /// Makes these machines the voters. Retries until it succeeds, despite all faults.
@@ -270,29 +271,32 @@ impl World {
                 let wanted: BTreeSet<u64> = voters.iter().copied().collect();
                 let done = self
                     .network
-                    .call((CLIENTS, leader), HEALS_WITHIN, move |running| {
+                    .call((CLIENTS, leader), HEAL_TIMEOUT, move |running| {
                         change(running.raft, wanted)
                     })
                     .await;
-                self.witness.note(format_args!(
+                self.checker.record(format_args!(
                     "{leader} makes {voters:?} the voters: {done:?}"
                 ));
                 if matches!(done, Ok(Ok(()))) {
                     return;
                 }
-                pass(LOOK).await;
+                advance(POLL_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(MEMBERS_WITHIN, change).await.is_err() {
-            self.witness
-                .wrong(format_args!("{voters:?} never became the voters"));
+        if tokio::time::timeout(MEMBERSHIP_TIMEOUT, change)
+            .await
+            .is_err()
+        {
+            self.checker
+                .violation(format_args!("{voters:?} never became the voters"));
         }
     }
 
     /// Stops expecting this machine to agree, because it was removed, or its disk is damaged.
-    pub(crate) fn give_up(&self, id: u64) {
-        self.witness.note(format_args!("{id} is given up"));
-        self.given_up
+    pub(crate) fn exclude(&self, id: u64) {
+        self.checker.record(format_args!("{id} is given up"));
+        self.excluded
             .lock()
             .expect("the simulation has a single thread")
             .insert(id);
@@ -301,27 +305,28 @@ impl World {
     /// Stops the clients, and checks that all machines and all answers agree.
     pub(crate) async fn finish(mut self) -> Verdict {
         self.heal().await;
-        self.pass(300..600).await;
+        self.advance(300..600).await;
         self.is_done.store(true, Ordering::Relaxed);
         for client in std::mem::take(&mut self.clients) {
             if let Err(error) = client.await {
-                self.witness.wrong(format_args!("a client failed: {error}"));
+                self.checker
+                    .violation(format_args!("a client failed: {error}"));
             }
         }
-        self.no_change_is_half_done();
-        if tokio::time::timeout(AGREES_WITHIN, self.agreement())
+        self.check_no_joint_config();
+        if tokio::time::timeout(CONVERGE_TIMEOUT, self.check_agreement())
             .await
             .is_err()
         {
             let applied = self.applied();
-            self.witness
-                .wrong(format_args!("the machines do not agree: {applied:?}"));
+            self.checker
+                .violation(format_args!("the machines do not agree: {applied:?}"));
         }
         for id in self.members() {
             let machine = self.machine(id);
             if let Some(running) = machine.running() {
                 let index = running.replica.applied().0;
-                self.witness.state(machine.id, index, &running.replica);
+                self.checker.state(machine.id, index, &running.replica);
             }
         }
         let counts = {
@@ -329,28 +334,31 @@ impl World {
                 .history
                 .lock()
                 .expect("the simulation has a single thread");
-            history.check(&self.witness);
+            history.check(&self.checker);
             history.counts()
         };
-        let (wrong, lines, hash) = self.witness.verdict();
+        let (violations, lines, hash) = self.checker.verdict();
         let summary = format!(
             "trace {hash:016x} of {lines} lines, {} ms, {} writes, {} reads, {} leaders",
-            self.witness.now(),
+            self.checker.now(),
             counts.0,
             counts.1,
-            self.witness.leaders(),
+            self.checker.leaders(),
         );
-        Verdict { wrong, summary }
+        Verdict {
+            violations,
+            summary,
+        }
     }
 
-    async fn agreement(&self) {
+    async fn check_agreement(&self) {
         loop {
             let applied = self.applied();
             let first = applied.first();
             if applied.iter().all(|index| Some(index) == first) && first != Some(&None) {
                 return;
             }
-            pass(LOOK).await;
+            advance(POLL_INTERVAL).await;
         }
     }
 
@@ -363,7 +371,7 @@ impl World {
         applied.collect()
     }
 
-    fn no_change_is_half_done(&self) {
+    fn check_no_joint_config(&self) {
         for id in self.members() {
             if let Some(running) = self.machine(id).running()
                 && self.leader() == Some(id)
@@ -372,7 +380,7 @@ impl World {
                 let metrics = metrics.borrow_watched();
                 let configurations = metrics.membership_config.membership().get_joint_config();
                 if configurations.len() > 1 {
-                    self.witness.wrong(format_args!(
+                    self.checker.violation(format_args!(
                         "a change of the members is half done: {configurations:?}"
                     ));
                 }
@@ -381,7 +389,7 @@ impl World {
     }
 }
 
-fn seat(id: u64) -> MemberNode {
+fn member_node(id: u64) -> MemberNode {
     MemberNode {
         address: id.to_string(),
         incarnation: String::new(),
@@ -390,7 +398,7 @@ fn seat(id: u64) -> MemberNode {
 
 async fn change(raft: Raft, voters: BTreeSet<u64>) -> Result<(), String> {
     for &id in &voters {
-        raft.add_learner(id, seat(id), true)
+        raft.add_learner(id, member_node(id), true)
             .await
             .map_err(|error| error.to_string())?;
     }

@@ -44,7 +44,7 @@ const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 /// The version of the interface.
 const VERSION: &str = "2010-05-08";
 /// How long a server may be silent before it is considered gone.
-const SILENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One of Amazon's clouds ("partitions").
 #[derive(Debug)]
@@ -107,7 +107,7 @@ impl Server {
             cloud,
             key,
             client: reqwest::Client::builder()
-                .timeout(SILENCE)
+                .timeout(READ_TIMEOUT)
                 .build()
                 .map_err(io::Error::other)?,
         })
@@ -127,7 +127,7 @@ impl Server {
     /// Opens a bucket with this key.
     pub(crate) fn open(&self, bucket: &str, key: &Key) -> io::Result<AmazonS3> {
         let options = ClientOptions::new()
-            .with_timeout(SILENCE)
+            .with_timeout(READ_TIMEOUT)
             .with_allow_http(self.endpoint.starts_with("http://"));
         let builder = AmazonS3Builder::new()
             .with_bucket_name(bucket)
@@ -137,7 +137,7 @@ impl Server {
             .with_secret_access_key(key.secret())
             .with_client_options(options)
             .with_retry(RetryConfig {
-                retry_timeout: SILENCE,
+                retry_timeout: READ_TIMEOUT,
                 ..RetryConfig::default()
             });
         builder.build().map_err(io::Error::other)
@@ -156,7 +156,7 @@ impl Server {
     }
 
     /// Creates a bucket unless it exists: in us-east-1, creating it again would reset its access control list.
-    pub(crate) async fn make_bucket(&self, name: &str) -> io::Result<()> {
+    pub(crate) async fn create_bucket(&self, name: &str) -> io::Result<()> {
         let found = self.bucket(Method::HEAD, name, String::new(), "").await;
         if found.is_ok() {
             return Ok(());
@@ -167,8 +167,8 @@ impl Server {
                 "<CreateBucketConfiguration xmlns=\"{NAMESPACE}\"><LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
             ),
         };
-        let made = self.bucket(Method::PUT, name, body, "BucketAlreadyOwnedByYou");
-        made.await.map(drop)
+        let created = self.bucket(Method::PUT, name, body, "BucketAlreadyOwnedByYou");
+        created.await.map(drop)
     }
 
     pub(crate) async fn remove_bucket(&self, name: &str) -> io::Result<()> {
@@ -176,33 +176,33 @@ impl Server {
         removed.await.map(drop)
     }
 
-    pub(crate) async fn make_account(&self, name: &str) -> io::Result<()> {
-        let who = [("UserName", name)];
-        let made = self.account("CreateUser", &who, "EntityAlreadyExists");
-        made.await.map(drop)
+    pub(crate) async fn create_account(&self, name: &str) -> io::Result<()> {
+        let user_param = [("UserName", name)];
+        let created = self.account("CreateUser", &user_param, "EntityAlreadyExists");
+        created.await.map(drop)
     }
 
     /// Gives an account the rights in a policy, and no others.
-    pub(crate) async fn allow(&self, name: &str, policy: &str, rights: &str) -> io::Result<()> {
-        let what = [
+    pub(crate) async fn allow(&self, name: &str, policy: &str, document: &str) -> io::Result<()> {
+        let params = [
             ("UserName", name),
             ("PolicyName", policy),
-            ("PolicyDocument", rights),
+            ("PolicyDocument", document),
         ];
-        self.account("PutUserPolicy", &what, "").await.map(drop)
+        self.account("PutUserPolicy", &params, "").await.map(drop)
     }
 
     /// The keys of an account, if there is one.
     pub(crate) async fn keys(&self, name: &str) -> io::Result<Vec<String>> {
-        let who = [("UserName", name)];
-        let listed = self.account("ListAccessKeys", &who, "NoSuchEntity");
+        let user_param = [("UserName", name)];
+        let listed = self.account("ListAccessKeys", &user_param, "NoSuchEntity");
         Ok(texts(&listed.await?, "AccessKeyId"))
     }
 
-    pub(crate) async fn make_key(&self, name: &str) -> io::Result<Key> {
-        let who = [("UserName", name)];
-        let made = self.account("CreateAccessKey", &who, "").await?;
-        let text = |element| texts(&made, element).pop();
+    pub(crate) async fn create_key(&self, name: &str) -> io::Result<Key> {
+        let user_param = [("UserName", name)];
+        let created = self.account("CreateAccessKey", &user_param, "").await?;
+        let text = |element| texts(&created, element).pop();
         let key = text("AccessKeyId").zip(text("SecretAccessKey"));
         let (id, secret) =
             key.ok_or_else(|| io::Error::other("the server returned an empty key"))?;
@@ -220,11 +220,11 @@ impl Server {
         for id in self.keys(name).await? {
             self.remove_key(name, &id).await?;
         }
-        let rights = [("UserName", name), ("PolicyName", policy)];
-        self.account("DeleteUserPolicy", &rights, "NoSuchEntity")
+        let document = [("UserName", name), ("PolicyName", policy)];
+        self.account("DeleteUserPolicy", &document, "NoSuchEntity")
             .await?;
-        let who = [("UserName", name)];
-        let removed = self.account("DeleteUser", &who, "NoSuchEntity");
+        let user_param = [("UserName", name)];
+        let removed = self.account("DeleteUser", &user_param, "NoSuchEntity");
         removed.await.map(drop)
     }
 
@@ -233,7 +233,7 @@ impl Server {
         method: Method,
         name: &str,
         body: String,
-        fine: &str,
+        ignored_code: &str,
     ) -> io::Result<String> {
         let request = AwsRequest {
             service: "s3",
@@ -241,23 +241,23 @@ impl Server {
             method,
             url: format!("{}/{name}", self.endpoint),
             body,
-            fine,
+            ignored_code,
         };
-        self.ask(request).await
+        self.send(request).await
     }
 
     async fn account(
         &self,
         action: &str,
         parameters: &[(&str, &str)],
-        fine: &str,
+        ignored_code: &str,
     ) -> io::Result<String> {
         let (url, region) = match self.cloud {
             Some(cloud) => (cloud.accounts, cloud.accounts_region),
             None => (&*self.endpoint, &*self.region),
         };
-        let what = [("Action", action), ("Version", VERSION)];
-        let form = Url::parse_with_params(url, what.iter().chain(parameters));
+        let params = [("Action", action), ("Version", VERSION)];
+        let form = Url::parse_with_params(url, params.iter().chain(parameters));
         let form = form.map_err(io::Error::other)?;
         let request = AwsRequest {
             service: "iam",
@@ -265,12 +265,12 @@ impl Server {
             method: Method::POST,
             url: format!("{url}/"),
             body: form.query().unwrap_or_default().to_owned(),
-            fine,
+            ignored_code,
         };
-        self.ask(request).await
+        self.send(request).await
     }
 
-    async fn ask(&self, request: AwsRequest<'_>) -> io::Result<String> {
+    async fn send(&self, request: AwsRequest<'_>) -> io::Result<String> {
         request
             .send(&self.client, &self.key.id, &self.key.secret)
             .await

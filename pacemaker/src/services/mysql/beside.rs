@@ -13,10 +13,10 @@ use mysql_async::Conn;
 use mysql_async::prelude::Queryable as _;
 
 use super::definitions::{self, Definition, DefinitionsTable, quoted};
-use super::{connect, grant, revoke, said, size};
+use super::{connect, grant, io_error, revoke, size};
 use crate::services::ServiceRequest;
 use crate::services::account::Account;
-use crate::services::beside::{DataBeside, Swap};
+use crate::services::beside::{SideDatabase, Swap};
 
 /// The definitions that belong to the tables next to it.
 const REPLACED: &str = "paasmaker_definitions";
@@ -28,39 +28,38 @@ const MOVED: &str = "paasmaker_moved";
 const LOCK_WAIT: u32 = 60;
 
 /// The databases and definitions of a swap.
-struct Exchange<'a> {
+struct TableSwap<'a> {
     account: &'a Account,
     live: &'a str,
     from: &'a str,
-    kept: &'a str,
+    replaced: &'a str,
     /// The definitions that belong to `from`.
     incoming: DefinitionsTable<'a>,
     is_part: bool,
 }
 
 /// Creates an empty database for the application's account; none if this data was already loaded completely.
-pub(super) async fn prepare(order: &ServiceRequest, number: u64) -> io::Result<Option<String>> {
-    let account = Account::of(order)?;
-    let mut connection = connect(order).await?;
+pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result<Option<String>> {
+    let account = Account::for_request(request)?;
+    let mut connection = connect(request).await?;
     let databases = databases(&mut connection).await?;
-    if databases.contains(&account.beside(DataBeside::Kept(number))) {
+    if databases.contains(&account.side_name(SideDatabase::Kept(number))) {
         return Ok(None);
     }
     for leftover in account.leftovers(databases, number) {
         drop_database(&mut connection, &account, &leftover).await?;
     }
-    let like = "SELECT default_character_set_name, default_collation_name \
+    let defaults = "SELECT default_character_set_name, default_collation_name \
                 FROM information_schema.schemata WHERE schema_name = ?";
-    let like = connection.exec_first(like, (&account.name,)).await;
-    let like: Option<(String, String)> = like.map_err(said)?;
-    let (characters, collation) =
-        like.ok_or_else(|| io::Error::other("the live database is missing on the server"))?;
-    let loaded = account.beside(DataBeside::Loaded(number));
-    let create =
-        format!("CREATE DATABASE `{loaded}` CHARACTER SET {characters} COLLATE {collation}");
-    connection.query_drop(create).await.map_err(said)?;
+    let defaults = connection.exec_first(defaults, (&account.name,)).await;
+    let defaults: Option<(String, String)> = defaults.map_err(io_error)?;
+    let (charset, collation) =
+        defaults.ok_or_else(|| io::Error::other("the live database is missing on the server"))?;
+    let loaded = account.side_name(SideDatabase::Loaded(number));
+    let create = format!("CREATE DATABASE `{loaded}` CHARACTER SET {charset} COLLATE {collation}");
+    connection.query_drop(create).await.map_err(io_error)?;
     grant(&mut connection, &account, &loaded).await?;
-    connection.disconnect().await.map_err(said)?;
+    connection.disconnect().await.map_err(io_error)?;
     Ok(Some(loaded))
 }
 
@@ -68,38 +67,38 @@ pub(super) async fn prepare(order: &ServiceRequest, number: u64) -> io::Result<O
 ///
 /// # Errors
 /// Nothing has changed, unless the kind is `Interrupted`: then the application is kept out until this is repeated.
-pub(super) async fn swap(order: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
-    let account = Account::of(order)?;
-    let mut connection = connect(order).await?;
-    let (from, kept) = (
-        account.beside(swap.from),
-        account.beside(DataBeside::Kept(swap.keep)),
+pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+    let account = Account::for_request(request)?;
+    let mut connection = connect(request).await?;
+    let (from, replaced) = (
+        account.side_name(swap.from),
+        account.side_name(SideDatabase::Kept(swap.keep)),
     );
     let (database, table) = match swap.from {
-        DataBeside::Loaded(_) => (&kept, LOADED),
-        DataBeside::Kept(_) => (&from, REPLACED),
+        SideDatabase::Loaded(_) => (&replaced, LOADED),
+        SideDatabase::Kept(_) => (&from, REPLACED),
     };
-    let exchange = Exchange {
+    let table_swap = TableSwap {
         account: &account,
         live: &account.name,
         from: &from,
-        kept: &kept,
+        replaced: &replaced,
         incoming: DefinitionsTable { database, table },
         is_part: swap.is_part,
     };
     let known = databases(&mut connection).await?;
-    if !known.contains(&from) && !known.contains(&kept) {
+    if !known.contains(&from) && !known.contains(&replaced) {
         if swap.is_part {
             // The import replaced nothing, and is finished.
             return Ok(None);
         }
-        let why = format!("the database `{from}` is missing on the server");
-        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        let reason = format!("the database `{from}` is missing on the server");
+        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     }
-    if !exchange.is_moved(&mut connection).await? {
-        exchange.begin(&mut connection).await?;
+    if !table_swap.is_moved(&mut connection).await? {
+        table_swap.begin(&mut connection).await?;
     }
-    let finished = exchange.finish(&mut connection).await;
+    let finished = table_swap.finish(&mut connection).await;
     finished.map_err(interrupted)
 }
 
@@ -107,11 +106,11 @@ fn interrupted(error: io::Error) -> io::Error {
     io::Error::new(io::ErrorKind::Interrupted, error)
 }
 
-impl Exchange<'_> {
+impl TableSwap<'_> {
     async fn is_moved(&self, connection: &mut Conn) -> io::Result<bool> {
-        let kept = tables(connection, self.kept).await?;
+        let replaced = tables(connection, self.replaced).await?;
         let incoming = tables(connection, self.incoming.database).await?;
-        Ok(kept.contains(REPLACED) && !incoming.contains(self.incoming.table))
+        Ok(replaced.contains(REPLACED) && !incoming.contains(self.incoming.table))
     }
 
     /// Moves the tables, or leaves everything as it was.
@@ -120,17 +119,17 @@ impl Exchange<'_> {
             account,
             live,
             from,
-            kept,
+            replaced,
             incoming,
             ..
         } = self;
-        let create = format!("CREATE DATABASE IF NOT EXISTS `{kept}`");
-        connection.query_drop(create).await.map_err(said)?;
-        if incoming.database == *kept {
+        let create = format!("CREATE DATABASE IF NOT EXISTS `{replaced}`");
+        connection.query_drop(create).await.map_err(io_error)?;
+        if incoming.database == *replaced {
             // Once its definer has lost its rights, a view is shown with the name of this database. So the rights are
             // revoked last, because the next leader may have to read the view again.
             let loaded = definitions::read(connection, from).await?;
-            definitions::take_out(connection, from, *incoming, &loaded).await?;
+            definitions::stash_and_drop(connection, from, *incoming, &loaded).await?;
             revoke(connection, account, from).await?;
         }
         let moved = async {
@@ -140,33 +139,33 @@ impl Exchange<'_> {
         let Err(error) = moved.await else {
             return Ok(());
         };
-        let undone = async {
+        let rollback = async {
             if self.is_moved(connection).await? {
                 return Err(io::Error::other(
                     "the server moved the tables, but reported an error",
                 ));
             }
-            self.let_in(connection, self.replaced()).await?;
+            self.activate(connection, self.replaced()).await?;
             // The loaded data stays complete for the next attempt.
-            let drop = format!("DROP TABLE IF EXISTS `{kept}`.{REPLACED}");
-            connection.query_drop(drop).await.map_err(said)
+            let drop = format!("DROP TABLE IF EXISTS `{replaced}`.{REPLACED}");
+            connection.query_drop(drop).await.map_err(io_error)
         };
-        undone.await.map_err(interrupted)?;
+        rollback.await.map_err(interrupted)?;
         Err(error)
     }
 
     /// Creates the definitions of a table in the live database, and gives the application its rights back. Some views
     /// can only be created if their definers have these rights.
-    async fn let_in(&self, connection: &mut Conn, place: DefinitionsTable<'_>) -> io::Result<()> {
-        let is_written = tables(connection, place.database)
+    async fn activate(&self, connection: &mut Conn, stash: DefinitionsTable<'_>) -> io::Result<()> {
+        let is_written = tables(connection, stash.database)
             .await?
-            .contains(place.table);
+            .contains(stash.table);
         if is_written {
-            definitions::define(connection, self.live, place).await?;
+            definitions::define(connection, self.live, stash).await?;
         }
         grant(connection, self.account, self.live).await?;
         if is_written {
-            for refused in definitions::define(connection, self.live, place).await? {
+            for refused in definitions::define(connection, self.live, stash).await? {
                 // It was already broken, for example a view of a deleted table.
                 tracing::warn!(
                     database = self.live,
@@ -180,7 +179,7 @@ impl Exchange<'_> {
 
     fn replaced(&self) -> DefinitionsTable<'_> {
         DefinitionsTable {
-            database: self.kept,
+            database: self.replaced,
             table: REPLACED,
         }
     }
@@ -189,7 +188,7 @@ impl Exchange<'_> {
         let Self {
             live,
             from,
-            kept,
+            replaced,
             incoming,
             is_part,
             ..
@@ -198,7 +197,7 @@ impl Exchange<'_> {
         if incoming.database == *from {
             arriving.remove(incoming.table);
         }
-        let defined = definitions::written(connection, *incoming).await?;
+        let defined = definitions::read_stashed(connection, *incoming).await?;
         let is_replaced = |table: &String| {
             let is_view = || {
                 defined
@@ -207,28 +206,28 @@ impl Exchange<'_> {
             };
             !is_part || arriving.contains(table) || is_view()
         };
-        let is_defined_again = |one: &Definition| {
+        let is_redefined = |one: &Definition| {
             let mut defined = defined.iter();
             is_replaced(&one.table)
                 || defined.any(|other| (&one.kind, &one.name) == (&other.kind, &other.name))
         };
         let mut leaving = definitions::read(connection, live).await?;
-        leaving.retain(is_defined_again);
-        definitions::take_out(connection, live, self.replaced(), &leaving).await?;
+        leaving.retain(is_redefined);
+        definitions::stash_and_drop(connection, live, self.replaced(), &leaving).await?;
         let step = |from: &str, to: &str, table: &String| {
             let table = quoted(table);
             format!("`{from}`.{table} TO `{to}`.{table}")
         };
         let leaving = tables(connection, live).await?;
         let leaving = leaving.iter().filter(|table| is_replaced(table));
-        let mut steps: Vec<String> = leaving.map(|table| step(live, kept, table)).collect();
+        let mut steps: Vec<String> = leaving.map(|table| step(live, replaced, table)).collect();
         steps.extend(arriving.iter().map(|table| step(from, live, table)));
         let DefinitionsTable { database, table } = incoming;
-        steps.push(format!("`{database}`.{table} TO `{kept}`.{MOVED}"));
+        steps.push(format!("`{database}`.{table} TO `{replaced}`.{MOVED}"));
         let wait = format!("SET lock_wait_timeout = {LOCK_WAIT}");
-        connection.query_drop(wait).await.map_err(said)?;
+        connection.query_drop(wait).await.map_err(io_error)?;
         let rename = format!("RENAME TABLE {}", steps.join(", "));
-        connection.query_drop(rename).await.map_err(said)
+        connection.query_drop(rename).await.map_err(io_error)
     }
 
     /// Creates the definitions that belong to the new tables in the live database, and lets the application in.
@@ -237,56 +236,56 @@ impl Exchange<'_> {
             account,
             live,
             from,
-            kept,
+            replaced,
             is_part,
             ..
         } = self;
         let moved = DefinitionsTable {
-            database: kept,
+            database: replaced,
             table: MOVED,
         };
-        if tables(connection, kept).await?.contains(MOVED) {
+        if tables(connection, replaced).await?.contains(MOVED) {
             // Foreign keys move with their tables. Those between replaced tables and live ones would block deletions.
-            let keys = definitions::foreign_keys(connection, live, [from, kept]).await?;
-            definitions::take_out(connection, live, moved, &keys).await?;
-            let keys = definitions::foreign_keys(connection, kept, [from, live]).await?;
-            definitions::take_out(connection, kept, self.replaced(), &keys).await?;
-            self.let_in(connection, moved).await?;
-            let drop = format!("DROP TABLE `{kept}`.{MOVED}");
-            connection.query_drop(drop).await.map_err(said)?;
+            let keys = definitions::foreign_keys(connection, live, [from, replaced]).await?;
+            definitions::stash_and_drop(connection, live, moved, &keys).await?;
+            let keys = definitions::foreign_keys(connection, replaced, [from, live]).await?;
+            definitions::stash_and_drop(connection, replaced, self.replaced(), &keys).await?;
+            self.activate(connection, moved).await?;
+            let drop = format!("DROP TABLE `{replaced}`.{MOVED}");
+            connection.query_drop(drop).await.map_err(io_error)?;
         }
         drop_database(connection, account, from).await?;
-        let has_nothing = tables(connection, kept).await?.len() == 1
-            && definitions::written(connection, self.replaced())
+        let is_empty = tables(connection, replaced).await?.len() == 1
+            && definitions::read_stashed(connection, self.replaced())
                 .await?
                 .is_empty();
-        if *is_part && has_nothing {
-            drop_database(connection, account, kept).await?;
+        if *is_part && is_empty {
+            drop_database(connection, account, replaced).await?;
             return Ok(None);
         }
-        size(connection, kept).await
+        size(connection, replaced).await
     }
 }
 
 /// Deletes a database next to the live one.
-pub(super) async fn discard(order: &ServiceRequest, data: DataBeside) -> io::Result<()> {
-    let account = Account::of(order)?;
-    let mut connection = connect(order).await?;
-    drop_database(&mut connection, &account, &account.beside(data)).await?;
-    if let DataBeside::Loaded(number) = data {
-        let kept = account.beside(DataBeside::Kept(number));
-        if !tables(&mut connection, &kept).await?.contains(REPLACED) {
+pub(super) async fn discard(request: &ServiceRequest, data: SideDatabase) -> io::Result<()> {
+    let account = Account::for_request(request)?;
+    let mut connection = connect(request).await?;
+    drop_database(&mut connection, &account, &account.side_name(data)).await?;
+    if let SideDatabase::Loaded(number) = data {
+        let replaced = account.side_name(SideDatabase::Kept(number));
+        if !tables(&mut connection, &replaced).await?.contains(REPLACED) {
             // The swap was abandoned before it began.
-            drop_database(&mut connection, &account, &kept).await?;
+            drop_database(&mut connection, &account, &replaced).await?;
         }
     }
-    connection.disconnect().await.map_err(said)
+    connection.disconnect().await.map_err(io_error)
 }
 
 /// Deletes all databases next to the live one.
 pub(super) async fn discard_all(connection: &mut Conn, account: &Account) -> io::Result<()> {
     let databases = databases(connection).await?;
-    for database in account.all_beside(databases) {
+    for database in account.side_names(databases) {
         drop_database(connection, account, &database).await?;
     }
     Ok(())
@@ -295,18 +294,18 @@ pub(super) async fn discard_all(connection: &mut Conn, account: &Account) -> io:
 async fn drop_database(connection: &mut Conn, account: &Account, name: &str) -> io::Result<()> {
     revoke(connection, account, name).await?;
     let drop = format!("DROP DATABASE IF EXISTS `{name}`");
-    connection.query_drop(drop).await.map_err(said)
+    connection.query_drop(drop).await.map_err(io_error)
 }
 
 async fn databases(connection: &mut Conn) -> io::Result<Vec<String>> {
-    connection.query("SHOW DATABASES").await.map_err(said)
+    connection.query("SHOW DATABASES").await.map_err(io_error)
 }
 
 /// The tables of a database; none if there is no such database.
 async fn tables(connection: &mut Conn, database: &str) -> io::Result<BTreeSet<String>> {
-    let asked = "SELECT table_name FROM information_schema.tables \
+    let query = "SELECT table_name FROM information_schema.tables \
                  WHERE table_schema = ? AND table_type <> 'VIEW'";
-    let names = connection.exec(asked, (database,)).await;
-    let names: Vec<String> = names.map_err(said)?;
+    let names = connection.exec(query, (database,)).await;
+    let names: Vec<String> = names.map_err(io_error)?;
     Ok(names.into_iter().collect())
 }

@@ -9,7 +9,7 @@ use std::io;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, Row, params};
 
-use super::said;
+use super::io_error;
 
 const COLUMNS: &str = "(kind varchar(20), name varchar(64), parent varchar(64), \
     statement longtext, mode text, collation varchar(64), time_zone varchar(64), PRIMARY KEY (kind, name, parent)) \
@@ -72,38 +72,38 @@ impl Definition {
 }
 
 /// Makes a database the session's default, so that statements need not name it.
-async fn enter(connection: &mut Conn, database: &str) -> io::Result<()> {
+async fn use_database(connection: &mut Conn, database: &str) -> io::Result<()> {
     let session = format!("SET sql_mode = '', foreign_key_checks = 0; USE `{database}`");
-    connection.query_drop(session).await.map_err(said)
+    connection.query_drop(session).await.map_err(io_error)
 }
 
 /// Reads the definitions of a database from the server.
 pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
-    enter(connection, database).await?;
+    use_database(connection, database).await?;
     let found: Vec<(String, String, String)> = connection
         .exec(LIST, params! { "database" => database })
         .await
-        .map_err(said)?;
+        .map_err(io_error)?;
     let mut definitions = Vec::new();
     for (kind, name, table) in found {
         let show = format!("SHOW CREATE {kind} {}", quoted(&name));
-        let row: Option<Row> = connection.query_first(show).await.map_err(said)?;
-        let column = |place: usize| row.as_ref()?.get_opt::<String, _>(place)?.ok();
-        let place = match kind.as_str() {
+        let row: Option<Row> = connection.query_first(show).await.map_err(io_error)?;
+        let column = |index: usize| row.as_ref()?.get_opt::<String, _>(index)?.ok();
+        let index = match kind.as_str() {
             "VIEW" => 1,
             "EVENT" => 3,
             _ => 2,
         };
-        let Some((statement, collation)) = column(place).zip(column(place + 2)) else {
-            let why = format!(
+        let Some((statement, collation)) = column(index).zip(column(index + 2)) else {
+            let reason = format!(
                 "the server does not show the definition of {kind} {}",
                 quoted(&name)
             );
-            return Err(io::Error::other(why));
+            return Err(io::Error::other(reason));
         };
         definitions.push(Definition {
-            mode: column(1).filter(|_| place > 1).unwrap_or_default(),
-            time_zone: column(2).filter(|_| place > 2).unwrap_or_default(),
+            mode: column(1).filter(|_| index > 1).unwrap_or_default(),
+            time_zone: column(2).filter(|_| index > 2).unwrap_or_default(),
             kind,
             name,
             table,
@@ -116,15 +116,15 @@ pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Ve
 
 /// Writes definitions into a table, then drops them from `origin`. Rows that are already in the table stay: they come
 /// from an interrupted attempt.
-pub(super) async fn take_out(
+pub(super) async fn stash_and_drop(
     connection: &mut Conn,
     origin: &str,
-    place: DefinitionsTable<'_>,
+    stash: DefinitionsTable<'_>,
     definitions: &[Definition],
 ) -> io::Result<()> {
-    let DefinitionsTable { database, table } = place;
+    let DefinitionsTable { database, table } = stash;
     let create = format!("CREATE TABLE IF NOT EXISTS `{database}`.{table} {COLUMNS}");
-    connection.query_drop(create).await.map_err(said)?;
+    connection.query_drop(create).await.map_err(io_error)?;
     let insert = format!("INSERT IGNORE INTO `{database}`.{table} VALUES (?, ?, ?, ?, ?, ?, ?)");
     let rows = definitions.iter().map(|one| {
         (
@@ -137,23 +137,26 @@ pub(super) async fn take_out(
             &one.time_zone,
         )
     });
-    connection.exec_batch(insert, rows).await.map_err(said)?;
-    enter(connection, origin).await?;
+    connection
+        .exec_batch(insert, rows)
+        .await
+        .map_err(io_error)?;
+    use_database(connection, origin).await?;
     for definition in definitions {
         connection
             .query_drop(definition.drop())
             .await
-            .map_err(said)?;
+            .map_err(io_error)?;
     }
     Ok(())
 }
 
 /// Reads definitions from a table.
-pub(super) async fn written(
+pub(super) async fn read_stashed(
     connection: &mut Conn,
-    place: DefinitionsTable<'_>,
+    stash: DefinitionsTable<'_>,
 ) -> io::Result<Vec<Definition>> {
-    let DefinitionsTable { database, table } = place;
+    let DefinitionsTable { database, table } = stash;
     let select = format!("SELECT * FROM `{database}`.{table} ORDER BY kind, name");
     let map = |(kind, name, table, statement, mode, collation, time_zone)| Definition {
         kind,
@@ -164,7 +167,7 @@ pub(super) async fn written(
         collation,
         time_zone,
     };
-    connection.query_map(select, map).await.map_err(said)
+    connection.query_map(select, map).await.map_err(io_error)
 }
 
 /// Creates the definitions of a table in a database, and removes them from the table. A view may need another one, so
@@ -172,28 +175,32 @@ pub(super) async fn written(
 pub(super) async fn define(
     connection: &mut Conn,
     database: &str,
-    place: DefinitionsTable<'_>,
+    stash: DefinitionsTable<'_>,
 ) -> io::Result<Vec<String>> {
     let DefinitionsTable {
         database: other,
         table,
-    } = place;
-    let done = format!("DELETE FROM `{other}`.{table} WHERE kind = ? AND name = ? AND parent = ?");
+    } = stash;
+    let delete =
+        format!("DELETE FROM `{other}`.{table} WHERE kind = ? AND name = ? AND parent = ?");
     loop {
-        enter(connection, database).await?;
-        let definitions = written(connection, place).await?;
+        use_database(connection, database).await?;
+        let definitions = read_stashed(connection, stash).await?;
         let count = definitions.len();
         let mut refused = Vec::new();
         for one in definitions {
             match define_one(connection, &one).await {
                 Ok(()) => {
                     let names = (&one.kind, &one.name, &one.table);
-                    connection.exec_drop(&done, names).await.map_err(said)?;
+                    connection
+                        .exec_drop(&delete, names)
+                        .await
+                        .map_err(io_error)?;
                 }
                 Err(Error::Server(error)) => {
                     refused.push(format!("{} {}: {}", one.kind, one.name, error.message));
                 }
-                Err(error) => return Err(said(error)),
+                Err(error) => return Err(io_error(error)),
             }
         }
         if refused.len() == count {
@@ -226,28 +233,31 @@ pub(super) async fn foreign_keys(
     database: &str,
     others: [&str; 2],
 ) -> io::Result<Vec<Definition>> {
-    enter(connection, database).await?;
-    let asked = (database, others[0], others[1]);
-    let found: Vec<(String, String, String)> =
-        connection.exec(FOREIGN_KEYS, asked).await.map_err(said)?;
+    use_database(connection, database).await?;
+    let params = (database, others[0], others[1]);
+    let found: Vec<(String, String, String)> = connection
+        .exec(FOREIGN_KEYS, params)
+        .await
+        .map_err(io_error)?;
     let mut keys = Vec::new();
     for (name, table, other) in found {
         let show = format!("SHOW CREATE TABLE {}", quoted(&table));
-        let shown: Option<(String, String)> = connection.query_first(show).await.map_err(said)?;
-        let begins = format!("CONSTRAINT {} FOREIGN KEY ", quoted(&name));
+        let shown: Option<(String, String)> =
+            connection.query_first(show).await.map_err(io_error)?;
+        let prefix = format!("CONSTRAINT {} FOREIGN KEY ", quoted(&name));
         let lines = shown.iter().flat_map(|(_, shown)| shown.lines());
         let mut lines = lines.map(|line| line.trim().trim_end_matches(','));
-        let line = lines.find(|line| line.starts_with(&begins));
+        let line = lines.find(|line| line.starts_with(&prefix));
         let line = line.ok_or_else(|| {
             io::Error::other(format!(
                 "the server does not show foreign key {}",
                 quoted(&name)
             ))
         })?;
-        let here = line.replacen(&format!(" REFERENCES `{other}`."), " REFERENCES ", 1);
+        let unqualified = line.replacen(&format!(" REFERENCES `{other}`."), " REFERENCES ", 1);
         keys.push(Definition {
             kind: FOREIGN_KEY.to_owned(),
-            statement: format!("ALTER TABLE {} ADD {here}", quoted(&table)),
+            statement: format!("ALTER TABLE {} ADD {unqualified}", quoted(&table)),
             name,
             table,
             ..Definition::default()

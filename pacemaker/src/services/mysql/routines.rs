@@ -9,7 +9,7 @@ use mysql_async::Conn;
 use super::definitions::{self, quoted};
 
 /// Makes MySQL's client treat a definition with semicolons as one statement.
-const BEGINNING: &str = "SET @paasmaker_mode = @@sql_mode, @paasmaker_collation = @@collation_connection;\nDELIMITER ;;\n";
+const PREAMBLE: &str = "SET @paasmaker_mode = @@sql_mode, @paasmaker_collation = @@collation_connection;\nDELIMITER ;;\n";
 const END: &str = "DELIMITER ;\n\
     SET sql_mode = @paasmaker_mode, collation_connection = @paasmaker_collation;\n";
 
@@ -20,7 +20,7 @@ pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<St
     if routines.is_empty() {
         return Ok(String::new());
     }
-    let mut dump = BEGINNING.to_owned();
+    let mut dump = PREAMBLE.to_owned();
     for one in routines {
         let (kind, name) = (&one.kind, quoted(&one.name));
         write!(

@@ -5,7 +5,7 @@ use std::io;
 use common::api::standby::{DatabaseActivity, SlowSession};
 use common::time::Span;
 
-use super::{ServiceRequest, connect, said};
+use super::{ServiceRequest, connect, io_error};
 use crate::services::account::Account;
 
 /// A query for the connections to a database, their limit, and the bytes that a managed standby has not applied yet.
@@ -14,7 +14,7 @@ const TOTALS: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datnam
     (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM pg_stat_replication WHERE application_name LIKE 'standby\\_%')";
 
 /// A query for the fields of the ten oldest [`SlowSession`]s. On a shared server, it leaves out other databases.
-const SLOW: &str = "WITH sessions AS ( \
+const SLOW_QUERIES: &str = "WITH sessions AS ( \
     SELECT pid, state <> 'active' AS is_idle, pg_blocking_pids(pid) AS blockers, left(query, 200) AS query, \
         (extract(epoch FROM now() - state_change) * 1000)::bigint AS milliseconds \
     FROM pg_stat_activity WHERE datname = $1 AND backend_type = 'client backend' AND state <> 'idle') \
@@ -22,17 +22,17 @@ const SLOW: &str = "WITH sessions AS ( \
     WHERE milliseconds >= 1000 OR pid IN (SELECT unnest(blockers) FROM sessions WHERE milliseconds >= 1000) \
     ORDER BY milliseconds DESC LIMIT 10";
 
-pub(super) async fn read(order: &ServiceRequest) -> io::Result<DatabaseActivity> {
-    let account = Account::of(order)?;
-    let client = connect(order).await?;
+pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivity> {
+    let account = Account::for_request(request)?;
+    let client = connect(request).await?;
     let totals = client
         .query_one(TOTALS, &[&account.name])
         .await
-        .map_err(|error| said(&error))?;
+        .map_err(|error| io_error(&error))?;
     let slow = client
-        .query(SLOW, &[&account.name])
+        .query(SLOW_QUERIES, &[&account.name])
         .await
-        .map_err(|error| said(&error))?;
+        .map_err(|error| io_error(&error))?;
     let number = |value: i64| u64::try_from(value).unwrap_or(0);
     let slow = slow.iter().map(|row| SlowSession {
         process: row.get(0),
@@ -54,7 +54,7 @@ pub(super) async fn read(order: &ServiceRequest) -> io::Result<DatabaseActivity>
         slow: slow.collect(),
         lag_bytes: totals
             .get::<_, Option<i64>>(2)
-            .filter(|_| order.is_own)
+            .filter(|_| request.is_managed)
             .map(number),
     })
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio_postgres::Client;
 
-use super::{ServiceRequest, connect, connect_to, create_database, said};
+use super::{ServiceRequest, connect, connect_to, create_database, io_error};
 use crate::services::account::Account;
-use crate::services::beside::{DataBeside, Swap};
+use crate::services::beside::{SideDatabase, Swap};
 
 /// The time between two attempts to end the sessions of a database. The server waits 5 s for the last one.
 const SESSIONS_INTERVAL: Duration = Duration::from_millis(100);
@@ -47,38 +47,38 @@ SELECT statement FROM (\
     WHERE pg_get_userbyid(extowner) <> $1::text AND extname <> 'plpgsql') AS statements ORDER BY place";
 
 /// Creates an empty database; none if data with this number is already live.
-pub(super) async fn prepare(order: &ServiceRequest, number: u64) -> io::Result<Option<String>> {
-    let account = Account::of(order)?;
-    let client = connect(order).await?;
+pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result<Option<String>> {
+    let account = Account::for_request(request)?;
+    let client = connect(request).await?;
     let databases = databases(&client).await?;
-    if databases.contains(&account.beside(DataBeside::Kept(number))) {
+    if databases.contains(&account.side_name(SideDatabase::Kept(number))) {
         return Ok(None);
     }
     for leftover in account.leftovers(databases, number) {
         drop_database(&client, &leftover).await?;
     }
-    let loaded = account.beside(DataBeside::Loaded(number));
+    let loaded = account.side_name(SideDatabase::Loaded(number));
     create_database(&client, &loaded, &account.name)
         .await
-        .map_err(|error| said(&error))?;
-    prepare_as_administrator(order, &account.name, &loaded).await?;
+        .map_err(|error| io_error(&error))?;
+    prepare_as_administrator(request, &account.name, &loaded).await?;
     Ok(Some(loaded))
 }
 
 /// Does in a new database what the application may not do. If that fails, whatever needs it cannot be loaded, and the
 /// client reports that.
 async fn prepare_as_administrator(
-    order: &ServiceRequest,
+    request: &ServiceRequest,
     live: &str,
     loaded: &str,
 ) -> io::Result<()> {
-    let client = connect_to(live, order).await?;
+    let client = connect_to(live, request).await?;
     let statements = client.query(PREPARE, &[&live]).await;
-    let statements = statements.map_err(|error| said(&error))?;
-    let client = connect_to(loaded, order).await?;
+    let statements = statements.map_err(|error| io_error(&error))?;
+    let client = connect_to(loaded, request).await?;
     for statement in statements {
         if let Err(error) = client.batch_execute(statement.get(0)).await {
-            let error = said(&error);
+            let error = io_error(&error);
             tracing::warn!(database = live, %error, "could not prepare a database for a restore");
         }
     }
@@ -86,22 +86,23 @@ async fn prepare_as_administrator(
 }
 
 /// Renames both databases, and returns the size of the replaced one.
-pub(super) async fn swap(order: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
-    let account = Account::of(order)?;
-    let client = connect(order).await?;
-    let [from, kept] = [swap.from, DataBeside::Kept(swap.keep)].map(|one| account.beside(one));
+pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+    let account = Account::for_request(request)?;
+    let client = connect(request).await?;
+    let [from, replaced] =
+        [swap.from, SideDatabase::Kept(swap.keep)].map(|one| account.side_name(one));
     let databases = databases(&client).await?;
     if databases.contains(&from) {
-        if matches!(swap.from, DataBeside::Loaded(_)) {
+        if matches!(swap.from, SideDatabase::Loaded(_)) {
             copy_settings(&client, &account.name, &from).await?;
         }
-        let other = connect(order).await?;
-        rename(&client, &other, [&account.name, &from, &kept]).await?;
-    } else if !databases.contains(&kept) {
-        let why = format!("the database `{from}` is missing on the server");
-        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        let other = connect(request).await?;
+        rename(&client, &other, [&account.name, &from, &replaced]).await?;
+    } else if !databases.contains(&replaced) {
+        let reason = format!("the database `{from}` is missing on the server");
+        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     }
-    super::size(&client, &kept).await
+    super::size(&client, &replaced).await
 }
 
 async fn copy_settings(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
@@ -111,16 +112,16 @@ async fn copy_settings(client: &Client, live: &str, loaded: &str) -> io::Result<
         }
         Ok(())
     };
-    copy.await.map_err(|error| said(&error))
+    copy.await.map_err(|error| io_error(&error))
 }
 
 /// The first `RENAME` locks the live database. From then on, new sessions wait for the end of the transaction. It
 /// waits for the present sessions, which the other connection ends in the meantime. If this process dies, the server
 /// rolls back.
 async fn rename(client: &Client, other: &Client, names: [&str; 3]) -> io::Result<()> {
-    let [live, from, kept] = names;
+    let [live, from, replaced] = names;
     let statements = format!(
-        "BEGIN; ALTER DATABASE \"{live}\" RENAME TO \"{kept}\"; \
+        "BEGIN; ALTER DATABASE \"{live}\" RENAME TO \"{replaced}\"; \
          ALTER DATABASE \"{from}\" RENAME TO \"{live}\"; COMMIT"
     );
     let mut renaming = pin!(client.batch_execute(&statements));
@@ -132,7 +133,7 @@ async fn rename(client: &Client, other: &Client, names: [&str; 3]) -> io::Result
             renamed = &mut renaming => return renamed.map_err(|error| {
                 let refused = error.as_db_error().is_some_and(|error| error.severity() == "ERROR");
                 let kind = if refused { io::ErrorKind::Other } else { io::ErrorKind::Interrupted };
-                io::Error::new(kind, said(&error))
+                io::Error::new(kind, io_error(&error))
             }),
             _ = attempts.tick() => {
                 // If a session cannot be ended, the error of the other statement names it.
@@ -145,15 +146,15 @@ async fn rename(client: &Client, other: &Client, names: [&str; 3]) -> io::Result
 }
 
 /// Deletes a database next to the live one.
-pub(super) async fn discard(order: &ServiceRequest, data: DataBeside) -> io::Result<()> {
-    let account = Account::of(order)?;
-    let client = connect(order).await?;
-    drop_database(&client, &account.beside(data)).await
+pub(super) async fn discard(request: &ServiceRequest, data: SideDatabase) -> io::Result<()> {
+    let account = Account::for_request(request)?;
+    let client = connect(request).await?;
+    drop_database(&client, &account.side_name(data)).await
 }
 
 /// Deletes all databases next to the live one.
 pub(super) async fn discard_all(client: &Client, account: &Account) -> io::Result<()> {
-    for database in account.all_beside(databases(client).await?) {
+    for database in account.side_names(databases(client).await?) {
         drop_database(client, &database).await?;
     }
     Ok(())
@@ -163,13 +164,13 @@ async fn drop_database(client: &Client, name: &str) -> io::Result<()> {
     // There may still be sessions.
     let drop = format!("DROP DATABASE IF EXISTS \"{name}\" WITH (FORCE)");
     let dropped = client.batch_execute(&drop).await;
-    dropped.map_err(|error| said(&error))
+    dropped.map_err(|error| io_error(&error))
 }
 
 async fn databases(client: &Client) -> io::Result<Vec<String>> {
     let rows = client
         .query("SELECT datname::text FROM pg_database", &[])
         .await;
-    let rows = rows.map_err(|error| said(&error))?;
+    let rows = rows.map_err(|error| io_error(&error))?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }

@@ -5,11 +5,11 @@ use std::io;
 use common::manifest::extensions::package;
 use tokio_postgres::Client;
 
-use super::{ServiceRequest, connect_to, said};
+use super::{ServiceRequest, connect_to, io_error};
 
 /// A query for the server's major version, whether an extension is installed, and whether the owner of a database may
 /// create it. The last is null if the machine lacks the extension.
-const FACTS: &str = "SELECT current_setting('server_version_num')::int / 10000, \
+const INFO_QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, \
     EXISTS (SELECT FROM pg_extension WHERE extname = $1::text), \
     (SELECT trusted OR NOT superuser FROM pg_available_extensions e JOIN pg_available_extension_versions v \
         ON (v.name, v.version) = (e.name, e.default_version) WHERE e.name = $1::text)";
@@ -23,16 +23,16 @@ const HAS_OWN_CODE: &str = "SELECT EXISTS (SELECT FROM ( \
 
 /// Creates the extensions that are missing in a database, which has the name of its owner. Those that a manifest no
 /// longer names stay, because tables may use them.
-pub(super) async fn create(order: &ServiceRequest, database: &str) -> io::Result<()> {
-    if order.service.extensions.is_empty() {
+pub(super) async fn create(request: &ServiceRequest, database: &str) -> io::Result<()> {
+    if request.service.extensions.is_empty() {
         return Ok(());
     }
-    let client = connect_to(database, order).await?;
-    for extension in &order.service.extensions {
-        let created = create_one(&client, order, database, extension).await;
+    let client = connect_to(database, request).await?;
+    for extension in &request.service.extensions {
+        let created = create_one(&client, request, database, extension).await;
         created.map_err(|error| {
-            let why = format!("could not create the extension `{extension}`: {error}");
-            io::Error::new(error.kind(), why)
+            let reason = format!("could not create the extension `{extension}`: {error}");
+            io::Error::new(error.kind(), reason)
         })?;
     }
     Ok(())
@@ -40,40 +40,42 @@ pub(super) async fn create(order: &ServiceRequest, database: &str) -> io::Result
 
 async fn create_one(
     client: &Client,
-    order: &ServiceRequest,
+    request: &ServiceRequest,
     database: &str,
     extension: &str,
 ) -> io::Result<()> {
-    let facts = client.query_one(FACTS, &[&extension]).await;
-    let facts = facts.map_err(|error| said(&error))?;
+    let info = client.query_one(INFO_QUERY, &[&extension]).await;
+    let info = info.map_err(|error| io_error(&error))?;
     // Clients of the API can send any name, but only those of the list may become part of a statement.
-    let package = package(extension, facts.get::<_, i32>(0).unsigned_abs());
+    let package = package(extension, info.get::<_, i32>(0).unsigned_abs());
     let package = package.ok_or_else(|| io::Error::other("manifests may not request it"))?;
-    if facts.get::<_, bool>(1) {
+    if info.get::<_, bool>(1) {
         return Ok(());
     }
-    let Some(is_trusted) = facts.get::<_, Option<bool>>(2) else {
-        let why = format!("the server's machine lacks it: run `apt-get install {package}` there");
-        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+    let Some(is_trusted) = info.get::<_, Option<bool>>(2) else {
+        let reason =
+            format!("the server's machine lacks it: run `apt-get install {package}` there");
+        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     };
     let create = format!("CREATE EXTENSION IF NOT EXISTS \"{extension}\" SCHEMA public CASCADE");
     if is_trusted {
         let as_owner = format!("BEGIN; SET LOCAL ROLE \"{database}\"; {create}; COMMIT");
         let created = client.batch_execute(&as_owner).await;
-        return created.map_err(|error| said(&error));
+        return created.map_err(|error| io_error(&error));
     }
-    let refused = |why: &str| {
-        let why = format!("{why}: a superuser must run `{create}` in the database `{database}`");
-        io::Error::new(io::ErrorKind::PermissionDenied, why)
+    let refused = |reason: &str| {
+        let reason =
+            format!("{reason}: a superuser must run `{create}` in the database `{database}`");
+        io::Error::new(io::ErrorKind::PermissionDenied, reason)
     };
     // The script of such an extension runs as a superuser, and may call functions that the application has put there.
     let has_code = client.query_one(HAS_OWN_CODE, &[]).await;
-    let has_code: bool = has_code.map_err(|error| said(&error))?.get(0);
-    if !order.is_own && (has_code || !order.told.is_empty()) {
+    let has_code: bool = has_code.map_err(|error| io_error(&error))?.get(0);
+    if !request.is_managed && (has_code || !request.issued.is_empty()) {
         return Err(refused(
             "on a shared server, this is only done for a new database",
         ));
     }
     let created = client.batch_execute(&create).await;
-    created.map_err(|error| refused(&said(&error).to_string()))
+    created.map_err(|error| refused(&io_error(&error).to_string()))
 }

@@ -21,14 +21,14 @@ use pacemaker_core::records::backups::archives::LogHead;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row};
 
-use super::{ServiceRequest, connect, said};
+use super::{ServiceRequest, connect, io_error};
 use crate::services::Content;
 use crate::services::account::Account;
 
 /// Bytes that one query reads. They are compressed in one step, which must not delay other tasks.
 const PART_BYTES: u64 = 256 << 10;
 /// Queries that are sent without waiting for an answer: even an empty server has a thousand files.
-const PARTS_AT_ONCE: usize = 16;
+const PARTS_IN_FLIGHT: usize = 16;
 /// Bytes at the end of the archived log that identify it: several records with their checksums.
 const TAIL_BYTES: u64 = 256;
 /// The time limit of a query. The slowest one waits for a checkpoint.
@@ -66,23 +66,23 @@ pub(crate) struct LogState {
 }
 
 impl WalReader {
-    pub(in crate::services) async fn open(order: &ServiceRequest) -> io::Result<Self> {
-        let client = connect(order).await?;
-        let facts = "SELECT current_setting('server_version_num')::oid, system_identifier::text, \
+    pub(in crate::services) async fn open(request: &ServiceRequest) -> io::Result<Self> {
+        let client = connect(request).await?;
+        let info = "SELECT current_setting('server_version_num')::oid, system_identifier::text, \
             left(pg_walfile_name(pg_current_wal_flush_lsn()), 8), pg_size_bytes(current_setting('wal_segment_size')) \
             FROM pg_control_system()";
-        let facts = one(query(&client, facts, &[]).await?)?;
+        let info = single_row(query(&client, info, &[]).await?)?;
         let history =
             "SELECT coalesce(pg_read_file('pg_wal/' || $1 || '.history', 0, 900000, true), '')";
-        let history = one(query(&client, history, &[&facts.get::<_, &str>(2)]).await?)?;
+        let history = single_row(query(&client, history, &[&info.get::<_, &str>(2)]).await?)?;
         Ok(Self {
             client: Arc::new(client),
             history: history.get::<_, &str>(0).into(),
-            database: Account::of(order)?.name,
-            major: facts.get::<_, u32>(0) / 10_000,
-            lineage: format!("{}/{}", facts.get::<_, &str>(1), facts.get::<_, &str>(2)),
-            timeline: facts.get(2),
-            segment_bytes: number(&facts, 3),
+            database: Account::for_request(request)?.name,
+            major: info.get::<_, u32>(0) / 10_000,
+            lineage: format!("{}/{}", info.get::<_, &str>(1), info.get::<_, &str>(2)),
+            timeline: info.get(2),
+            segment_bytes: number(&info, 3),
         })
     }
 
@@ -120,13 +120,13 @@ impl WalReader {
     }
 
     /// The state of the log, without writing to it.
-    pub(crate) async fn look(&self) -> io::Result<LogState> {
+    pub(crate) async fn read_state(&self) -> io::Result<LogState> {
         self.state("").await
     }
 
     /// Commits an empty transaction, so that the log up to the returned position can recover the returned time:
     /// PostgreSQL only knows that it has reached a time when it reads a later commit.
-    pub(crate) async fn mark(&self) -> io::Result<LogState> {
+    pub(crate) async fn commit_marker(&self) -> io::Result<LogState> {
         // The pause puts the commit after the time, which is rounded up.
         let commit = ", pg_sleep(0.002), pg_logical_emit_message(true, 'paasmaker', ''::text)";
         let mut state = self.state(commit).await?;
@@ -169,11 +169,11 @@ impl WalReader {
                 let part = reader.part_of_log(range);
                 let bytes = reader.read(&part).await?;
                 let bytes = bytes.filter(|bytes| bytes.len() as u64 == part.length);
-                let why = "the server deleted a part of its log before it was archived";
-                encode(part, &bytes.ok_or_else(|| io::Error::other(why))?)
+                let reason = "the server deleted a part of its log before it was archived";
+                encode(part, &bytes.ok_or_else(|| io::Error::other(reason))?)
             }
         });
-        stream::iter(parts).buffered(PARTS_AT_ONCE).boxed()
+        stream::iter(parts).buffered(PARTS_IN_FLIGHT).boxed()
     }
 
     /// The file and offset of a range of the log that is within one segment.
@@ -196,19 +196,19 @@ impl WalReader {
         let (offset, length) = (part.offset.cast_signed(), part.length.cast_signed());
         let read = "SELECT pg_read_binary_file($1, $2, $3, true)";
         let rows = query(&self.client, read, &[&part.path, &offset, &length]).await?;
-        Ok(one(rows)?.get(0))
+        Ok(single_row(rows)?.get(0))
     }
 
     async fn row(&self, statement: &str) -> io::Result<Row> {
-        one(query(&self.client, statement, &[]).await?)
+        single_row(query(&self.client, statement, &[]).await?)
     }
 }
 
 /// Splits a range at the multiples of [`PART_BYTES`], which include the ends of segments.
-fn ranges(whole: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-    let parts = whole.start / PART_BYTES..whole.end.div_ceil(PART_BYTES);
+fn ranges(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let parts = range.start / PART_BYTES..range.end.div_ceil(PART_BYTES);
     parts.map(move |part| {
-        (part * PART_BYTES).max(whole.start)..((part + 1) * PART_BYTES).min(whole.end)
+        (part * PART_BYTES).max(range.start)..((part + 1) * PART_BYTES).min(range.end)
     })
 }
 
@@ -225,11 +225,11 @@ async fn query(
     values: &[&(dyn ToSql + Sync)],
 ) -> io::Result<Vec<Row>> {
     let rows = tokio::time::timeout(QUERY_LIMIT, client.query(statement, values)).await;
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the server does not answer");
-    rows.map_err(late)?.map_err(|error| said(&error))
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the server does not answer");
+    rows.map_err(timed_out)?.map_err(|error| io_error(&error))
 }
 
-fn one(mut rows: Vec<Row>) -> io::Result<Row> {
+fn single_row(mut rows: Vec<Row>) -> io::Result<Row> {
     rows.pop()
         .ok_or_else(|| io::Error::other("the server's answer has no row"))
 }

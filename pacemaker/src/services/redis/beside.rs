@@ -6,9 +6,9 @@
 use std::io::{self, BufRead};
 
 use super::transfer;
-use super::wire::Wire;
+use super::wire::RespClient;
 use crate::services::account::Account;
-use crate::services::beside::{DataBeside, Swap};
+use crate::services::beside::{SideDatabase, Swap};
 
 /// Renames keys in each database. A key may expire before its turn.
 const SWAP: &[u8] = br"
@@ -34,56 +34,61 @@ pub(super) fn prefix(account: &Account) -> String {
 }
 
 /// The name of a set of keys. The names of its keys continue with a colon.
-pub(super) fn name(account: &Account, data: DataBeside) -> String {
+pub(super) fn name(account: &Account, data: SideDatabase) -> String {
     let prefix = prefix(account);
     match data {
-        DataBeside::Loaded(number) => format!("{prefix}new{number}"),
-        DataBeside::Kept(number) => format!("{prefix}old{number}"),
+        SideDatabase::Loaded(number) => format!("{prefix}new{number}"),
+        SideDatabase::Kept(number) => format!("{prefix}old{number}"),
     }
 }
 
 /// Loads keys next to the live ones, unless they are already live.
 pub(super) fn load(
-    wire: &mut Wire,
+    client: &mut RespClient,
     account: &Account,
     number: u64,
     input: impl BufRead,
 ) -> io::Result<()> {
-    if wire.has(&name(account, DataBeside::Kept(number)))? {
+    if client.has(&name(account, SideDatabase::Kept(number)))? {
         return Ok(());
     }
-    discard(wire, account, DataBeside::Loaded(number))?;
-    let loaded = name(account, DataBeside::Loaded(number));
-    let flushes = wire.flushes()?;
-    transfer::import(wire, &format!("{loaded}:"), input)?;
-    if wire.flushes()? != flushes {
-        let why = "the Redis server was emptied while keys were being loaded";
-        return Err(io::Error::other(why));
+    discard(client, account, SideDatabase::Loaded(number))?;
+    let loaded = name(account, SideDatabase::Loaded(number));
+    let flushes = client.flushes()?;
+    transfer::import(client, &format!("{loaded}:"), input)?;
+    if client.flushes()? != flushes {
+        let reason = "the Redis server was emptied while keys were being loaded";
+        return Err(io::Error::other(reason));
     }
-    wire.ask(&[b"SELECT", b"0"])?;
-    wire.ask(&[b"SET", loaded.as_bytes(), b"1"])
+    client.execute(&[b"SELECT", b"0"])?;
+    client.execute(&[b"SET", loaded.as_bytes(), b"1"])
 }
 
 /// Exchanges keys with the live ones, which begin with `prefix`.
-pub(super) fn swap(wire: &mut Wire, account: &Account, prefix: &str, swap: Swap) -> io::Result<()> {
-    let [from, kept] = [swap.from, DataBeside::Kept(swap.keep)].map(|one| name(account, one));
-    if wire.has(&kept)? {
+pub(super) fn swap(
+    client: &mut RespClient,
+    account: &Account,
+    prefix: &str,
+    swap: Swap,
+) -> io::Result<()> {
+    let [from, replaced] = [swap.from, SideDatabase::Kept(swap.keep)].map(|one| name(account, one));
+    if client.has(&replaced)? {
         return Ok(());
     }
-    if !wire.has(&from)? {
-        let why = "the keys to be restored are missing on the server";
-        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+    if !client.has(&from)? {
+        let reason = "the keys to be restored are missing on the server";
+        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     }
-    let databases = wire.databases()?;
-    let beside = self::prefix(account);
-    let words = [&from, prefix, &kept, &beside].map(str::as_bytes);
+    let databases = client.databases()?;
+    let side_prefix = self::prefix(account);
+    let args = [&from, prefix, &replaced, &side_prefix].map(str::as_bytes);
     let databases = databases.iter().map(String::as_bytes);
-    let words: Vec<&[u8]> = [SWAP, b"0"]
+    let args: Vec<&[u8]> = [SWAP, b"0"]
         .into_iter()
-        .chain(words)
+        .chain(args)
         .chain(databases)
         .collect();
-    let swapped = wire.ask(&[&[&b"EVAL"[..]], &words[..]].concat());
+    let swapped = client.execute(&[&[&b"EVAL"[..]], &args[..]].concat());
     swapped.map_err(|error| match error.kind() {
         // The server itself has refused.
         io::ErrorKind::Other => error,
@@ -92,6 +97,10 @@ pub(super) fn swap(wire: &mut Wire, account: &Account, prefix: &str, swap: Swap)
 }
 
 /// Deletes keys next to the live ones.
-pub(super) fn discard(wire: &mut Wire, account: &Account, data: DataBeside) -> io::Result<()> {
-    transfer::empty(wire, &name(account, data))
+pub(super) fn discard(
+    client: &mut RespClient,
+    account: &Account,
+    data: SideDatabase,
+) -> io::Result<()> {
+    transfer::empty(client, &name(account, data))
 }

@@ -13,12 +13,12 @@ use std::io::{self, BufRead, BufReader, Write};
 use common::size::ByteSize;
 use flate2::bufread::MultiGzDecoder;
 
-use super::wire::{Wire, copy_word, read_length, read_word, write_command, write_word};
+use super::wire::{RespClient, copy_bulk, read_bulk, read_length, write_bulk, write_command};
 
 /// Values that are requested at once: the server keeps them in memory until they are read.
-const VALUES_AT_ONCE: usize = 16;
+const VALUE_BATCH: usize = 16;
 /// Commands that are sent before their answers are read.
-const COMMANDS_AT_ONCE: usize = 64;
+const COMMAND_BATCH: usize = 64;
 /// The longest value that servers accept by default.
 const VALUE_MAX_BYTES: u64 = 512 << 20;
 /// The longest key, and the longest name of a command.
@@ -48,18 +48,18 @@ const WRITES: [&[u8]; 13] = [
 
 /// Exports all keys with a prefix, except for those with a hidden prefix.
 pub(super) fn export(
-    wire: &mut Wire,
+    client: &mut RespClient,
     prefix: &str,
     hidden: Option<&str>,
     out: &mut impl Write,
 ) -> io::Result<()> {
     let is_hidden = |key: &Vec<u8>| hidden.is_some_and(|hidden| key.starts_with(hidden.as_bytes()));
-    for database in wire.databases()? {
+    for database in client.databases()? {
         write_command(out, &[b"SELECT", database.as_bytes()])?;
-        wire.each(&database, prefix, |wire, keys| {
+        client.scan(&database, prefix, |client, keys| {
             let keys: Vec<&Vec<u8>> = keys.iter().filter(|key| !is_hidden(key)).collect();
-            let mut some = keys.chunks(VALUES_AT_ONCE);
-            some.try_for_each(|keys| copy_out(wire, keys, prefix, out))
+            let mut batches = keys.chunks(VALUE_BATCH);
+            batches.try_for_each(|keys| copy_out(client, keys, prefix, out))
         })?;
     }
     out.flush()
@@ -67,63 +67,63 @@ pub(super) fn export(
 
 /// Exports some keys, each as it is at one moment.
 fn copy_out(
-    wire: &mut Wire,
+    client: &mut RespClient,
     keys: &[&Vec<u8>],
     prefix: &str,
     out: &mut impl Write,
 ) -> io::Result<()> {
     for key in keys {
-        wire.send(&[b"MULTI"])?;
-        wire.send(&[b"TIME"])?;
-        wire.send(&[b"PTTL", key])?;
-        wire.send(&[b"DUMP", key])?;
-        wire.send(&[b"EXEC"])?;
+        client.send(&[b"MULTI"])?;
+        client.send(&[b"TIME"])?;
+        client.send(&[b"PTTL", key])?;
+        client.send(&[b"DUMP", key])?;
+        client.send(&[b"EXEC"])?;
     }
-    wire.settle(0)?;
+    client.drain_replies(0)?;
     for key in keys {
         // The answers to `MULTI` and to the queued commands.
-        wire.settle(4)?;
-        wire.length(b'*')?;
-        wire.length(b'*')?;
-        let (seconds, micros) = (wire.word_of_digits()?, wire.word_of_digits()?);
-        let left = wire.number()?;
-        let Some(length) = wire.length(b'$')? else {
+        client.drain_replies(4)?;
+        client.length(b'*')?;
+        client.length(b'*')?;
+        let (seconds, micros) = (client.bulk_number()?, client.bulk_number()?);
+        let remaining = client.number()?;
+        let Some(length) = client.length(b'$')? else {
             // The key has been deleted in the meantime.
             continue;
         };
         let key = key.strip_prefix(prefix.as_bytes()).unwrap_or(key);
         if length > VALUE_MAX_BYTES {
-            let (key, most) = (String::from_utf8_lossy(key), ByteSize(VALUE_MAX_BYTES));
-            let why = format!(
-                "key `{key}` has more than {most}, which is too large for any Redis to import"
+            let (key, limit) = (String::from_utf8_lossy(key), ByteSize(VALUE_MAX_BYTES));
+            let reason = format!(
+                "key `{key}` has more than {limit}, which is too large for any Redis to import"
             );
-            return Err(io::Error::other(why));
+            return Err(io::Error::other(reason));
         }
-        let expiry = match left {
+        let expiry = match remaining {
             // The key does not expire.
             ..0 => 0,
-            left => seconds * 1_000 + micros / 1_000 + left,
+            remaining => seconds * 1_000 + micros / 1_000 + remaining,
         };
         write!(out, "*6\r\n")?;
-        write_word(out, RESTORE)?;
-        write_word(out, key)?;
-        write_word(out, expiry.to_string().as_bytes())?;
+        write_bulk(out, RESTORE)?;
+        write_bulk(out, key)?;
+        write_bulk(out, expiry.to_string().as_bytes())?;
         write!(out, "${length}\r\n")?;
-        copy_word(wire.reader(), length, out)?;
-        write_word(out, b"REPLACE")?;
-        write_word(out, b"ABSTTL")?;
+        copy_bulk(client.reader(), length, out)?;
+        write_bulk(out, b"REPLACE")?;
+        write_bulk(out, b"ABSTTL")?;
     }
     Ok(())
 }
 
 /// Deletes all keys with a prefix.
-pub(super) fn empty(wire: &mut Wire, prefix: &str) -> io::Result<()> {
-    for database in wire.databases()? {
-        wire.each(&database, prefix, |wire, keys| {
-            let words: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-            match words.is_empty() {
+pub(super) fn empty(client: &mut RespClient, prefix: &str) -> io::Result<()> {
+    for database in client.databases()? {
+        client.scan(&database, prefix, |client, keys| {
+            let args: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+            match args.is_empty() {
                 true => Ok(()),
-                false => wire.ask(&[&[&b"UNLINK"[..]], &words[..]].concat()),
+                false => client.execute(&[&[&b"UNLINK"[..]], &args[..]].concat()),
             }
         })?;
     }
@@ -131,57 +131,57 @@ pub(super) fn empty(wire: &mut Wire, prefix: &str) -> io::Result<()> {
 }
 
 /// Imports an export, which may be compressed. Its keys replace those with the same names.
-pub(super) fn import(wire: &mut Wire, prefix: &str, input: impl BufRead) -> io::Result<()> {
+pub(super) fn import(client: &mut RespClient, prefix: &str, input: impl BufRead) -> io::Result<()> {
     let mut input = input;
     let mut input: Box<dyn BufRead> = match input.fill_buf()?.starts_with(GZIP) {
         true => Box::new(BufReader::new(MultiGzDecoder::new(input))),
         false => Box::new(input),
     };
-    check_beginning(input.fill_buf()?)?;
+    check_header(input.fill_buf()?)?;
     let mut import = Import {
-        wire,
+        client,
         prefix,
         key: None,
-        unanswered: 0,
+        pending: 0,
     };
     while !input.fill_buf()?.is_empty() {
         if let Err(error) = import.take(&mut input) {
             // If the server has closed the connection, its answer says why.
-            import.settle()?;
+            import.drain_replies()?;
             return Err(error);
         }
     }
-    import.settle()
+    import.drain_replies()
 }
 
-fn check_beginning(beginning: &[u8]) -> io::Result<()> {
-    let why = if beginning.is_empty() {
+fn check_header(header: &[u8]) -> io::Result<()> {
+    let reason = if header.is_empty() {
         "the input is empty"
-    } else if SNAPSHOTS.iter().any(|begins| beginning.starts_with(begins)) {
+    } else if SNAPSHOTS.iter().any(|begins| header.starts_with(begins)) {
         "it is an RDB file, which only a Redis server can read: load it into a server of your own, and let that write its keys \
          as commands, as the manual shows under Databases"
-    } else if !beginning.starts_with(b"*") {
+    } else if !header.starts_with(b"*") {
         "it is neither an export of a Redis nor an append-only file of commands"
     } else {
         return Ok(());
     };
-    Err(io::Error::new(io::ErrorKind::InvalidInput, why))
+    Err(io::Error::new(io::ErrorKind::InvalidInput, reason))
 }
 
 /// The progress of an import.
 struct Import<'a> {
-    wire: &'a mut Wire,
+    client: &'a mut RespClient,
     prefix: &'a str,
     /// The last key in this database.
     key: Option<Vec<u8>>,
-    unanswered: usize,
+    pending: usize,
 }
 
 impl Import<'_> {
     /// Passes one command on.
     fn take(&mut self, input: &mut impl BufRead) -> io::Result<()> {
         let count = read_length(input, b'*')?.unwrap_or_default();
-        let name = read_word(input, NAME_MAX_BYTES)?.to_ascii_uppercase();
+        let name = read_bulk(input, NAME_MAX_BYTES)?.to_ascii_uppercase();
         let mut first = vec![name.clone()];
         let has_key = match name.as_slice() {
             b"SELECT" => {
@@ -189,44 +189,44 @@ impl Import<'_> {
                 false
             }
             b"XGROUP" => {
-                first.push(read_word(input, NAME_MAX_BYTES)?);
+                first.push(read_bulk(input, NAME_MAX_BYTES)?);
                 true
             }
             write if WRITES.contains(&write) => true,
             other => {
                 let name = String::from_utf8_lossy(other);
-                let why = format!("it has the command `{name}`, which cannot be imported");
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
+                let reason = format!("it has the command `{name}`, which cannot be imported");
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
             }
         };
         if has_key {
-            let key = read_word(input, KEY_MAX_BYTES)?;
+            let key = read_bulk(input, KEY_MAX_BYTES)?;
             let key = [self.prefix.as_bytes(), &key].concat();
             // Commands that add to a key must start with an empty one.
             if name != RESTORE && self.key.as_ref() != Some(&key) {
-                self.wire.send(&[b"UNLINK", &key])?;
-                self.unanswered += 1;
+                self.client.send(&[b"UNLINK", &key])?;
+                self.pending += 1;
             }
             first.push(key.clone());
             self.key = Some(key);
         }
-        let writer = self.wire.writer();
+        let writer = self.client.writer();
         write!(writer, "*{count}\r\n")?;
-        first.iter().try_for_each(|word| write_word(writer, word))?;
+        first.iter().try_for_each(|word| write_bulk(writer, word))?;
         let read = u64::try_from(first.len()).unwrap_or(u64::MAX);
         for _ in read..count {
             let length = read_length(input, b'$')?.unwrap_or_default();
             write!(writer, "${length}\r\n")?;
-            copy_word(input, length, writer)?;
+            copy_bulk(input, length, writer)?;
         }
-        self.unanswered += 1;
-        if self.unanswered >= COMMANDS_AT_ONCE {
-            self.settle()?;
+        self.pending += 1;
+        if self.pending >= COMMAND_BATCH {
+            self.drain_replies()?;
         }
         Ok(())
     }
 
-    fn settle(&mut self) -> io::Result<()> {
-        self.wire.settle(std::mem::take(&mut self.unanswered))
+    fn drain_replies(&mut self) -> io::Result<()> {
+        self.client.drain_replies(std::mem::take(&mut self.pending))
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, BufWriter, Read as _, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 
-use crate::services::{CONNECT_LIMIT, PATIENCE};
+use crate::services::{CONNECT_LIMIT, TIMEOUT};
 use pacemaker_core::records::services::Offer;
 
 /// The longest line: the text of an error. All other lines contain a number.
@@ -11,58 +11,58 @@ const LINE_MAX_BYTES: u64 = 64 * 1024;
 /// The longest key. Servers accept longer ones, but nobody uses them.
 const KEY_MAX_BYTES: u64 = 1 << 20;
 /// Keys that are requested from a server at once.
-const KEYS_AT_ONCE: &[u8] = b"1000";
+const SCAN_COUNT: &[u8] = b"1000";
 
 /// A connection for a thread that may block.
-pub(super) struct Wire {
+pub(super) struct RespClient {
     reader: BufReader<TcpStream>,
     writer: BufWriter<TcpStream>,
 }
 
-impl Wire {
+impl RespClient {
     /// Connects with the account that creates others.
     pub(super) fn open(offer: &Offer, password: &str) -> io::Result<Self> {
         let socket = connect((offer.hostname.as_str(), offer.port).to_socket_addrs()?)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
-        socket.set_write_timeout(Some(PATIENCE))?;
-        let mut wire = Self {
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
+        let mut client = Self {
             reader: BufReader::new(socket.try_clone()?),
             writer: BufWriter::new(socket),
         };
         let user = offer.username.as_bytes();
-        wire.ask(&[b"AUTH", user, password.as_bytes()])?;
-        Ok(wire)
+        client.execute(&[b"AUTH", user, password.as_bytes()])?;
+        Ok(client)
     }
 
     /// Queues a command, which is sent when there is enough to send.
-    pub(super) fn send(&mut self, words: &[&[u8]]) -> io::Result<()> {
-        write_command(&mut self.writer, words)
+    pub(super) fn send(&mut self, args: &[&[u8]]) -> io::Result<()> {
+        write_command(&mut self.writer, args)
     }
 
     /// Sends what is queued, and reads this many answers, of which only errors matter.
-    pub(super) fn settle(&mut self, answers: usize) -> io::Result<()> {
+    pub(super) fn drain_replies(&mut self, answers: usize) -> io::Result<()> {
         self.writer.flush()?;
         (0..answers).try_for_each(|_| self.skip())
     }
 
     /// Sends one command, and reads its answer, of which only errors matter.
-    pub(super) fn ask(&mut self, words: &[&[u8]]) -> io::Result<()> {
-        self.send(words)?;
-        self.settle(1)
+    pub(super) fn execute(&mut self, args: &[&[u8]]) -> io::Result<()> {
+        self.send(args)?;
+        self.drain_replies(1)
     }
 
     /// One section of the server's `INFO`.
-    pub(super) fn info(&mut self, subject: &[u8]) -> io::Result<String> {
-        self.send(&[b"INFO", subject])?;
+    pub(super) fn info(&mut self, section: &[u8]) -> io::Result<String> {
+        self.send(&[b"INFO", section])?;
         self.writer.flush()?;
-        let told = read_word(&mut self.reader, LINE_MAX_BYTES)?;
-        Ok(String::from_utf8_lossy(&told).into_owned())
+        let info = read_bulk(&mut self.reader, LINE_MAX_BYTES)?;
+        Ok(String::from_utf8_lossy(&info).into_owned())
     }
 
     /// Whether the first database has a key.
     pub(super) fn has(&mut self, key: &str) -> io::Result<bool> {
-        self.ask(&[b"SELECT", b"0"])?;
+        self.execute(&[b"SELECT", b"0"])?;
         self.send(&[b"EXISTS", key.as_bytes()])?;
         self.writer.flush()?;
         Ok(self.number()? > 0)
@@ -70,8 +70,8 @@ impl Wire {
 
     /// A text that changes whenever a database is emptied.
     pub(super) fn flushes(&mut self) -> io::Result<String> {
-        let told = self.info(b"commandstats")?;
-        let lines = told
+        let info = self.info(b"commandstats")?;
+        let lines = info
             .lines()
             .filter(|line| line.starts_with("cmdstat_flush"));
         Ok(lines.collect())
@@ -79,8 +79,8 @@ impl Wire {
 
     /// The numbers of the databases that have keys, always including the first.
     pub(super) fn databases(&mut self) -> io::Result<Vec<String>> {
-        let told = self.info(b"keyspace")?;
-        let numbers = told.lines().filter_map(|line| {
+        let info = self.info(b"keyspace")?;
+        let numbers = info.lines().filter_map(|line| {
             let (number, _) = line.strip_prefix("db")?.split_once(':')?;
             (number != "0").then(|| number.to_owned())
         });
@@ -88,23 +88,23 @@ impl Wire {
     }
 
     /// Selects a database, and calls `work` with all keys that have a prefix.
-    pub(super) fn each(
+    pub(super) fn scan(
         &mut self,
         database: &str,
         prefix: &str,
         mut work: impl FnMut(&mut Self, &[Vec<u8>]) -> io::Result<()>,
     ) -> io::Result<()> {
-        self.ask(&[b"SELECT", database.as_bytes()])?;
+        self.execute(&[b"SELECT", database.as_bytes()])?;
         let pattern = format!("{prefix}*");
         let mut cursor = b"0".to_vec();
         loop {
             let pattern = pattern.as_bytes();
-            self.send(&[b"SCAN", &cursor, b"MATCH", pattern, b"COUNT", KEYS_AT_ONCE])?;
+            self.send(&[b"SCAN", &cursor, b"MATCH", pattern, b"COUNT", SCAN_COUNT])?;
             self.writer.flush()?;
             self.length(b'*')?;
-            cursor = read_word(&mut self.reader, KEY_MAX_BYTES)?;
+            cursor = read_bulk(&mut self.reader, KEY_MAX_BYTES)?;
             let count = self.length(b'*')?.unwrap_or_default();
-            let keys = (0..count).map(|_| read_word(&mut self.reader, KEY_MAX_BYTES));
+            let keys = (0..count).map(|_| read_bulk(&mut self.reader, KEY_MAX_BYTES));
             let keys: Vec<Vec<u8>> = keys.collect::<io::Result<_>>()?;
             work(self, &keys)?;
             if cursor == b"0" {
@@ -124,8 +124,8 @@ impl Wire {
     }
 
     /// Reads a string that contains a number.
-    pub(super) fn word_of_digits(&mut self) -> io::Result<i64> {
-        number(&read_word(&mut self.reader, KEY_MAX_BYTES)?)
+    pub(super) fn bulk_number(&mut self) -> io::Result<i64> {
+        number(&read_bulk(&mut self.reader, KEY_MAX_BYTES)?)
     }
 
     /// For reading the bytes of a string.
@@ -140,12 +140,12 @@ impl Wire {
 
     fn skip(&mut self) -> io::Result<()> {
         let line = read_any_line(&mut self.reader)?;
-        let (kind, rest) = line.split_first().ok_or_else(broken)?;
+        let (kind, rest) = line.split_first().ok_or_else(protocol_error)?;
         let length = || number(rest).map(|length| u64::try_from(length).ok());
         match kind {
-            b'-' => Err(said(rest)),
+            b'-' => Err(server_error(rest)),
             b'$' => match length()? {
-                Some(length) => copy_word(&mut self.reader, length, &mut io::sink()),
+                Some(length) => copy_bulk(&mut self.reader, length, &mut io::sink()),
                 None => Ok(()),
             },
             b'*' => (0..length()?.unwrap_or_default()).try_for_each(|_| self.skip()),
@@ -167,42 +167,42 @@ fn connect(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpStream>
 }
 
 /// Writes a command in the format of the protocol.
-pub(super) fn write_command(out: &mut impl Write, words: &[&[u8]]) -> io::Result<()> {
-    write!(out, "*{}\r\n", words.len())?;
-    words.iter().try_for_each(|word| write_word(out, word))
+pub(super) fn write_command(out: &mut impl Write, args: &[&[u8]]) -> io::Result<()> {
+    write!(out, "*{}\r\n", args.len())?;
+    args.iter().try_for_each(|value| write_bulk(out, value))
 }
 
-pub(super) fn write_word(out: &mut impl Write, word: &[u8]) -> io::Result<()> {
-    write!(out, "${}\r\n", word.len())?;
-    out.write_all(word)?;
+pub(super) fn write_bulk(out: &mut impl Write, value: &[u8]) -> io::Result<()> {
+    write!(out, "${}\r\n", value.len())?;
+    out.write_all(value)?;
     out.write_all(b"\r\n")
 }
 
 /// Copies the bytes of a string with a known length, including the end of the line.
-pub(super) fn copy_word(
+pub(super) fn copy_bulk(
     from: &mut impl BufRead,
     length: u64,
     to: &mut impl Write,
 ) -> io::Result<()> {
-    let whole = length.saturating_add(2);
-    let copied = io::copy(&mut from.take(whole), to)?;
-    match copied == whole {
+    let total = length.saturating_add(2);
+    let copied = io::copy(&mut from.take(total), to)?;
+    match copied == total {
         true => Ok(()),
-        false => Err(broken()),
+        false => Err(protocol_error()),
     }
 }
 
 /// Reads a short string.
-pub(super) fn read_word(from: &mut impl BufRead, most: u64) -> io::Result<Vec<u8>> {
+pub(super) fn read_bulk(from: &mut impl BufRead, limit: u64) -> io::Result<Vec<u8>> {
     let length = read_length(from, b'$')?.unwrap_or_default();
-    if length > most {
-        let why = format!("it has a name of {length} bytes, but at most {most} are allowed");
-        return Err(io::Error::other(why));
+    if length > limit {
+        let reason = format!("it has a name of {length} bytes, but at most {limit} are allowed");
+        return Err(io::Error::other(reason));
     }
-    let mut word = Vec::new();
-    copy_word(from, length, &mut word)?;
-    word.truncate(word.len().saturating_sub(2));
-    Ok(word)
+    let mut value = Vec::new();
+    copy_bulk(from, length, &mut value)?;
+    value.truncate(value.len().saturating_sub(2));
+    Ok(value)
 }
 
 /// Reads the length of the next string or list; none if there is no value.
@@ -216,8 +216,8 @@ fn read_line(from: &mut impl BufRead, kind: u8) -> io::Result<Vec<u8>> {
     let line = read_any_line(from)?;
     match line.split_first() {
         Some((found, rest)) if *found == kind => Ok(rest.to_vec()),
-        Some((b'-', rest)) => Err(said(rest)),
-        _ => Err(broken()),
+        Some((b'-', rest)) => Err(server_error(rest)),
+        _ => Err(protocol_error()),
     }
 }
 
@@ -226,25 +226,25 @@ fn read_any_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
     from.take(LINE_MAX_BYTES).read_until(b'\n', &mut line)?;
     line.strip_suffix(b"\r\n")
         .map(<[u8]>::to_vec)
-        .ok_or_else(broken)
+        .ok_or_else(protocol_error)
 }
 
 fn number(digits: &[u8]) -> io::Result<i64> {
     let digits = std::str::from_utf8(digits).ok();
     digits
         .and_then(|digits| digits.parse().ok())
-        .ok_or_else(broken)
+        .ok_or_else(protocol_error)
 }
 
 /// The server's error in its own words.
-fn said(words: &[u8]) -> io::Error {
-    io::Error::other(String::from_utf8_lossy(words).into_owned())
+fn server_error(message: &[u8]) -> io::Error {
+    io::Error::other(String::from_utf8_lossy(message).into_owned())
 }
 
 /// The input ends too early, or has another format.
-fn broken() -> io::Error {
-    let why = "it ends too early, or is not in Redis' protocol";
-    io::Error::new(io::ErrorKind::InvalidData, why)
+fn protocol_error() -> io::Error {
+    let reason = "it ends too early, or is not in Redis' protocol";
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 #[cfg(test)]

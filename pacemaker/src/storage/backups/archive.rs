@@ -17,9 +17,9 @@ use pacemaker_core::services::{ArchiveEvent, ArchiveGoal};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::BackupKeeper;
-use super::chain::{ServiceKey, head_at, note};
-use super::gzip::packed;
+use super::BackupRunner;
+use super::chain::{ServiceKey, archive_command, head_at};
+use super::gzip::compress;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
@@ -30,14 +30,14 @@ const WAIT_INTERVAL: Duration = Duration::from_secs(2);
 /// Rounds that fail before that is reported: servers and buckets may be unavailable for a moment.
 const FAILURES_REPORTED: u32 = 3;
 /// The longest pause after a base backup has failed, which may have read a whole database.
-const BASE_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+const BASE_DELAY_MAX: Duration = Duration::from_secs(3_600);
 /// The bounds of the log that may wait on a server, in megabytes. Between them, it is at most a quarter of the free disk.
 const WAITING_MEGABYTES: (u64, u64) = (32, 16 << 10);
 
 /// The duty to archive the log of servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Archiver {
-    keeper: BackupKeeper,
+    runner: BackupRunner,
     /// Each base backup reads a whole server, so they take turns.
     bases: Arc<Semaphore>,
 }
@@ -57,7 +57,7 @@ pub(crate) struct ArchivedService {
 impl Duty for Archiver {
     type Key = ServiceKey;
     type Task = ArchivedService;
-    const LOOK_PAUSE: Duration = Duration::from_secs(1);
+    const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(ServiceKey, ArchivedService)> {
         let task = |key: ServiceKey| ArchivedService {
@@ -72,11 +72,11 @@ impl Duty for Archiver {
 
     /// A round and the time until the next. Both end when the server changes: the old one may never answer again.
     async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
-        let (replica, key) = (&self.keeper.context.replica, task.key.clone());
+        let (replica, key) = (&self.runner.context.replica, task.key.clone());
         let server = |state: &State| state.node_of_data(key.0, &key.1).map(|(node, _)| node);
         let before = replica.read(server);
         let round = async {
-            let AttemptOutcome::RetryAfter(delay) = self.pursue_goal(task).await else {
+            let AttemptOutcome::RetryAfter(delay) = self.reconcile(task).await else {
                 return AttemptOutcome::Done;
             };
             tokio::time::sleep_until(Instant::now() + delay).await;
@@ -90,16 +90,16 @@ impl Duty for Archiver {
 }
 
 impl Archiver {
-    pub(crate) fn new(keeper: &BackupKeeper) -> Self {
+    pub(crate) fn new(runner: &BackupRunner) -> Self {
         Self {
-            keeper: keeper.clone(),
+            runner: runner.clone(),
             bases: Arc::new(Semaphore::new(1)),
         }
     }
 
-    async fn pursue_goal(&self, task: &mut ArchivedService) -> AttemptOutcome {
-        let (replica, key) = (&self.keeper.context.replica, task.key.clone());
-        let (began, now) = (Instant::now(), replica.now());
+    async fn reconcile(&self, task: &mut ArchivedService) -> AttemptOutcome {
+        let (replica, key) = (&self.runner.context.replica, task.key.clone());
+        let (started, now) = (Instant::now(), replica.now());
         let outcome = match replica.read(|state| state.archive_goal(key.0, &key.1, now)) {
             None => return AttemptOutcome::Done,
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
@@ -121,75 +121,80 @@ impl Archiver {
                 || backups.is_some_and(|one| one.expired_chains(now) > 0)
         });
         if is_certain && is_news {
-            let command = note(&key, ArchiveEvent::Status(failure));
-            self.keeper.note(command).await;
+            let command = archive_command(&key, ArchiveEvent::Status(failure));
+            self.runner.note(command).await;
         }
-        AttemptOutcome::RetryAfter(INTERVAL.saturating_sub(began.elapsed()))
+        AttemptOutcome::RetryAfter(INTERVAL.saturating_sub(started.elapsed()))
     }
 
     async fn release(&self, task: &mut ArchivedService) -> io::Result<()> {
         let key = &task.key;
-        if self.keeper.archive(key).head.is_some() {
-            self.keeper.record_event(key, ArchiveEvent::Ended).await?;
+        if self.runner.archive(key).head.is_some() {
+            self.runner.record_event(key, ArchiveEvent::Ended).await?;
         }
-        self.keeper.wal_reader(key).await?.release().await?;
-        self.keeper.write_index(key, &mut task.indexed).await
+        self.runner.wal_reader(key).await?.release().await?;
+        self.runner.write_index(key, &mut task.indexed).await
     }
 
     async fn round(&self, task: &mut ArchivedService) -> io::Result<()> {
-        let (keeper, key) = (&self.keeper, &task.key);
-        let reader = keeper.wal_reader(key).await?;
+        let (runner, key) = (&self.runner, &task.key);
+        let reader = runner.wal_reader(key).await?;
         reader.retain(self.waiting_megabytes(key).await).await?;
         if task.indexed.is_none() {
-            keeper.read_index(key).await?;
+            runner.read_index(key).await?;
             task.indexed = Some(Vec::new());
         }
-        let extended = keeper.extend(key, &reader, None).await;
+        let extended = runner.extend(key, &reader, None).await;
         // Before a base backup, which may take hours: merged files are deleted meanwhile.
-        keeper.write_index(key, &mut task.indexed).await?;
-        let now = keeper.context.replica.now();
+        runner.write_index(key, &mut task.indexed).await?;
+        let now = runner.context.replica.now();
         let failed = task.base_failure.as_ref();
-        if !keeper.archive(key).needs_base(now) {
+        if !runner.archive(key).needs_base(now) {
             task.base_failure = None;
         } else if failed.is_none_or(|(_, next)| *next <= Instant::now())
-            && let Ok(_turn) = self.bases.try_acquire()
+            && let Ok(_permit) = self.bases.try_acquire()
         {
-            let pause = INTERVAL.saturating_mul(task.failures).min(BASE_PAUSE_MAX);
+            let delay = INTERVAL.saturating_mul(task.failures).min(BASE_DELAY_MAX);
             let failure = self.begin_chain(key, &reader).await.err();
-            task.base_failure = failure.map(|error| (error.to_string(), Instant::now() + pause));
+            task.base_failure = failure.map(|error| (error.to_string(), Instant::now() + delay));
         }
-        match keeper.archive(key).head {
+        match runner.archive(key).head {
             Some(head) => reader.release_before(&head).await?,
             None => reader.release().await?,
         }
-        keeper.write_index(key, &mut task.indexed).await?;
+        runner.write_index(key, &mut task.indexed).await?;
         match &task.base_failure {
-            Some((why, _)) => Err(io::Error::other(format!("its base backup failed: {why}"))),
+            Some((reason, _)) => Err(io::Error::other(format!(
+                "its base backup failed: {reason}"
+            ))),
             None => extended,
         }
     }
 
     /// The limit for the log that waits on a server. It is a power of two, so that the setting rarely changes.
     async fn waiting_megabytes(&self, (application, service): &ServiceKey) -> u64 {
-        let heard = self.keeper.leader.sightings_here().await.ok();
+        let reports = self.runner.leader.local_reports().await.ok();
         let find = |state: &State| state.node_of_data(*application, service);
-        let node = self.keeper.context.replica.read(find);
-        let load = node.and_then(|(node, _)| Some(heard.as_ref()?.hearts.get(&node)?.report.load));
-        let (least, most) = WAITING_MEGABYTES;
+        let node = self.runner.context.replica.read(find);
+        let load =
+            node.and_then(|(node, _)| Some(reports.as_ref()?.hearts.get(&node)?.report.load));
+        let (min, max) = WAITING_MEGABYTES;
         // Until a new leader has heard from the node: what PostgreSQL may use for its log anyway.
         let quarter = load.map_or(1 << 10, |load| (load.disk_available >> 20) / 4);
-        1 << quarter.clamp(least, most).ilog2()
+        1 << quarter.clamp(min, max).ilog2()
     }
 
     async fn begin_chain(&self, key: &ServiceKey, reader: &WalReader) -> io::Result<()> {
-        let keeper = &self.keeper;
-        keeper.check_archive_room().await?;
+        let runner = &self.runner;
+        runner.check_archive_space().await?;
         let (bytes, end) = reader.base().await?;
-        let mut base = keeper.store_file(key, packed(bytes), Timestamp(0)).await?;
+        let mut base = runner
+            .store_file(key, compress(bytes), Timestamp(0))
+            .await?;
         let ended = async {
             let end = end.await.map_err(io::Error::other)?;
             // The previous chain recovers the times during the base backup.
-            if let Err(error) = keeper.extend(key, reader, Some(end.at)).await {
+            if let Err(error) = runner.extend(key, reader, Some(end.at)).await {
                 tracing::warn!(application = %key.0, service = %key.1, %error, "could not archive the log that was written during a base backup");
             }
             io::Result::Ok((end.at, head_at(reader, end).await?))
@@ -198,7 +203,7 @@ impl Archiver {
         (base.at, head) = match ended.await {
             Ok(ended) => ended,
             Err(error) => {
-                keeper.abandon_file(key, base).await;
+                runner.abandon_file(key, base).await;
                 return Err(error);
             }
         };
@@ -208,7 +213,7 @@ impl Archiver {
             files: vec![base],
             unmerged: 0,
         };
-        keeper
+        runner
             .record_event(key, ArchiveEvent::Base { chain, head })
             .await
     }

@@ -10,13 +10,13 @@ use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::archives::Chain;
 use pacemaker_core::services::ArchiveEvent;
 
-use super::BackupKeeper;
+use super::BackupRunner;
 use super::chain::ServiceKey;
 
 /// The name under which an index is sealed.
 const INDEX: &str = "PM_ARCHIVE";
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Adopts the chains of the index if they go further than those of the state.
     pub(crate) async fn read_index(&self, key: &ServiceKey) -> io::Result<()> {
         let Some((bucket, object)) = self.index_object(key) else {
@@ -56,12 +56,13 @@ impl BackupKeeper {
         else {
             return Ok(());
         };
-        let place = BackupLocation::Bucket {
+        let location = BackupLocation::Bucket {
             number,
             key: object.clone(),
         };
-        if archive.index.as_ref() != Some(&place) {
-            self.record_event(key, ArchiveEvent::Indexed(place)).await?;
+        if archive.index.as_ref() != Some(&location) {
+            self.record_event(key, ArchiveEvent::Indexed(location))
+                .await?;
         }
         let sealed = self
             .context

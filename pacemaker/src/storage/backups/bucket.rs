@@ -27,11 +27,11 @@ const PART_BYTES: usize = 32 << 20;
 /// Parts that are sent at once; each is kept in memory.
 const PARTS_AT_ONCE: usize = 2;
 /// How long a server may be silent before it is considered gone. A part that is sent to it may take as long.
-const SILENCE: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long reading one backup may take.
-pub(crate) const LONGEST: Duration = Duration::from_secs(24 * 3_600);
+pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// How long a request is repeated while a person waits: the API answers within ten seconds.
-pub(crate) const SHORT: Duration = Duration::from_secs(5);
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The region for stores that have none.
 const REGION: &str = "us-east-1";
 
@@ -43,16 +43,16 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Opens a bucket. Each request may take up to `patience`, including its repetitions.
-    pub(crate) fn open(bucket: &Bucket, sealer: &Sealer, patience: Duration) -> io::Result<Self> {
-        let place = bucket
+    /// Opens a bucket. Each request may take up to `timeout`, including its repetitions.
+    pub(crate) fn open(bucket: &Bucket, sealer: &Sealer, timeout: Duration) -> io::Result<Self> {
+        let location = bucket
             .url
             .strip_prefix("s3://")
-            .filter(|place| !place.is_empty());
-        let place = place.ok_or_else(|| {
+            .filter(|location| !location.is_empty());
+        let location = location.ok_or_else(|| {
             io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`")
         })?;
-        let (name, prefix) = place.split_once('/').unwrap_or((place, ""));
+        let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
         let secret = sealer
             .open(SECRET, &bucket.secret.0)
             .map_err(io::Error::other)?;
@@ -63,12 +63,12 @@ impl Store {
             .with_secret_access_key(secret)
             // A database reads as fast as it can load, and the stream may take that long.
             .with_retry(RetryConfig {
-                retry_timeout: patience,
+                retry_timeout: timeout,
                 ..RetryConfig::default()
             });
         let mut options = ClientOptions::new()
             .with_timeout_disabled()
-            .with_read_timeout(SILENCE.min(patience));
+            .with_read_timeout(IDLE_TIMEOUT.min(timeout));
         if let Some(endpoint) = &bucket.endpoint {
             let is_plain = endpoint.starts_with("http://");
             builder = builder.with_endpoint(endpoint);
@@ -76,39 +76,39 @@ impl Store {
         }
         let bucket = builder.with_client_options(options).build();
         Ok(Self {
-            bucket: bucket.map_err(said)?,
+            bucket: bucket.map_err(io_error)?,
             prefix: Path::from(prefix),
         })
     }
 
-    fn place(&self, key: &str) -> Path {
+    fn object_path(&self, key: &str) -> Path {
         self.prefix.parts().chain(Path::from(key).parts()).collect()
     }
 
     /// Writes an object, reads it and deletes it. Returns true if the bucket keeps deleted objects as old versions.
-    pub(crate) async fn try_out(&self) -> io::Result<bool> {
-        let place = self.place("paasmaker-was-here");
-        let written = self.bucket.put(&place, "?".into()).await.map_err(said)?;
-        self.bucket.get(&place).await.map_err(said)?;
-        self.bucket.delete(&place).await.map_err(said)?;
+    pub(crate) async fn probe(&self) -> io::Result<bool> {
+        let path = self.object_path("paasmaker-was-here");
+        let written = self.bucket.put(&path, "?".into()).await.map_err(io_error)?;
+        self.bucket.get(&path).await.map_err(io_error)?;
+        self.bucket.delete(&path).await.map_err(io_error)?;
         Ok(written.version.is_some_and(|version| version != "null"))
     }
 
     /// Creates or replaces a small object.
     pub(super) async fn put_text(&self, key: &str, text: String) -> io::Result<()> {
         self.bucket
-            .put(&self.place(key), text.into())
+            .put(&self.object_path(key), text.into())
             .await
             .map(drop)
-            .map_err(said)
+            .map_err(io_error)
     }
 
     /// A small object; none if it does not exist. A key that may not list the bucket is denied access then.
     pub(super) async fn text(&self, key: &str) -> io::Result<Option<String>> {
         use object_store::Error::{NotFound, PermissionDenied};
-        let bytes = match self.bucket.get(&self.place(key)).await {
+        let bytes = match self.bucket.get(&self.object_path(key)).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => return Ok(None),
-            found => found.map_err(said)?.bytes().await.map_err(said)?,
+            found => found.map_err(io_error)?.bytes().await.map_err(io_error)?,
         };
         Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
     }
@@ -121,18 +121,21 @@ impl Store {
     ) -> io::Result<PackageReference> {
         let upload = self
             .bucket
-            .put_multipart(&self.place(key))
+            .put_multipart(&self.object_path(key))
             .await
-            .map_err(said)?;
+            .map_err(io_error)?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
         let (mut hasher, mut size) = (Hasher::default(), 0);
-        while let Some(piece) = bytes.next().await {
-            let sent = match piece {
-                Ok(piece) => {
-                    hasher.update(&piece);
-                    size += piece.len() as u64;
-                    upload.put(piece);
-                    upload.wait_for_capacity(PARTS_AT_ONCE).await.map_err(said)
+        while let Some(chunk) = bytes.next().await {
+            let sent = match chunk {
+                Ok(chunk) => {
+                    hasher.update(&chunk);
+                    size += chunk.len() as u64;
+                    upload.put(chunk);
+                    upload
+                        .wait_for_capacity(PARTS_AT_ONCE)
+                        .await
+                        .map_err(io_error)
                 }
                 Err(error) => Err(error),
             };
@@ -143,7 +146,7 @@ impl Store {
                 return Err(error);
             }
         }
-        upload.finish().await.map_err(said)?;
+        upload.finish().await.map_err(io_error)?;
         let digest = hasher.finish();
         Ok(PackageReference { digest, size })
     }
@@ -162,10 +165,10 @@ impl Store {
                 let digest = digest.clone();
                 async move {
                     match bytes.next().await {
-                        Some(piece) => {
-                            let piece = piece?;
-                            hasher.update(&piece);
-                            Ok(Some((piece, (bytes, hasher))))
+                        Some(chunk) => {
+                            let chunk = chunk?;
+                            hasher.update(&chunk);
+                            Ok(Some((chunk, (bytes, hasher))))
                         }
                         None if hasher.finish() == digest => Ok(None),
                         None => Err(io::Error::other("the backup is damaged in its bucket")),
@@ -179,9 +182,9 @@ impl Store {
     /// Deletes objects; those that are already gone are fine.
     pub(super) async fn delete(&self, keys: &BTreeSet<String>) -> io::Result<()> {
         for key in keys {
-            match self.bucket.delete(&self.place(key)).await {
+            match self.bucket.delete(&self.object_path(key)).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(said(error)),
+                Err(error) => return Err(io_error(error)),
             }
         }
         Ok(())
@@ -189,7 +192,7 @@ impl Store {
 
     /// When an object was written; none if it does not exist.
     pub(crate) async fn written(&self, key: &str) -> Option<Timestamp> {
-        let found = self.bucket.head(&self.place(key)).await.ok()?;
+        let found = self.bucket.head(&self.object_path(key)).await.ok()?;
         Some(time_of(&found))
     }
 
@@ -198,8 +201,12 @@ impl Store {
         &self,
         key: &str,
     ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-        let found = self.bucket.get(&self.place(key)).await.map_err(said)?;
-        Ok(found.into_stream().map_err(said).boxed())
+        let found = self
+            .bucket
+            .get(&self.object_path(key))
+            .await
+            .map_err(io_error)?;
+        Ok(found.into_stream().map_err(io_error).boxed())
     }
 
     /// The cluster's objects that are not known. The known ones are read last, because a backup is recorded after its
@@ -209,9 +216,9 @@ impl Store {
         cluster: &str,
         known: impl FnOnce() -> BTreeSet<String>,
     ) -> io::Result<Vec<UnknownBackup>> {
-        let found = self.bucket.list(Some(&self.place(cluster)));
-        let found: Vec<_> = found.try_collect().await.map_err(said)?;
-        let known: BTreeSet<Path> = known().iter().map(|key| self.place(key)).collect();
+        let found = self.bucket.list(Some(&self.object_path(cluster)));
+        let found: Vec<_> = found.try_collect().await.map_err(io_error)?;
+        let known: BTreeSet<Path> = known().iter().map(|key| self.object_path(key)).collect();
         let unknown = found.iter().filter(|one| !known.contains(&one.location));
         let views = unknown.filter_map(|one| {
             let key = one.location.prefix_match(&self.prefix)?;
@@ -234,7 +241,7 @@ fn time_of(object: &ObjectMeta) -> Timestamp {
     clippy::needless_pass_by_value,
     reason = "the signature that `map_err` needs"
 )]
-fn said(error: object_store::Error) -> io::Error {
+fn io_error(error: object_store::Error) -> io::Error {
     // Its message already includes the causes.
     io::Error::other(error.to_string())
 }

@@ -2,19 +2,19 @@
 
 use std::io;
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteArchive, NoteBackup};
+use pacemaker_core::command::{Command, RecordArchive, RecordBackup};
 use pacemaker_core::records::backups::archives::{Archive, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupOrder};
-use pacemaker_core::services::{ArchiveEvent, DueBackup, NO_ROOM};
+use pacemaker_core::services::{ArchiveEvent, DueBackup, NO_SPACE};
 
-use super::BackupKeeper;
-use super::gzip::packed;
+use super::BackupRunner;
+use super::gzip::compress;
 use crate::services::{Content, LogState, Transfer, WalReader};
 
 /// The most log in one file, which must fit into a package together with the files that it merges.
@@ -25,7 +25,7 @@ const IDLE_LOG_BYTES: u64 = 16 << 20;
 /// The application that owns a service, and the service.
 pub(super) type ServiceKey = (ApplicationId, ServiceName);
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Continues the newest chain if the database has changed, or if the chain does not reach `time` yet. Ends the chain
     /// if the server cannot continue it.
     pub(super) async fn extend(
@@ -42,21 +42,21 @@ impl BackupKeeper {
         if head.lineage != reader.lineage {
             return Err(io::Error::other("its primary has just changed"));
         }
-        let present = reader.look().await?;
+        let current = reader.read_state().await?;
         let archived = LogState {
             at: chain.until(),
             transactions: head.transactions,
             position: head.position,
         };
-        if present.position < head.position || reader.head(archived).await?.as_ref() != Some(head) {
+        if current.position < head.position || reader.head(archived).await?.as_ref() != Some(head) {
             return self.record_event(key, ArchiveEvent::Gap).await;
         }
-        let is_idle = present.transactions == head.transactions
-            && present.position - head.position < IDLE_LOG_BYTES;
+        let is_idle = current.transactions == head.transactions
+            && current.position - head.position < IDLE_LOG_BYTES;
         if is_idle && time.is_none_or(|time| time <= chain.until()) {
             return Ok(());
         }
-        let end = reader.mark().await?;
+        let end = reader.commit_marker().await?;
         while self.append(key, reader, end).await? {}
         Ok(())
     }
@@ -97,7 +97,11 @@ impl BackupKeeper {
             return self.record_event(key, ArchiveEvent::Gap).await;
         };
         let file = self
-            .store_file(key, packed(reader.crossing(state.position)), state.at)
+            .store_file(
+                key,
+                compress(reader.timeline_switch(state.position)),
+                state.at,
+            )
             .await?;
         self.record_event(
             key,
@@ -134,7 +138,7 @@ impl BackupKeeper {
                 "the archive is full until a base backup succeeds",
             ));
         }
-        self.check_archive_room().await?;
+        self.check_archive_space().await?;
         let state = match after.position + FILE_LOG_BYTES {
             position if position < end.position => LogState {
                 at: chain.until(),
@@ -146,7 +150,7 @@ impl BackupKeeper {
         let head = head_at(reader, state).await?;
         let merged = archive.files_to_merge().to_vec();
         let merges = !merged.is_empty();
-        let log = packed(reader.log(after.position..state.position));
+        let log = compress(reader.log(after.position..state.position));
         let bytes = self.read_files(merged).chain(log).boxed();
         let file = self.store_file(key, bytes, state.at).await?;
         let event = ArchiveEvent::Log {
@@ -159,7 +163,7 @@ impl BackupKeeper {
     }
 
     /// Refuses more files if the archives have a quarter of the space that they could have on this pacemaker.
-    pub(super) async fn check_archive_room(&self) -> io::Result<()> {
+    pub(super) async fn check_archive_space(&self) -> io::Result<()> {
         let on_pacemakers = |state: &State| {
             state
                 .buckets()
@@ -175,8 +179,8 @@ impl BackupKeeper {
         if free.is_none_or(|free| used <= free / 3) {
             return Ok(());
         }
-        let why = format!("archives fill a quarter of a pacemaker's free disk: {NO_ROOM}");
-        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+        let reason = format!("archives fill a quarter of a pacemaker's free disk: {NO_SPACE}");
+        Err(io::Error::new(io::ErrorKind::StorageFull, reason))
     }
 
     pub(super) fn archive(&self, (application, service): &ServiceKey) -> Archive {
@@ -189,16 +193,16 @@ impl BackupKeeper {
         &self,
         (application, service): &ServiceKey,
     ) -> io::Result<WalReader> {
-        let transfer = Transfer::of(*application, service, &self.context)?;
+        let transfer = Transfer::new(*application, service, &self.context)?;
         transfer.wal_reader().await
     }
 
     /// The bytes of stored files, one after the other.
     pub(super) fn read_files(&self, files: Vec<Backup>) -> Content {
-        let keeper = self.clone();
+        let runner = self.clone();
         let contents = stream::iter(files).then(move |file| {
-            let keeper = keeper.clone();
-            async move { keeper.read(&file).await }
+            let runner = runner.clone();
+            async move { runner.read(&file).await }
         });
         contents.try_flatten().boxed()
     }
@@ -214,20 +218,20 @@ impl BackupKeeper {
             application: key.0,
             service: key.1.clone(),
             order: BackupOrder {
-                occasion: Some(BackupOccasion::Recovery),
+                occasion: Some(BackupReason::Recovery),
                 ..BackupOrder::default()
             },
         };
         let stored = self.store(&due, bytes).await?;
         Ok(Backup {
             restored_size: stored.restored_size,
-            ..Backup::new(at, stored.content, stored.place)
+            ..Backup::new(at, stored.content, stored.location)
         })
     }
 
     /// Records a stored file that will not be used, so that it is deleted. No order has the number 0.
     pub(super) async fn abandon_file(&self, (application, service): &ServiceKey, file: Backup) {
-        let note = NoteBackup {
+        let command = RecordBackup {
             application: *application,
             service: service.clone(),
             order: 0,
@@ -235,7 +239,7 @@ impl BackupKeeper {
             restored_size: None,
             reading: None,
         };
-        self.note(Command::NoteBackup(note)).await;
+        self.note(Command::RecordBackup(command)).await;
     }
 
     pub(super) async fn record_event(
@@ -243,12 +247,12 @@ impl BackupKeeper {
         key: &ServiceKey,
         event: ArchiveEvent,
     ) -> io::Result<()> {
-        self.propose(note(key, event)).await
+        self.propose(archive_command(key, event)).await
     }
 }
 
-pub(super) fn note((application, service): &ServiceKey, event: ArchiveEvent) -> Command {
-    Command::NoteArchive(NoteArchive {
+pub(super) fn archive_command((application, service): &ServiceKey, event: ArchiveEvent) -> Command {
+    Command::RecordArchive(RecordArchive {
         application: *application,
         service: service.clone(),
         event: Box::new(event),

@@ -12,14 +12,14 @@ use pacemaker_core::command::OrderRecovery;
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
-use super::{Attempt, BackupKeeper};
-use crate::nodes::task::{ClientRequest, LOST, RunningTask, TaskEvent, keep_last};
+use super::{Attempt, BackupRunner};
+use crate::nodes::task::{ClientRequest, LOST, RunningTask, TaskEvent, append_tail};
 use crate::services::Content;
 
 /// The only task that runs on the target of a move before that has the files.
 pub(super) const RECEIVE: &str = "receive";
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Starts a task of the client.
     pub(super) async fn client(
         &self,
@@ -34,38 +34,38 @@ impl BackupKeeper {
             _ => ClientPurpose::Database,
         };
         let (task, flags) = task.split_at(1);
-        let words = [&["service", "client"], task, &[due.service.as_str()], flags].concat();
-        let words = words.into_iter().map(str::to_owned);
-        let begun = self.one_offs.run_client(
+        let args = [&["service", "client"], task, &[due.service.as_str()], flags].concat();
+        let args = args.into_iter().map(str::to_owned);
+        let started = self.one_offs.run_client(
             ClientRequest {
                 application: due.application,
                 purpose,
             },
             tried,
-            words.collect(),
+            args.collect(),
             input,
         );
-        begun
+        started
             .await
             .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
     }
 
     /// Runs a task of the client, and returns the last part of its output.
-    pub(super) async fn talk(
+    pub(super) async fn run_task(
         &self,
         attempt: Attempt<'_>,
-        words: &[&str],
+        args: &[&str],
         input: Content,
     ) -> io::Result<Vec<u8>> {
-        let done = self.client(attempt, words, input).await?.finish().await;
-        result(&done.end, &done.errors).map(|()| done.output)
+        let outcome = self.client(attempt, args, input).await?.finish().await;
+        result(&outcome.end, &outcome.errors).map(|()| outcome.output)
     }
 
     /// Lets the client read a backup.
-    pub(super) async fn feed(
+    pub(super) async fn feed_backup(
         &self,
         attempt: Attempt<'_>,
-        words: &[&str],
+        args: &[&str],
         backup: &Backup,
     ) -> io::Result<Vec<u8>> {
         let (due, failures) = (attempt.0, attempt.1.len());
@@ -83,8 +83,8 @@ impl BackupKeeper {
             self.read(backup).await?
         };
         let source = InputFailure::default();
-        let done = self.talk(attempt, words, source.watch(bytes)).await;
-        source.explain("the backup", done)
+        let outcome = self.run_task(attempt, args, source.watch(bytes)).await;
+        source.explain("the backup", outcome)
     }
 }
 
@@ -112,19 +112,19 @@ impl InputFailure {
     }
 }
 
-/// What a client writes; ends with an error if the client fails. `at_end` gets the last line of its standard error.
-pub(super) fn output(task: RunningTask, at_end: impl FnOnce(&str) + Send + 'static) -> Content {
+/// What a client writes; ends with an error if the client fails. `on_end` gets the last line of its standard error.
+pub(super) fn output(task: RunningTask, on_end: impl FnOnce(&str) + Send + 'static) -> Content {
     let bytes = stream::try_unfold(
-        (task, Vec::new(), at_end),
-        |(mut task, mut errors, at_end)| async move {
+        (task, Vec::new(), on_end),
+        |(mut task, mut errors, on_end)| async move {
             loop {
                 match task.next().await {
                     TaskEvent::Output(bytes) => {
-                        return Ok(Some((Bytes::from(bytes), (task, errors, at_end))));
+                        return Ok(Some((Bytes::from(bytes), (task, errors, on_end))));
                     }
-                    TaskEvent::Errors(bytes) => keep_last(&mut errors, &bytes),
+                    TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
                     TaskEvent::End(end) => {
-                        at_end(
+                        on_end(
                             String::from_utf8_lossy(&errors)
                                 .lines()
                                 .next_back()
@@ -140,20 +140,20 @@ pub(super) fn output(task: RunningTask, at_end: impl FnOnce(&str) + Send + 'stat
 }
 
 /// Whether a client succeeded; otherwise, the error in its own words.
-pub(super) fn result(end: &RunEnd, words: &[u8]) -> io::Result<()> {
+pub(super) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
     if end.code == Some(0) {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(words).trim().to_owned();
-    let why = match (&end.message, said.is_empty()) {
+    let text = String::from_utf8_lossy(output).trim().to_owned();
+    let reason = match (&end.message, text.is_empty()) {
         (Some(message), _) => message.clone(),
-        (None, false) => said,
+        (None, false) => text,
         (None, true) => "its client failed without a message".to_owned(),
     };
     // If the client was lost, its work may be finished, or only half done.
-    let kind = match why == LOST {
+    let kind = match reason == LOST {
         true => io::ErrorKind::Interrupted,
         false => io::ErrorKind::Other,
     };
-    Err(io::Error::new(kind, why))
+    Err(io::Error::new(kind, reason))
 }

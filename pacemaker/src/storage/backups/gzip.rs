@@ -16,41 +16,41 @@ use crate::services::Content;
 const MAGIC: &[u8] = &[0x1f, 0x8b];
 
 /// Compresses a stream.
-pub(super) fn packed(content: Content) -> Content {
-    let packer = GzEncoder::new(Vec::new(), Compression::fast());
-    let packed = stream::try_unfold(Some((content, packer)), |state| async move {
-        let Some((mut content, mut packer)) = state else {
+pub(super) fn compress(content: Content) -> Content {
+    let encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let compressed = stream::try_unfold(Some((content, encoder)), |state| async move {
+        let Some((mut content, mut encoder)) = state else {
             return Ok(None);
         };
-        while let Some(piece) = content.next().await {
-            packer.write_all(&piece?)?;
-            if !packer.get_ref().is_empty() {
-                let ready = Bytes::from(std::mem::take(packer.get_mut()));
-                return Ok(Some((ready, Some((content, packer)))));
+        while let Some(chunk) = content.next().await {
+            encoder.write_all(&chunk?)?;
+            if !encoder.get_ref().is_empty() {
+                let ready = Bytes::from(std::mem::take(encoder.get_mut()));
+                return Ok(Some((ready, Some((content, encoder)))));
             }
         }
-        Ok(Some((Bytes::from(packer.finish()?), None)))
+        Ok(Some((Bytes::from(encoder.finish()?), None)))
     });
-    packed.boxed()
+    compressed.boxed()
 }
 
 /// Compresses a stream, unless it already is compressed.
-pub(super) async fn packed_once(mut content: Content) -> io::Result<Content> {
-    let mut beginning = Vec::new();
-    while beginning.len() < MAGIC.len()
-        && let Some(piece) = content.try_next().await?
+pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Content> {
+    let mut prefix = Vec::new();
+    while prefix.len() < MAGIC.len()
+        && let Some(chunk) = content.try_next().await?
     {
-        beginning.extend_from_slice(&piece);
+        prefix.extend_from_slice(&chunk);
     }
-    if beginning.is_empty() {
+    if prefix.is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             "the file is empty",
         ));
     }
-    let is_packed = beginning.starts_with(MAGIC);
-    let content = stream::iter([Ok(beginning.into())]).chain(content).boxed();
-    Ok(if is_packed { content } else { packed(content) })
+    let is_gzip = prefix.starts_with(MAGIC);
+    let content = stream::iter([Ok(prefix.into())]).chain(content).boxed();
+    Ok(if is_gzip { content } else { compress(content) })
 }
 
 /// The last four bytes of a stream.
@@ -61,8 +61,8 @@ impl Trailer {
     pub(super) fn of(bytes: Content) -> (Content, Self) {
         let trailer = Arc::new(AtomicU32::new(0));
         let seen = Arc::clone(&trailer);
-        let bytes = bytes.inspect_ok(move |piece| {
-            let last = &piece[piece.len().saturating_sub(4)..];
+        let bytes = bytes.inspect_ok(move |chunk| {
+            let last = &chunk[chunk.len().saturating_sub(4)..];
             let known = seen.load(Ordering::Relaxed);
             let known = last
                 .iter()
@@ -73,11 +73,11 @@ impl Trailer {
     }
 
     /// The smallest size that is possible for this many packed bytes.
-    pub(super) fn unpacked_size(&self, packed: u64) -> u64 {
+    pub(super) fn unpacked_size(&self, compressed: u64) -> u64 {
         let size = u64::from(self.0.load(Ordering::Relaxed));
         // Data that cannot be compressed becomes slightly longer.
-        let least = packed.saturating_sub(packed / 64 + 1_024);
-        let missing = least.saturating_sub(size).div_ceil(1 << 32);
+        let minimum = compressed.saturating_sub(compressed / 64 + 1_024);
+        let missing = minimum.saturating_sub(size).div_ceil(1 << 32);
         size.saturating_add(missing << 32)
     }
 }
@@ -88,19 +88,19 @@ mod tests {
 
     #[tokio::test]
     async fn length_is_read_from_the_end_in_whatever_pieces_it_comes() {
-        let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-        packer.write_all(&[7; 100_000]).unwrap();
-        let packed = packer.finish().unwrap();
-        for length in [1, 3, packed.len()] {
-            let pieces: Vec<_> = packed
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&[7; 100_000]).unwrap();
+        let compressed = encoder.finish().unwrap();
+        for length in [1, 3, compressed.len()] {
+            let chunks: Vec<_> = compressed
                 .chunks(length)
-                .map(|piece| Ok(Bytes::copy_from_slice(piece)))
+                .map(|chunk| Ok(Bytes::copy_from_slice(chunk)))
                 .collect();
-            let (bytes, trailer) = Trailer::of(stream::iter(pieces).boxed());
+            let (bytes, trailer) = Trailer::of(stream::iter(chunks).boxed());
 
             bytes.try_collect::<Vec<Bytes>>().await.unwrap();
 
-            assert_eq!(trailer.unpacked_size(packed.len() as u64), 100_000);
+            assert_eq!(trailer.unpacked_size(compressed.len() as u64), 100_000);
         }
     }
 

@@ -7,23 +7,23 @@ use common::id::ApplicationId;
 use common::protocol::ProtocolVersion;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteLoaded};
+use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::records::services::Move;
 use pacemaker_core::services::{DueBackup, MoveProgress};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::client::{InputFailure, RECEIVE, output, result};
-use super::{Attempt, BackupKeeper, StoredObject};
-use crate::nodes::task::{TaskEvent, keep_last};
+use super::{Attempt, BackupRunner, StoredObject};
+use crate::nodes::task::{TaskEvent, append_tail};
 use crate::services;
 
 /// How long a running server may take to answer: one that has much to read opens its port before it is ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time between two attempts to reach the server.
-const PAUSE: Duration = Duration::from_millis(500);
+const DELAY: Duration = Duration::from_millis(500);
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Takes the next step of a move.
     pub(super) async fn move_files(
         &self,
@@ -32,7 +32,7 @@ impl BackupKeeper {
     ) -> io::Result<Option<StoredObject>> {
         let due = attempt.0;
         if moves.has_arrived {
-            return self.arrive(due.application).await.map(|()| None);
+            return self.await_arrival(due.application).await.map(|()| None);
         }
         if due.order.restore.is_none() && self.can_stream(moves).await? {
             return self.stream_files(due).await.map(|()| None);
@@ -40,20 +40,23 @@ impl BackupKeeper {
         // Programs of protocol version 3 pack all files while the application is stopped, and store them like a backup.
         self.switch(due).await?;
         if let Some(packed) = &due.order.restore {
-            return self.feed(attempt, &["unpack"], packed).await.map(|_| None);
+            return self
+                .feed_backup(attempt, &["unpack"], packed)
+                .await
+                .map(|_| None);
         }
         let packing = self.client(attempt, &["pack"], stream::empty()).await?;
         self.store(due, output(packing, |_| ())).await.map(Some)
     }
 
     async fn can_stream(&self, moves: Move) -> io::Result<bool> {
-        let heard = self
+        let reports = self
             .leader
-            .sightings_here()
+            .local_reports()
             .await
             .map_err(io::Error::other)?;
         let is_new = |node| {
-            let heart = heard.hearts.get(&node).ok_or_else(|| {
+            let heart = reports.hearts.get(&node).ok_or_else(|| {
                 io::Error::other(format!("node {node} has not reported to this leader"))
             })?;
             io::Result::Ok(heart.report.protocol >= ProtocolVersion::FOURTH)
@@ -64,9 +67,9 @@ impl BackupKeeper {
     /// The receiver's first output says that it has caught up. The end of the sender's input starts the last pass.
     async fn stream_files(&self, due: &DueBackup) -> io::Result<()> {
         // An earlier attempt may have stopped the application.
-        self.propose(Command::NoteLoaded(NoteLoaded {
+        self.propose(Command::RecordLoaded(RecordLoaded {
             is_undone: true,
-            ..NoteLoaded::of(due)
+            ..RecordLoaded::of(due)
         }))
         .await?;
         let (last_pass, has_stopped) = oneshot::channel::<()>();
@@ -90,7 +93,7 @@ impl BackupKeeper {
                         last_pass.send(()).unwrap_or_default();
                     }
                 }
-                TaskEvent::Errors(bytes) => keep_last(&mut errors, &bytes),
+                TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
                 TaskEvent::End(end) => return source.explain("the files", result(&end, &errors)),
             }
         }
@@ -100,18 +103,18 @@ impl BackupKeeper {
     pub(super) async fn abandon_move(&self, due: &DueBackup) {
         if due.order.moves.is_some_and(|moves| !moves.has_arrived) {
             let outcome = self
-                .talk((due, &mut Vec::new()), &[RECEIVE], stream::empty().boxed())
+                .run_task((due, &mut Vec::new()), &[RECEIVE], stream::empty().boxed())
                 .await;
             tracing::debug!(application = %due.application, ?outcome, "gave up a move");
         }
     }
 
     /// Waits until an application runs where its files were moved. An error says why it does not.
-    pub(super) async fn arrive(&self, application: ApplicationId) -> io::Result<()> {
+    pub(super) async fn await_arrival(&self, application: ApplicationId) -> io::Result<()> {
         let replica = &self.context.replica;
-        let arrival = |state: &State| match state.arrival(application) {
+        let arrival = |state: &State| match state.arrival_progress(application) {
             MoveProgress::Running => Some(Ok(())),
-            MoveProgress::Failed(why) => Some(Err(io::Error::other(why))),
+            MoveProgress::Failed(reason) => Some(Err(io::Error::other(reason))),
             MoveProgress::Starting => None,
         };
         replica.wait_for(arrival).await?;
@@ -119,16 +122,16 @@ impl BackupKeeper {
         let Some(serves) = serves else {
             return Ok(());
         };
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let context = self.context.clone();
         while let Err(error) =
             services::version(serves.application, &serves.service, &context).await
         {
             if Instant::now() > until {
-                let why = format!("its server runs there, but does not answer: {error}");
-                return Err(io::Error::other(why));
+                let reason = format!("its server runs there, but does not answer: {error}");
+                return Err(io::Error::other(reason));
             }
-            tokio::time::sleep_until(Instant::now() + PAUSE).await;
+            tokio::time::sleep_until(Instant::now() + DELAY).await;
         }
         Ok(())
     }

@@ -13,20 +13,20 @@ use common::time::Timestamp;
 use futures_util::StreamExt as _;
 use host::bugs::contain;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteRecovery, OrderRecovery};
+use pacemaker_core::command::{Command, OrderRecovery, RecordRecovery};
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::Chain;
 
 use super::client::{InputFailure, output};
-use super::waiting::in_turn;
-use super::{BackupKeeper, PAUSE, TRIES};
+use super::waiting::with_permit;
+use super::{BackupRunner, DELAY, TRIES};
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::nodes::task::DelegatedTask;
 use crate::services::Content;
 
 /// The duty to carry out recoveries.
 #[derive(Clone, Debug)]
-pub(crate) struct Recoveries(pub(crate) BackupKeeper);
+pub(crate) struct Recoveries(pub(crate) BackupRunner);
 
 impl Duty for Recoveries {
     type Key = (ApplicationId, ServiceName, Timestamp);
@@ -45,16 +45,16 @@ impl Duty for Recoveries {
         let outcome = tokio::select! {
         biased;
         () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
-        outcome = in_turn(&self.0.turns.restores, contain(self.recover(order, *failures))) => outcome.flatten(),
+        outcome = with_permit(&self.0.permits.restores, contain(self.recover(order, *failures))) => outcome.flatten(),
         };
         *failures += 1;
         if let Err(error) = &outcome
             && *failures < TRIES
         {
             tracing::info!(application = %order.application, service = %order.service, %error, "could not recover a database: trying again");
-            return AttemptOutcome::RetryAfter(PAUSE);
+            return AttemptOutcome::RetryAfter(DELAY);
         }
-        let command = Command::NoteRecovery(NoteRecovery {
+        let command = Command::RecordRecovery(RecordRecovery {
             order: order.clone(),
             outcome: outcome.map(Box::new).map_err(|error| error.to_string()),
         });
@@ -65,21 +65,21 @@ impl Duty for Recoveries {
 
 impl Recoveries {
     async fn recover(&self, order: &OrderRecovery, failures: u32) -> io::Result<Backup> {
-        let (keeper, key) = (&self.0, (order.application, order.service.clone()));
-        if keeper.archive(&key).chain_to(order.to).is_none() {
-            let archived = keeper.archive_until(&key, order.to);
+        let (runner, key) = (&self.0, (order.application, order.service.clone()));
+        if runner.archive(&key).chain_to(order.to).is_none() {
+            let archived = runner.archive_until(&key, order.to);
             archived.await.map_err(|error| {
                 io::Error::other(format!(
                     "could not archive the log up to that time: {error}"
                 ))
             })?;
         }
-        let dump = keeper.replay(order, failures as usize).await?;
-        keeper.store_file(&key, dump, order.to).await
+        let dump = runner.replay(order, failures as usize).await?;
+        runner.store_file(&key, dump, order.to).await
     }
 }
 
-impl BackupKeeper {
+impl BackupRunner {
     /// A dump of the database as it was at an archived time. Each earlier failure leads to another node.
     pub(super) async fn replay(
         &self,
@@ -115,24 +115,24 @@ fn plan(
     chain: &Chain,
     failures: usize,
 ) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
-    let able = state.replay_nodes(order, chain.major);
-    let chosen = able.iter().cycle().nth(failures).ok_or_else(|| {
+    let capable = state.replay_nodes(order, chain.major);
+    let chosen = capable.iter().cycle().nth(failures).ok_or_else(|| {
         io::Error::other(format!(
             "no available node has PostgreSQL {}, which the database used at that time: install it on one, and restart its agent",
             chain.major
         ))
     })?;
-    let gone = || io::Error::other("the application was deleted");
+    let deleted = || io::Error::other("the application was deleted");
     let application = state
         .applications()
         .get(&order.application)
-        .ok_or_else(gone)?;
+        .ok_or_else(deleted)?;
     let mut workspaces = state.workspaces().into_iter();
     let workspace = workspaces.find(|one| one.id == application.workspace);
     let (major, time) = (chain.major.to_string(), order.to.to_string());
     let arguments = ["server", "replay", &major, &chain.database, &time];
     let task = DelegatedTask {
-        workspace: workspace.ok_or_else(gone)?.stub,
+        workspace: workspace.ok_or_else(deleted)?.stub,
         application: application.name.clone(),
         arguments: arguments.map(str::to_owned).into(),
         secrets: BTreeMap::new(),

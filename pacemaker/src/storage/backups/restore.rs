@@ -10,8 +10,8 @@
 
 use std::io;
 
-use common::api::backups::BackupOccasion;
-use common::assignment::{DISK_KEPT_BYTES, Load, PackageReference};
+use common::api::backups::BackupReason;
+use common::assignment::{DISK_RESERVE_BYTES, Load, PackageReference};
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
@@ -21,9 +21,9 @@ use pacemaker_core::State;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::services::DueBackup;
 
-use super::gzip::packed;
-use super::{Attempt, BackupKeeper, StoredObject};
-use crate::services::{DataBeside, ImportTarget, Swap, Transfer};
+use super::gzip::compress;
+use super::{Attempt, BackupRunner, StoredObject};
+use crate::services::{ImportTarget, SideDatabase, Swap, Transfer};
 
 /// The resource that a restore needs on a machine.
 #[derive(Clone, Copy)]
@@ -34,27 +34,27 @@ pub(super) enum RestoreResource {
     Memory,
 }
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Makes a backup or an import live. Returns where the replaced data is kept, if there was any.
     pub(super) async fn restore(
         &self,
         (due, tried): Attempt<'_>,
     ) -> io::Result<Option<StoredObject>> {
         let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
-        let transfer = Transfer::of(due.application, &due.service, &self.context)?;
+        let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let keeps_replaced = self.has_protocol(ProtocolVersion::THIRD);
         let is_lost = |state: &State| state.is_lost(due.application, &due.service);
         if !transfer.is_directory() && !self.is_loaded(due) && self.context.replica.read(is_lost) {
             transfer.create().await?;
         }
         if let Some(backup) = backup.filter(|_| !keeps_replaced && transfer.has_client()) {
-            self.feed((due, tried), &["restore"], backup).await?;
+            self.feed_backup((due, tried), &["restore"], backup).await?;
             return Ok(None);
         }
         if let Some(backup) = backup.filter(|_| due.order.copy.is_some()) {
             self.load((due, tried), &transfer, backup).await?;
             let size = backup.restored_size.unwrap_or(backup.content.size);
-            return Ok(Some(beside(size, keep, false)));
+            return Ok(Some(replaced_object(size, keep, false)));
         }
         if let Some(backup) = backup.filter(|_| transfer.is_directory()) {
             return self.restore_directory((due, tried), backup).await;
@@ -64,17 +64,17 @@ impl BackupKeeper {
                 BackupLocation::Beside { order, .. } if backup.copy.is_some() => {
                     // This continues the restore that made the copy. If it fails, the next attempt finds what it left.
                     keep = order;
-                    (DataBeside::Loaded(order), false)
+                    (SideDatabase::Loaded(order), false)
                 }
-                BackupLocation::Beside { order, is_part } => (DataBeside::Kept(order), is_part),
+                BackupLocation::Beside { order, is_part } => (SideDatabase::Kept(order), is_part),
                 BackupLocation::Pacemakers
                 | BackupLocation::Bucket { .. }
                 | BackupLocation::Archive => {
                     self.load((due, tried), &transfer, backup).await?;
-                    (DataBeside::Loaded(keep), false)
+                    (SideDatabase::Loaded(keep), false)
                 }
             },
-            (None, Some(number)) => (DataBeside::Loaded(number), true),
+            (None, Some(number)) => (SideDatabase::Loaded(number), true),
             (None, None) => return Ok(None),
         };
         let swap = Swap {
@@ -85,19 +85,19 @@ impl BackupKeeper {
         self.switch(due).await?;
         let size = transfer.swap(swap).await?;
         if !keeps_replaced {
-            transfer.discard(DataBeside::Kept(keep)).await?;
+            transfer.discard(SideDatabase::Kept(keep)).await?;
             return Ok(None);
         }
         if transfer.has_client() {
-            return Ok(size.map(|size| beside(size, keep, is_part)));
+            return Ok(size.map(|size| replaced_object(size, keep, is_part)));
         }
         // Otherwise, it would take up memory for a week, and the application could delete it.
-        let replaced = transfer.export(Some(DataBeside::Kept(keep))).await?;
-        let stored = self.store(due, packed(replaced)).await;
+        let replaced = transfer.export(Some(SideDatabase::Kept(keep))).await?;
+        let stored = self.store(due, compress(replaced)).await;
         Ok(Some(stored.unwrap_or_else(|error| {
             let (application, service) = (due.application, &due.service);
             tracing::warn!(%application, %service, %error, "could not store replaced keys as a backup; they stay in the Redis for a week");
-            beside(size.unwrap_or_default(), keep, is_part)
+            replaced_object(size.unwrap_or_default(), keep, is_part)
         })))
     }
 
@@ -110,20 +110,20 @@ impl BackupKeeper {
     ) -> io::Result<()> {
         let number = attempt.0.order.order;
         if !transfer.has_client() {
-            self.check_room(&attempt, backup, RestoreResource::Memory)
+            self.check_capacity(&attempt, backup, RestoreResource::Memory)
                 .await?;
             let bytes = self.read(backup).await?;
-            let taking = match backup.occasion {
-                Some(BackupOccasion::Upload) => ImportTarget::Uploaded(number),
+            let target = match backup.occasion {
+                Some(BackupReason::Upload) => ImportTarget::Uploaded(number),
                 _ => ImportTarget::Loaded(number),
             };
-            return transfer.import(bytes, taking).await;
+            return transfer.import(bytes, target).await;
         }
         if transfer.is_directory() {
-            self.check_room(&attempt, backup, RestoreResource::Disk)
+            self.check_capacity(&attempt, backup, RestoreResource::Disk)
                 .await?;
-            let words = ["load", "--keep", &number.to_string()];
-            return self.feed(attempt, &words, backup).await.map(|_| ());
+            let args = ["load", "--keep", &number.to_string()];
+            return self.feed_backup(attempt, &args, backup).await.map(|_| ());
         }
         if self.is_loaded(attempt.0) {
             return Ok(());
@@ -131,10 +131,10 @@ impl BackupKeeper {
         let Some(database) = transfer.prepare(number).await? else {
             return Ok(());
         };
-        self.check_room(&attempt, backup, RestoreResource::Disk)
+        self.check_capacity(&attempt, backup, RestoreResource::Disk)
             .await?;
-        let words = ["restore", "--database", &database];
-        self.feed(attempt, &words, backup).await.map(|_| ())
+        let args = ["restore", "--database", &database];
+        self.feed_backup(attempt, &args, backup).await.map(|_| ())
     }
 
     /// The client inside the application unpacks the files and swaps them. It prints the size of the replaced files
@@ -153,23 +153,23 @@ impl BackupKeeper {
         let (number, loaded) = (keep.to_string(), loaded.to_string());
         let replaced = |output: Vec<u8>| {
             let size = String::from_utf8_lossy(&output).trim().parse().ok();
-            size.map(|size| beside(size, keep, false))
+            size.map(|size| replaced_object(size, keep, false))
         };
         if backup.is_stored() && !self.is_loaded(due) {
-            self.check_room(&(due, tried), backup, RestoreResource::Disk)
+            self.check_capacity(&(due, tried), backup, RestoreResource::Disk)
                 .await?;
             if !self.has_protocol(ProtocolVersion::FOURTH) {
                 return self
-                    .feed((due, tried), &["restore", "--keep", &number], backup)
+                    .feed_backup((due, tried), &["restore", "--keep", &number], backup)
                     .await
                     .map(replaced);
             }
-            self.feed((due, tried), &["load", "--keep", &loaded], backup)
+            self.feed_backup((due, tried), &["load", "--keep", &loaded], backup)
                 .await?;
         }
         self.switch(due).await?;
-        let words = ["swap", "--with", &loaded, "--keep", &number];
-        self.talk((due, tried), &words, stream::empty().boxed())
+        let args = ["swap", "--with", &loaded, "--keep", &number];
+        self.run_task((due, tried), &args, stream::empty().boxed())
             .await
             .map(replaced)
     }
@@ -185,11 +185,11 @@ impl BackupKeeper {
 
     /// Refuses a restore if the machine does not have enough room. Later attempts are not checked, because they would
     /// also count what the first one has loaded.
-    pub(super) async fn check_room(
+    pub(super) async fn check_capacity(
         &self,
         (due, tried): &Attempt<'_>,
         backup: &Backup,
-        room: RestoreResource,
+        resource: RestoreResource,
     ) -> io::Result<()> {
         if !tried.is_empty() {
             return Ok(());
@@ -197,27 +197,27 @@ impl BackupKeeper {
         let Some((load, name)) = self.machine_of(due.application, &due.service).await else {
             return Ok(());
         };
-        let (free, what) = match room {
+        let (free, label) = match resource {
             RestoreResource::Disk | RestoreResource::DiskForTest => {
                 (load.disk_available, "disk space")
             }
             RestoreResource::Memory => (load.memory_available, "memory"),
         };
         let size = backup.restored_size.unwrap_or(backup.content.size);
-        let needed = match room {
+        let needed = match resource {
             RestoreResource::DiskForTest => size.saturating_mul(2),
             RestoreResource::Disk | RestoreResource::Memory => size,
         };
-        if free >= needed.saturating_add(DISK_KEPT_BYTES) {
+        if free >= needed.saturating_add(DISK_RESERVE_BYTES) {
             return Ok(());
         }
-        let why = format!(
-            "the restored data needs {} next to the live data, but {name} only has {} of {what} free: \
+        let reason = format!(
+            "the restored data needs {} next to the live data, but {name} only has {} of {label} free: \
              free some, or delete what an earlier restore replaced (`pm service backup --delete`)",
             ByteSize(needed),
             ByteSize(free)
         );
-        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+        Err(io::Error::new(io::ErrorKind::StorageFull, reason))
     }
 
     /// The load and the name of the machine that has a service's data. Nothing is known about those of servers that an
@@ -227,10 +227,10 @@ impl BackupKeeper {
         application: ApplicationId,
         service: &ServiceName,
     ) -> Option<(Load, String)> {
-        let heard = self.leader.sightings_here().await.ok()?;
+        let reports = self.leader.local_reports().await.ok()?;
         let find = |state: &State| state.node_of_data(application, service);
         let (node, name) = self.context.replica.read(find)?;
-        let load = heard.hearts.get(&node)?.report.load;
+        let load = reports.hearts.get(&node)?.report.load;
         (load.memory_total > 0).then_some((load, name))
     }
 
@@ -241,9 +241,9 @@ impl BackupKeeper {
             return;
         }
         let deleted = async {
-            let transfer = Transfer::of(due.application, &due.service, &self.context)?;
+            let transfer = Transfer::new(due.application, &due.service, &self.context)?;
             for number in [due.order.order].into_iter().chain(due.order.import) {
-                transfer.discard(DataBeside::Loaded(number)).await?;
+                transfer.discard(SideDatabase::Loaded(number)).await?;
             }
             Ok::<(), io::Error>(())
         };
@@ -255,11 +255,11 @@ impl BackupKeeper {
 }
 
 /// The replaced data that an order has kept next to the live data.
-fn beside(size: u64, order: u64, is_part: bool) -> StoredObject {
+fn replaced_object(size: u64, order: u64, is_part: bool) -> StoredObject {
     let digest = Digest::of(b"");
     StoredObject {
         content: PackageReference { digest, size },
-        place: BackupLocation::Beside { order, is_part },
+        location: BackupLocation::Beside { order, is_part },
         restored_size: None,
         reading: None,
     }

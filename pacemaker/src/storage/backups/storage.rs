@@ -2,7 +2,7 @@
 
 use std::io;
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::assignment::{PACKAGE_MAX_BYTES, PackageReference};
 use common::digest::Hasher;
 use common::id::{ApplicationId, ServiceName};
@@ -12,31 +12,31 @@ use pacemaker_core::State;
 use pacemaker_core::command::{AddUpload, Command, CommitPackage};
 use pacemaker_core::records::backups::{Backup, BackupLocation, BackupOrder};
 use pacemaker_core::records::users::Scope;
-use pacemaker_core::services::{DueBackup, NO_ROOM, NightlyUsage};
+use pacemaker_core::services::{DueBackup, NO_SPACE, NightlyUsage};
 
-use super::bucket::{LONGEST, Store};
-use super::gzip::{Trailer, packed_once};
-use super::{BackupKeeper, StoredObject};
+use super::bucket::{Store, TOTAL_TIMEOUT};
+use super::gzip::{Trailer, ensure_compressed};
+use super::{BackupRunner, StoredObject};
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
 use crate::services::Content;
 use crate::storage::blobs::{Packages, ReceiveError};
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
     pub(super) async fn store(&self, due: &DueBackup, bytes: Content) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
-        let stored = |content: PackageReference, place| StoredObject {
+        let stored = |content: PackageReference, location| StoredObject {
             reading: None,
             restored_size: Some(trailer.unpacked_size(content.size)),
             content,
-            place,
+            location,
         };
         let current = self.context.replica.read(|state| {
             let buckets = state.buckets();
             let number = buckets.current?;
             // These names help people who look for a backup in the bucket after the cluster is lost.
-            let (workspace, name) = state.place_in_words(Scope::Application(due.application));
+            let (workspace, name) = state.scope_names(Scope::Application(due.application));
             Some((
                 number,
                 buckets.known.get(&number)?.clone(),
@@ -46,16 +46,16 @@ impl BackupKeeper {
         });
         let Some((number, bucket, cluster, names)) = current else {
             return Ok(stored(
-                self.keep(due, bytes).await?,
+                self.store_on_majority(due, bytes).await?,
                 BackupLocation::Pacemakers,
             ));
         };
-        let store = Store::open(&bucket, &self.context.sealer, LONGEST)?;
-        // Another leader may be working on the same order. `NoteBackup` finds the order in the name.
-        let chance =
+        let store = Store::open(&bucket, &self.context.sealer, TOTAL_TIMEOUT)?;
+        // Another leader may be working on the same order. `RecordBackup` finds the order in the name.
+        let random =
             random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
         let (service, order) = (&due.service, due.order.order);
-        let key = format!("{cluster}/{names}/{service}/{order}-{chance}.gz");
+        let key = format!("{cluster}/{names}/{service}/{order}-{random}.gz");
         let content = store.write(&key, bytes).await?;
         Ok(stored(content, BackupLocation::Bucket { number, key }))
     }
@@ -65,23 +65,23 @@ impl BackupKeeper {
     }
 
     /// Reads a whole object to learn its size and digest, because it will become a backup.
-    pub(super) async fn adopt(&self, place: &BackupLocation) -> io::Result<StoredObject> {
-        let BackupLocation::Bucket { number, key } = place else {
+    pub(super) async fn adopt(&self, location: &BackupLocation) -> io::Result<StoredObject> {
+        let BackupLocation::Bucket { number, key } = location else {
             return Err(io::Error::other("it is not in a bucket"));
         };
         let (mut bytes, trailer) = Trailer::of(self.open(*number)?.bytes(key).await?);
         let (mut hasher, mut size) = (Hasher::default(), 0);
-        while let Some(piece) = bytes.next().await {
-            let piece = piece?;
-            hasher.update(&piece);
-            size += piece.len() as u64;
+        while let Some(chunk) = bytes.next().await {
+            let chunk = chunk?;
+            hasher.update(&chunk);
+            size += chunk.len() as u64;
         }
         let digest = hasher.finish();
         Ok(StoredObject {
             reading: None,
             restored_size: Some(trailer.unpacked_size(size)),
             content: PackageReference { digest, size },
-            place: place.clone(),
+            location: location.clone(),
         })
     }
 
@@ -102,22 +102,22 @@ impl BackupKeeper {
             service,
             order: BackupOrder {
                 order: self.context.replica.now().0,
-                occasion: Some(BackupOccasion::Upload),
+                occasion: Some(BackupReason::Upload),
                 ..BackupOrder::default()
             },
         };
-        let stored = self.store(&due, packed_once(bytes).await?).await?;
+        let stored = self.store(&due, ensure_compressed(bytes).await?).await?;
         Ok(AddUpload {
             application,
             service: due.service,
             content: stored.content,
-            place: stored.place,
+            place: stored.location,
             restored_size: stored.restored_size,
         })
     }
 
     /// For a nightly backup, the space that all of them take on this disk, and may take.
-    async fn nightly_room(&self, due: &DueBackup) -> Option<(NightlyUsage, u64)> {
+    async fn nightly_budget(&self, due: &DueBackup) -> Option<(NightlyUsage, u64)> {
         let usage = |state: &State| state.nightly_usage(due.application, &due.service);
         let usage = self
             .context
@@ -134,51 +134,56 @@ impl BackupKeeper {
     /// Deletes the oldest nightly backups if they take too much space. This only follows a new one, so that a disk that
     /// is full for a moment costs no backups.
     pub(super) async fn trim_nightly(&self, due: &DueBackup) {
-        let Some((usage, budget)) = self.nightly_room(due).await else {
+        let Some((usage, budget)) = self.nightly_budget(due).await else {
             return;
         };
         let surplus = |state: &State| state.surplus_backups(usage.total.saturating_sub(budget));
         for backup in self.context.replica.read(surplus) {
             let (application, service, number) =
                 (backup.application, &backup.service, backup.number);
-            tracing::warn!(%application, %service, number, "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_ROOM}");
+            tracing::warn!(%application, %service, number, "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_SPACE}");
             self.note(Command::DeleteBackup(backup)).await;
         }
     }
 
     /// Stores the bytes on a majority of the pacemakers.
-    async fn keep(&self, due: &DueBackup, bytes: Content) -> io::Result<PackageReference> {
+    async fn store_on_majority(
+        &self,
+        due: &DueBackup,
+        bytes: Content,
+    ) -> io::Result<PackageReference> {
         let store = &self.packages.store;
-        let room = self
-            .nightly_room(due)
+        let space = self
+            .nightly_budget(due)
             .await
             .map(|(usage, budget)| budget.saturating_sub(usage.reserved));
-        let room = room.filter(|room| *room < PACKAGE_MAX_BYTES);
-        let taken = store.take_unnamed::<io::Error>(room.unwrap_or(PACKAGE_MAX_BYTES), bytes);
-        let content = taken.await.map_err(|error| match error {
+        let space = space.filter(|space| *space < PACKAGE_MAX_BYTES);
+        let received =
+            store.receive_unnamed::<io::Error>(space.unwrap_or(PACKAGE_MAX_BYTES), bytes);
+        let content = received.await.map_err(|error| match error {
             ReceiveError::Io(error) => error,
             ReceiveError::TooLong(most) => {
-                let limit = match room {
+                let limit = match space {
                     Some(_) => {
                         "but nightly backups may only use a quarter of a pacemaker's free disk"
                     }
                     None => "which is the limit on pacemakers",
                 };
-                let why = format!(
-                    "it has more than {} even when compressed, {limit}: {NO_ROOM}",
+                let reason = format!(
+                    "it has more than {} even when compressed, {limit}: {NO_SPACE}",
                     ByteSize(most)
                 );
-                io::Error::new(io::ErrorKind::StorageFull, why)
+                io::Error::new(io::ErrorKind::StorageFull, reason)
             }
             error => io::Error::other(host::error_chain(&error)),
         })?;
-        let kept = store.keep(&content.digest);
+        let guard = store.pin(&content.digest);
         let pushed = self.packages.pushes.to_majority(&content).await;
         pushed.map_err(|error| io::Error::other(error.to_string()))?;
         let package = content.clone();
         self.propose(Command::CommitPackage(CommitPackage { package }))
             .await?;
-        drop(kept);
+        drop(guard);
         Ok(content)
     }
 }
@@ -196,8 +201,8 @@ pub(crate) async fn read(
         }
         BackupLocation::Archive => Err(io::Error::other("the archive must be replayed first")),
         BackupLocation::Beside { .. } => {
-            let why = "it is next to the live data, and was never written to a file: restore it";
-            Err(io::Error::other(why))
+            let reason = "it is next to the live data, and was never written to a file: restore it";
+            Err(io::Error::other(reason))
         }
     }
 }
@@ -207,5 +212,5 @@ fn open(context: &ClusterContext, bucket: u32) -> io::Result<Store> {
     let bucket = context.replica.read(known);
     let bucket =
         bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
-    Store::open(&bucket, &context.sealer, LONGEST)
+    Store::open(&bucket, &context.sealer, TOTAL_TIMEOUT)
 }

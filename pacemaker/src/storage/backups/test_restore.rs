@@ -11,27 +11,27 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteTestRestore};
+use pacemaker_core::command::{Command, RecordTestRestore};
 use pacemaker_core::records::backups::BackupOrder;
 use pacemaker_core::services::{DueBackup, DueTest};
 use tokio::time::Instant;
 
-use super::BackupKeeper;
+use super::BackupRunner;
 use super::restore::RestoreResource;
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::services::{DataBeside, Transfer};
+use crate::services::{SideDatabase, Transfer};
 
 /// The number under which tests load their data. It is always the same, so that a test deletes what an interrupted one
 /// has left. No order has it.
 const NUMBER: u64 = 0;
 /// The time between two looks for backups to test.
-const LOOK_PAUSE: Duration = Duration::from_secs(5);
+const POLL_DELAY: Duration = Duration::from_secs(5);
 /// A failure only counts if it happens twice, because an import or a restart of the server can disturb a test.
 const TRIES: u32 = 2;
 
 /// The duty to test backups.
 #[derive(Clone, Debug)]
-pub(crate) struct TestRestores(pub(crate) BackupKeeper);
+pub(crate) struct TestRestores(pub(crate) BackupRunner);
 
 /// The failures of each service's test that have not been recorded yet.
 type Failures = BTreeMap<(ApplicationId, ServiceName), u32>;
@@ -53,44 +53,44 @@ impl Duty for TestRestores {
                 continue;
             };
             let (application, service) = (due.application, due.service);
-            if let Some(why) = &test.failure {
+            if let Some(reason) = &test.failure {
                 let key = (application, service.clone());
                 let count = earlier.get(&key).map_or(1, |count| count + 1);
                 if count < TRIES {
                     failures.insert(key, count);
                     continue;
                 }
-                tracing::error!(%application, %service, backup = test.backup, why, "could not restore a backup in a test");
+                tracing::error!(%application, %service, backup = test.backup, reason, "could not restore a backup in a test");
             }
-            let note = NoteTestRestore {
+            let command = RecordTestRestore {
                 application,
                 service,
                 test,
             };
-            self.0.note(Command::NoteTestRestore(note)).await;
+            self.0.note(Command::RecordTestRestore(command)).await;
         }
-        AttemptOutcome::RetryAfter(LOOK_PAUSE)
+        AttemptOutcome::RetryAfter(POLL_DELAY)
     }
 }
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Runs a test, and removes its data. There is no result if it had to wait, or says nothing about the backup.
     async fn try_test(&self, due: &DueTest) -> Option<TestRestore> {
         let (application, service) = (due.application, &due.service);
         if !self.is_good_time(due).await {
             return None;
         }
-        let transfer = Transfer::of(application, service, &self.context).ok()?;
+        let transfer = Transfer::new(application, service, &self.context).ok()?;
         let replica = &self.context.replica;
         let is_needed = |state: &State| (!state.may_test(application, service)).then_some(());
-        let begun = Instant::now();
+        let started = Instant::now();
         let outcome = tokio::select! {
             biased;
             () = replica.wait_for(is_needed) => None,
             outcome = self.test(due, &transfer) => Some(outcome),
         };
-        let took = Span(u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX));
-        if let Err(error) = transfer.discard(DataBeside::Loaded(NUMBER)).await {
+        let took = Span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
+        if let Err(error) = transfer.discard(SideDatabase::Loaded(NUMBER)).await {
             tracing::info!(%application, %service, %error, "could not delete the data of a test restore: the next one will");
         }
         let (contents, failure) = match outcome? {
@@ -113,10 +113,10 @@ impl BackupKeeper {
 
     /// False while hearts of an earlier release might get the task, or the test can wait for a busy machine.
     async fn is_good_time(&self, due: &DueTest) -> bool {
-        let Ok(heard) = self.leader.sightings_here().await else {
+        let Ok(reports) = self.leader.local_reports().await else {
             return false;
         };
-        let mut hearts = heard.hearts.values();
+        let mut hearts = reports.hearts.values();
         if hearts.any(|heart| heart.report.protocol < ProtocolVersion::THIRD) {
             return false;
         }
@@ -143,21 +143,21 @@ impl BackupKeeper {
                 .await
                 .map(|()| None);
         }
-        let mut words = vec!["test"];
+        let mut args = vec!["test"];
         match test.depth {
-            TestDepth::Schema => words.push("--schema"),
+            TestDepth::Schema => args.push("--schema"),
             TestDepth::Full => {
-                self.check_room(&attempt, &test.backup, RestoreResource::DiskForTest)
+                self.check_capacity(&attempt, &test.backup, RestoreResource::DiskForTest)
                     .await?;
             }
         }
         let database = transfer.prepare(NUMBER).await?;
-        words.extend(
+        args.extend(
             database
                 .iter()
                 .flat_map(|name| ["--database", name.as_str()]),
         );
-        let output = self.feed(attempt, &words, &test.backup).await?;
+        let output = self.feed_backup(attempt, &args, &test.backup).await?;
         let output = String::from_utf8_lossy(&output);
         Ok(output.lines().next_back().map(str::to_owned))
     }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use common::id::ApplicationId;
 use futures_util::stream;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteOldDataDeleted, NoteUpgrade};
+use pacemaker_core::command::{Command, RecordOldDataDeleted, RecordUpgrade};
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::upgrades::{MajorVersions, Upgrade, UpgradeStep};
 use pacemaker_core::services::UpgradeOutcome;
 
-use super::{BackupKeeper, PAUSE, TRIES};
+use super::{BackupRunner, DELAY, TRIES};
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::nodes::task::ClientRequest;
 use crate::services;
@@ -23,11 +23,11 @@ use crate::services;
 /// The exit code of a task that has failed, as opposed to one that was killed.
 const TASK_FAILED: u8 = 1;
 /// The time between two attempts to delete old data, which is not urgent.
-const DELETION_PAUSE: Duration = Duration::from_secs(60);
+const DELETION_DELAY: Duration = Duration::from_secs(60);
 
 /// The duty to carry out upgrades.
 #[derive(Clone, Debug)]
-pub(crate) struct Upgrades(pub(crate) BackupKeeper);
+pub(crate) struct Upgrades(pub(crate) BackupRunner);
 
 /// A step of an upgrade, and how often it has been tried.
 #[derive(Debug)]
@@ -75,35 +75,35 @@ impl Duty for Upgrades {
             // Another attempt at a task that has failed would only keep the server stopped for longer.
             Err(error) if pending.tries < TRIES && error.kind() != io::ErrorKind::InvalidData => {
                 tracing::info!(%server, %error, "could not carry out a step of an upgrade: trying again");
-                return AttemptOutcome::RetryAfter(PAUSE);
+                return AttemptOutcome::RetryAfter(DELAY);
             }
             Err(error) => UpgradeOutcome::Failed(error.to_string()),
         };
-        let note = NoteUpgrade {
+        let command = RecordUpgrade {
             server,
             order: upgrade.order,
             step: upgrade.step,
             outcome,
         };
-        self.0.note(Command::NoteUpgrade(note)).await;
+        self.0.note(Command::RecordUpgrade(command)).await;
         AttemptOutcome::Done
     }
 }
 
 /// The duty to delete the data that upgrades replaced.
 #[derive(Clone, Debug)]
-pub(crate) struct OldDataDeletions(pub(crate) BackupKeeper);
+pub(crate) struct OldDataDeletions(pub(crate) BackupRunner);
 
 impl Duty for OldDataDeletions {
-    type Key = NoteOldDataDeleted;
-    type Task = NoteOldDataDeleted;
+    type Key = RecordOldDataDeleted;
+    type Task = RecordOldDataDeleted;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
         let expired = state.expired_old_data(self.0.context.replica.now());
         expired.into_iter().map(|old| (old, old)).collect()
     }
 
-    async fn attempt(&self, old: &mut NoteOldDataDeleted) -> AttemptOutcome {
+    async fn attempt(&self, old: &mut RecordOldDataDeleted) -> AttemptOutcome {
         let (server, replica) = (old.server, &self.0.context.replica);
         let now = replica.now();
         if !replica.read(|state| state.expired_old_data(now).contains(old)) {
@@ -111,14 +111,14 @@ impl Duty for OldDataDeletions {
         }
         if let Err(error) = self.0.server_task(server, "delete", &[old.number]).await {
             tracing::info!(%server, %error, "could not delete the data that an upgrade replaced: trying again in a minute");
-            return AttemptOutcome::RetryAfter(DELETION_PAUSE);
+            return AttemptOutcome::RetryAfter(DELETION_DELAY);
         }
-        self.0.note(Command::NoteOldDataDeleted(*old)).await;
+        self.0.note(Command::RecordOldDataDeleted(*old)).await;
         AttemptOutcome::Done
     }
 }
 
-impl BackupKeeper {
+impl BackupRunner {
     async fn take_step(&self, pending: &PendingStep) -> io::Result<UpgradeOutcome> {
         let (server, serves, upgrade) = (pending.server, &pending.serves, &pending.upgrade);
         let replica = &self.context.replica;
@@ -127,8 +127,8 @@ impl BackupKeeper {
             UpgradeStep::Check => {
                 replica.wait_for(is_idle).await;
                 let numbers = upgrade.undoes.as_slice();
-                let said = self.server_task(server, "check", numbers).await?;
-                let (from, to) = said.split_once(' ').unwrap_or_default();
+                let output = self.server_task(server, "check", numbers).await?;
+                let (from, to) = output.split_once(' ').unwrap_or_default();
                 let (from, to) = (major(from)?, major(to)?);
                 Ok(UpgradeOutcome::Possible(MajorVersions { from, to }))
             }
@@ -137,7 +137,7 @@ impl BackupKeeper {
                 Ok(UpgradeOutcome::Done)
             }
             UpgradeStep::Switch => {
-                self.still(server, Some(upgrade.node)).await?;
+                self.await_stopped(server, Some(upgrade.node)).await?;
                 let (task, number) = match upgrade.undoes {
                     Some(number) => ("undo", number),
                     None => ("upgrade", upgrade.order),
@@ -147,7 +147,7 @@ impl BackupKeeper {
                 Ok(UpgradeOutcome::Done)
             }
             UpgradeStep::Start => {
-                self.arrive(server).await?;
+                self.await_arrival(server).await?;
                 let context = self.context.clone();
                 let version = services::version(serves.application, &serves.service, &context);
                 major(&version.await?).map(UpgradeOutcome::Serving)
@@ -163,25 +163,25 @@ impl BackupKeeper {
         task: &str,
         numbers: &[u64],
     ) -> io::Result<String> {
-        let words = ["server", "task", task].map(str::to_owned).into_iter();
-        let words = words.chain(numbers.iter().map(u64::to_string)).collect();
+        let args = ["server", "task", task].map(str::to_owned).into_iter();
+        let args = args.chain(numbers.iter().map(u64::to_string)).collect();
         let mut tried = Vec::new();
-        let begun = self.one_offs.run_client(
+        let started = self.one_offs.run_client(
             ClientRequest {
                 application: server,
                 purpose: ClientPurpose::Files,
             },
             &mut tried,
-            words,
+            args,
             stream::empty(),
         );
-        let done = begun.await.map_err(io::Error::other)?.finish().await;
+        let outcome = started.await.map_err(io::Error::other)?.finish().await;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        match (done.end.code, done.end.message) {
-            (Some(0), _) => Ok(text(&done.output)),
+        match (outcome.end.code, outcome.end.message) {
+            (Some(0), _) => Ok(text(&outcome.output)),
             (Some(TASK_FAILED), _) => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                text(&done.errors),
+                text(&outcome.errors),
             )),
             (_, Some(message)) => Err(io::Error::other(message)),
             (_, None) => Err(io::Error::other("its process was killed")),

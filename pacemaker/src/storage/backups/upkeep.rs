@@ -8,14 +8,14 @@ use common::id::{ApplicationId, ServiceName};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    Command, ExpireFinalBackups, NoteRemovedObjects, OrderBackup, RecordCleanup,
+    Command, ExpireFinalBackups, OrderBackup, RecordCleanup, RecordRemovedObjects,
 };
 use pacemaker_core::services::{BackupTask, CleanupKind, DueBackup};
 
-use super::BackupKeeper;
-use super::waiting::in_turn;
+use super::BackupRunner;
+use super::waiting::with_permit;
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::services::{DataBeside, Transfer};
+use crate::services::{SideDatabase, Transfer};
 
 /// The time between two checks of the backup plans.
 const PLANS_INTERVAL: Duration = Duration::from_secs(20);
@@ -23,13 +23,13 @@ const PLANS_INTERVAL: Duration = Duration::from_secs(20);
 /// which usually replaces an older one.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Objects whose deletion is recorded in one log entry.
-const SWEPT_AT_ONCE: usize = 100;
+const SWEEP_BATCH: usize = 100;
 /// The time between two attempts to delete replaced data, which is not urgent.
-const DISCARD_PAUSE: Duration = Duration::from_secs(60);
+const DISCARD_DELAY: Duration = Duration::from_secs(60);
 
 /// The duty to order backups by plan, and to delete expired ones with their objects.
 #[derive(Clone, Debug)]
-pub(crate) struct BackupSchedule(pub(crate) BackupKeeper);
+pub(crate) struct BackupSchedule(pub(crate) BackupRunner);
 
 /// What is done again and again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ impl Duty for BackupSchedule {
 
 /// The duty to delete replaced data that the state no longer lists as a backup.
 #[derive(Clone, Debug)]
-pub(crate) struct Discards(pub(crate) BackupKeeper);
+pub(crate) struct Discards(pub(crate) BackupRunner);
 
 impl Duty for Discards {
     type Key = (ApplicationId, ServiceName, u64);
@@ -86,9 +86,10 @@ impl Duty for Discards {
         if !self.0.context.replica.read(is_due) {
             return AttemptOutcome::Done;
         }
-        if let Err(error) = in_turn(&self.0.turns.backups, self.0.delete_replaced(due)).await {
+        if let Err(error) = with_permit(&self.0.permits.backups, self.0.delete_replaced(due)).await
+        {
             tracing::info!(%application, %service, %error, "could not delete replaced data: trying again in a minute");
-            return AttemptOutcome::RetryAfter(DISCARD_PAUSE);
+            return AttemptOutcome::RetryAfter(DISCARD_DELAY);
         }
         let command = Command::RecordCleanup(RecordCleanup {
             application,
@@ -100,7 +101,7 @@ impl Duty for Discards {
     }
 }
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Orders the backups that are due by plan, and deletes expired ones.
     async fn order_planned(&self) {
         let replica = &self.context.replica;
@@ -138,11 +139,11 @@ impl BackupKeeper {
     async fn delete(&self, bucket: u32, mut keys: BTreeSet<String>) -> io::Result<()> {
         let store = self.open(bucket)?;
         while !keys.is_empty() {
-            let rest = keys.iter().nth(SWEPT_AT_ONCE).cloned();
+            let rest = keys.iter().nth(SWEEP_BATCH).cloned();
             let rest = rest.map_or_else(BTreeSet::new, |first| keys.split_off(&first));
             store.delete(&keys).await?;
-            let removed = NoteRemovedObjects { bucket, keys };
-            self.note(Command::NoteRemovedObjects(removed)).await;
+            let removed = RecordRemovedObjects { bucket, keys };
+            self.note(Command::RecordRemovedObjects(removed)).await;
             keys = rest;
         }
         Ok(())
@@ -150,15 +151,15 @@ impl BackupKeeper {
 
     async fn delete_replaced(&self, due: &DueBackup) -> io::Result<()> {
         let order = due.order.order;
-        let transfer = Transfer::of(due.application, &due.service, &self.context)?;
+        let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         if !transfer.is_directory() {
             // A copy is data that was loaded and never swapped.
-            transfer.discard(DataBeside::Loaded(order)).await?;
-            return transfer.discard(DataBeside::Kept(order)).await;
+            transfer.discard(SideDatabase::Loaded(order)).await?;
+            return transfer.discard(SideDatabase::Kept(order)).await;
         }
-        let words = ["discard", "--with", &order.to_string()];
+        let args = ["discard", "--with", &order.to_string()];
         let attempt = (due, &mut Vec::new());
-        let done = self.talk(attempt, &words, stream::empty().boxed());
-        done.await.map(|_| ())
+        let outcome = self.run_task(attempt, &args, stream::empty().boxed());
+        outcome.await.map(|_| ())
     }
 }

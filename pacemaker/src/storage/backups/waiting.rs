@@ -7,18 +7,18 @@ use std::time::Duration;
 use common::id::{ApplicationId, JobId, NodeId};
 use common::protocol::ProtocolVersion;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteLoaded};
+use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::records::backups::OrderStage;
 use pacemaker_core::services::DueBackup;
 use tokio::sync::Semaphore;
 
-use super::BackupKeeper;
+use super::BackupRunner;
 use crate::consensus::replica::Replica;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::storage::blobs::JobLogs;
 
 /// The time after which running work no longer keeps the next one waiting, because it may be stuck.
-const TURN: Duration = Duration::from_secs(30);
+const PERMIT_HOLD_MAX: Duration = Duration::from_secs(30);
 /// The longest wait of an attempt to restore. A new server starts in seconds, and a machine reboots in minutes.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(200);
 /// The same for other orders. A waiting backup would block a restore, and a move may have stopped its application.
@@ -26,13 +26,13 @@ const OTHER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limits the work that begins at once, because each reads or writes a whole service.
 #[derive(Debug)]
-pub(crate) struct Turns {
+pub(crate) struct BackupPermits {
     pub(super) backups: Semaphore,
     /// Also for moves. Users wait for these, so they do not queue behind backups.
     pub(super) restores: Semaphore,
 }
 
-impl Default for Turns {
+impl Default for BackupPermits {
     fn default() -> Self {
         Self {
             backups: Semaphore::new(2),
@@ -42,17 +42,17 @@ impl Default for Turns {
 }
 
 /// Does work when its turn has come.
-pub(super) async fn in_turn<T>(turns: &Semaphore, work: impl Future<Output = T>) -> T {
-    let (turn, mut work) = (turns.acquire().await, Box::pin(work));
-    let early = tokio::time::timeout(TURN, &mut work).await;
-    drop(turn);
+pub(super) async fn with_permit<T>(permits: &Semaphore, work: impl Future<Output = T>) -> T {
+    let (permit, mut work) = (permits.acquire().await, Box::pin(work));
+    let early = tokio::time::timeout(PERMIT_HOLD_MAX, &mut work).await;
+    drop(permit);
     match early {
         Ok(outcome) => outcome,
         Err(_) => work.await,
     }
 }
 
-impl BackupKeeper {
+impl BackupRunner {
     /// Resolves when an order can begin.
     pub(super) async fn ready(&self, due: &DueBackup) -> io::Result<()> {
         let replica = &self.context.replica;
@@ -60,15 +60,15 @@ impl BackupKeeper {
         replica
             .wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(()))
             .await;
-        let cleared = replica.wait_for(|state| state.obstacle_to(due).is_none().then_some(()));
+        let cleared = replica.wait_for(|state| state.blocker_of(due).is_none().then_some(()));
         let timeout = if is_restore {
             RESTORE_TIMEOUT
         } else {
             OTHER_TIMEOUT
         };
         tokio::time::timeout(timeout, cleared).await.or_else(|_| {
-            let obstacle = replica.read(|state| state.obstacle_to(due));
-            obstacle.map_or(Ok(()), |reason| {
+            let blocker = replica.read(|state| state.blocker_of(due));
+            blocker.map_or(Ok(()), |reason| {
                 Err(io::Error::new(io::ErrorKind::TimedOut, reason))
             })
         })
@@ -80,7 +80,7 @@ impl BackupKeeper {
         let replica = &self.context.replica;
         let mut holds = due.order.moves.is_some();
         if self.has_protocol(ProtocolVersion::FOURTH) {
-            self.propose(Command::NoteLoaded(NoteLoaded::of(due)))
+            self.propose(Command::RecordLoaded(RecordLoaded::of(due)))
                 .await?;
             let stage = |state: &State| {
                 state
@@ -92,7 +92,7 @@ impl BackupKeeper {
         }
         if holds {
             let node = replica.read(|state| state.applications().get(&application)?.data_node);
-            self.still(
+            self.await_stopped(
                 application,
                 due.order.moves.map(|moves| moves.from).or(node),
             )
@@ -102,19 +102,19 @@ impl BackupKeeper {
     }
 
     /// Resolves when no process of an application is running. If its node does not answer, this cannot be known.
-    pub(super) async fn still(
+    pub(super) async fn await_stopped(
         &self,
         application: ApplicationId,
         node: Option<NodeId>,
     ) -> io::Result<()> {
-        let look = |state: &State| {
-            if state.is_still(application) {
+        let check = |state: &State| {
+            if state.is_stopped(application) {
                 return Some(Ok(()));
             }
             let is_silent = node.is_some_and(|node| state.is_silent(node));
             is_silent.then(|| Err(io::Error::other("its machine does not answer")))
         };
-        self.context.replica.wait_for(look).await
+        self.context.replica.wait_for(check).await
     }
 }
 
@@ -151,14 +151,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stuck_work_delays_the_next_for_one_turn() {
-        let (turns, began) = (Semaphore::new(1), tokio::time::Instant::now());
+        let (permits, started) = (Semaphore::new(1), tokio::time::Instant::now());
 
         let waited = tokio::select! {
         biased;
-        never = in_turn(&turns, std::future::pending()) => never,
-        waited = in_turn(&turns, async { began.elapsed() }) => waited,
+        never = with_permit(&permits, std::future::pending()) => never,
+        waited = with_permit(&permits, async { started.elapsed() }) => waited,
         };
 
-        assert_eq!(waited, TURN);
+        assert_eq!(waited, PERMIT_HOLD_MAX);
     }
 }

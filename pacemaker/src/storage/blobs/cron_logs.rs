@@ -17,14 +17,14 @@ pub(crate) const BODY_KEPT_BYTES: u64 = 1024 * 1024;
 /// The most bytes in one answer: a log with its head fits.
 const LOG_MAX_BYTES: u64 = 2 * BODY_KEPT_BYTES;
 /// How many bytes are written at once. Output that an application writes slowly appears with this delay.
-const PIECE_BYTES: usize = 8 * 1024;
+const CHUNK_BYTES: usize = 8 * 1024;
 
 static KIND: GrowingFiles = GrowingFiles {
     directory: "cron-logs",
     length_max: LOG_MAX_BYTES,
-    cut: b"",
+    cut_marker: b"",
     // Enough for a thousand of the largest logs, and for far more of the usual size.
-    room: 1024 * BODY_KEPT_BYTES,
+    total_max: 1024 * BODY_KEPT_BYTES,
 };
 
 /// The logs of cron runs; clones share their state.
@@ -51,7 +51,7 @@ impl CronLogs {
             files: Arc::clone(&self.files),
             run,
             length: 0,
-            piece: Vec::new(),
+            chunk: Vec::new(),
             body_kept: 0,
             is_broken: false,
         }
@@ -76,7 +76,7 @@ pub(crate) struct LogWriter {
     /// The bytes that have been written.
     length: u64,
     /// The bytes that have not been written yet.
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
     body_kept: u64,
     is_broken: bool,
 }
@@ -89,8 +89,8 @@ impl LogWriter {
 
     /// Adds a part of a body, as far as it is kept.
     pub(crate) async fn body(&mut self, part: &[u8]) {
-        let room = usize::try_from(BODY_KEPT_BYTES - self.body_kept).unwrap_or(usize::MAX);
-        let part = part.get(..room).unwrap_or(part);
+        let space = usize::try_from(BODY_KEPT_BYTES - self.body_kept).unwrap_or(usize::MAX);
+        let part = part.get(..space).unwrap_or(part);
         self.body_kept += part.len() as u64;
         self.add(part).await;
     }
@@ -101,20 +101,20 @@ impl LogWriter {
     }
 
     async fn add(&mut self, bytes: &[u8]) {
-        self.piece.extend_from_slice(bytes);
-        if self.piece.len() >= PIECE_BYTES {
+        self.chunk.extend_from_slice(bytes);
+        if self.chunk.len() >= CHUNK_BYTES {
             self.write().await;
         }
     }
 
     async fn write(&mut self) {
         let (files, run, length) = (Arc::clone(&self.files), self.run.0, self.length);
-        let piece = std::mem::take(&mut self.piece);
-        if self.is_broken || piece.is_empty() {
+        let chunk = std::mem::take(&mut self.chunk);
+        if self.is_broken || chunk.is_empty() {
             return;
         }
         let written: Result<u64, AppendError> =
-            blocking(move || files.append(run, length, &piece)).await;
+            blocking(move || files.append(run, length, &chunk)).await;
         match written {
             Ok(length) => self.length = length,
             Err(error) => {
@@ -143,17 +143,17 @@ mod tests {
         }
         log.finish().await;
 
-        let kept = logs.read(RUN, 0).unwrap().unwrap();
-        assert!(kept.starts_with(b"HTTP/1.1 200 OK\nxxx"));
-        assert_eq!(kept.len() as u64, 16 + BODY_KEPT_BYTES);
+        let stored = logs.read(RUN, 0).unwrap().unwrap();
+        assert!(stored.starts_with(b"HTTP/1.1 200 OK\nxxx"));
+        assert_eq!(stored.len() as u64, 16 + BODY_KEPT_BYTES);
         assert_eq!(logs.read(RUN, 16 + BODY_KEPT_BYTES).unwrap().unwrap(), b"");
         assert_eq!(logs.read(RunId(8), 0).unwrap(), None);
 
-        let mut again = logs.begin(RUN).await;
+        let mut reopened = logs.begin(RUN).await;
         assert_eq!(logs.read(RUN, 0).unwrap(), None, "not of the one before");
-        again.line(b"HTTP/1.1 404 Not Found").await;
-        again.finish().await;
-        let kept = logs.read(RUN, 0).unwrap().unwrap();
-        assert_eq!(kept, b"HTTP/1.1 404 Not Found\n", "of the last attempt");
+        reopened.line(b"HTTP/1.1 404 Not Found").await;
+        reopened.finish().await;
+        let stored = logs.read(RUN, 0).unwrap().unwrap();
+        assert_eq!(stored, b"HTTP/1.1 404 Not Found\n", "of the last attempt");
     }
 }

@@ -30,10 +30,10 @@ pub(super) fn is_older_than(time: SystemTime, age: Duration) -> bool {
 }
 
 /// Creates a directory and its parents; an error names the directory. Blocks.
-pub(super) fn make(directory: &Path) -> io::Result<()> {
+pub(super) fn create_dir(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory).map_err(|error| {
-        let words = format!("{}: {error}", directory.display());
-        io::Error::new(error.kind(), words)
+        let message = format!("{}: {error}", directory.display());
+        io::Error::new(error.kind(), message)
     })
 }
 
@@ -42,7 +42,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<ListedFile>> {
     let mut files = Vec::new();
     for item in fs::read_dir(directory)? {
         let item = item?;
-        let Some(metadata) = present(item.metadata())?.filter(fs::Metadata::is_file) else {
+        let Some(metadata) = if_exists(item.metadata())?.filter(fs::Metadata::is_file) else {
             continue;
         };
         files.push(ListedFile {
@@ -57,12 +57,12 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<ListedFile>> {
 
 /// The length of a file; none if it does not exist. Blocks.
 pub(super) fn length(path: &Path) -> io::Result<Option<u64>> {
-    Ok(present(fs::metadata(path))?.map(|metadata| metadata.len()))
+    Ok(if_exists(fs::metadata(path))?.map(|metadata| metadata.len()))
 }
 
 /// Deletes a file, if it exists. Blocks.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
-    present(fs::remove_file(path)).map(drop)
+    if_exists(fs::remove_file(path)).map(drop)
 }
 
 /// Deletes a file that is not needed. If that fails, it is logged and the file stays, so that the others can still be
@@ -76,7 +76,7 @@ pub(super) fn clear(path: &Path) -> bool {
 }
 
 /// Treats a missing file as a result, not as an error.
-pub(super) fn present<T>(found: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -93,6 +93,6 @@ where
     T: Send + 'static,
     E: From<io::Error> + Send + 'static,
 {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| E::from(io::Error::other(error)))?
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| E::from(io::Error::other(error)))?
 }

@@ -1,13 +1,13 @@
 //! Checks whether a disk has room for a file, and for changes after it.
 //!
-//! A pacemaker whose log lacks room accepts no changes. So other files leave [`DISK_KEPT_BYTES`] free if the log is on
+//! A pacemaker whose log lacks room accepts no changes. So other files leave [`DISK_RESERVE_BYTES`] free if the log is on
 //! the same disk.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::DISK_RESERVE_BYTES;
 use common::size::ByteSize;
 use host::free_bytes;
 
@@ -19,9 +19,9 @@ use host::free_bytes;
     ByteSize(*.needed),
     .directory.display(),
     ByteSize(*.free),
-    match .kept {
+    match .reserved {
         0 => String::new(),
-        kept => format!(", of which {} are kept for changes", ByteSize(*kept)),
+        reserved => format!(", of which {} are kept for changes", ByteSize(*reserved)),
     }
 )]
 pub(crate) struct Shortage {
@@ -29,7 +29,7 @@ pub(crate) struct Shortage {
     directory: PathBuf,
     needed: u64,
     free: u64,
-    kept: u64,
+    reserved: u64,
 }
 
 /// Checks whether this many more bytes fit into a directory. If the disk does not say, they do. Blocks.
@@ -37,12 +37,12 @@ pub(super) fn check(directory: &Path, what: &'static str, needed: u64) -> Result
     let Some(free) = free_bytes(directory) else {
         return Ok(());
     };
-    let kept = if has_log(directory).unwrap_or(true) {
-        DISK_KEPT_BYTES
+    let reserved = if has_log(directory).unwrap_or(true) {
+        DISK_RESERVE_BYTES
     } else {
         0
     };
-    if needed.saturating_add(kept) <= free {
+    if needed.saturating_add(reserved) <= free {
         return Ok(());
     }
     Err(Shortage {
@@ -50,12 +50,12 @@ pub(super) fn check(directory: &Path, what: &'static str, needed: u64) -> Result
         directory: directory.to_owned(),
         needed,
         free,
-        kept,
+        reserved,
     })
 }
 
 /// True if the log, which is next to the directory, is on the same disk.
 fn has_log(directory: &Path) -> io::Result<bool> {
-    let beside = directory.parent().unwrap_or(directory);
-    Ok(fs::metadata(directory)?.dev() == fs::metadata(beside)?.dev())
+    let parent = directory.parent().unwrap_or(directory);
+    Ok(fs::metadata(directory)?.dev() == fs::metadata(parent)?.dev())
 }

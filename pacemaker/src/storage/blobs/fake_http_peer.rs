@@ -51,21 +51,21 @@ pub(super) struct FakePeer {
 
 struct FakePeerState {
     store: Store,
-    manner: PeerBehavior,
+    behavior: PeerBehavior,
     breaks: AtomicU32,
 }
 
 impl FakePeer {
-    pub(super) async fn start(manner: PeerBehavior) -> Self {
+    pub(super) async fn start(behavior: PeerBehavior) -> Self {
         let (directory, store) = store();
-        let serving = Arc::new(FakePeerState {
+        let state = Arc::new(FakePeerState {
             store: store.clone(),
-            manner,
+            behavior,
             breaks: AtomicU32::new(0),
         });
         let routes = Router::new()
-            .route(REPLICA_PACKAGE, get(send).head(look_up).put(take))
-            .with_state(serving);
+            .route(REPLICA_PACKAGE, get(send).head(look_up).put(receive))
+            .with_state(state);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(axum::serve(listener, routes).into_future());
@@ -78,31 +78,28 @@ impl FakePeer {
 }
 
 impl FakePeerState {
-    fn breaks_off(&self) -> bool {
-        match self.manner {
+    fn should_abort(&self) -> bool {
+        match self.behavior {
             PeerBehavior::BreaksOff(times) => self.breaks.fetch_add(1, Ordering::Relaxed) < times,
             PeerBehavior::Well | PeerBehavior::Lies | PeerBehavior::Full => false,
         }
     }
 }
 
-async fn look_up(
-    State(serving): State<Arc<FakePeerState>>,
-    Path(digest): Path<Digest>,
-) -> Response {
-    if serving.store.size(&digest).await.unwrap().is_some() {
+async fn look_up(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Digest>) -> Response {
+    if state.store.size(&digest).await.unwrap().is_some() {
         return StatusCode::OK.into_response();
     }
-    let offset = serving.store.partial_size(&digest).await.unwrap();
+    let offset = state.store.partial_size(&digest).await.unwrap();
     (StatusCode::NOT_FOUND, [(UPLOAD_OFFSET, offset.to_string())]).into_response()
 }
 
-async fn take(
-    State(serving): State<Arc<FakePeerState>>,
+async fn receive(
+    State(state): State<Arc<FakePeerState>>,
     Path(digest): Path<Digest>,
     request: Request,
 ) -> Response {
-    if serving.manner == PeerBehavior::Full {
+    if state.behavior == PeerBehavior::Full {
         return StatusCode::INSUFFICIENT_STORAGE.into_response();
     }
     let (parts, body) = request.into_parts();
@@ -110,11 +107,11 @@ async fn take(
     let (offset, total): (u64, u64) = (number(UPLOAD_OFFSET), number(UPLOAD_LENGTH));
     let body = axum::body::to_bytes(body, usize::MAX).await;
     let mut body = body.unwrap();
-    if serving.breaks_off() {
+    if state.should_abort() {
         body.truncate(body.len() / 2);
     }
-    let pieces = stream::iter([Ok::<_, Infallible>(body)]);
-    match serving.store.receive(&digest, offset, total, pieces).await {
+    let chunks = stream::iter([Ok::<_, Infallible>(body)]);
+    match state.store.receive(&digest, offset, total, chunks).await {
         Ok(UploadProgress::Whole) => StatusCode::CREATED.into_response(),
         Ok(UploadProgress::Already) => StatusCode::OK.into_response(),
         Ok(UploadProgress::Part(_)) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
@@ -124,23 +121,23 @@ async fn take(
 }
 
 async fn send(
-    State(serving): State<Arc<FakePeerState>>,
+    State(state): State<Arc<FakePeerState>>,
     Path(digest): Path<Digest>,
     headers: HeaderMap,
 ) -> Response {
-    let Some(size) = serving.store.size(&digest).await.unwrap() else {
+    let Some(size) = state.store.size(&digest).await.unwrap() else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let range = headers[RANGE].to_str().unwrap();
     let offset = range.trim_start_matches("bytes=").trim_end_matches('-');
     let offset: u64 = offset.parse().unwrap();
-    let bytes = serving.store.read(&digest, size, offset).await.unwrap();
+    let bytes = state.store.read(&digest, size, offset).await.unwrap();
     let mut bytes: Vec<io::Result<Bytes>> = bytes.unwrap().collect().await;
-    if serving.manner == PeerBehavior::Lies {
-        let lie = vec![0; usize::try_from(size - offset).unwrap()];
-        bytes = vec![Ok(Bytes::from(lie))];
+    if state.behavior == PeerBehavior::Lies {
+        let corrupt = vec![0; usize::try_from(size - offset).unwrap()];
+        bytes = vec![Ok(Bytes::from(corrupt))];
     }
-    if serving.breaks_off() {
+    if state.should_abort() {
         bytes.truncate(bytes.len() / 2);
         bytes.push(Err(io::Error::other("broken off")));
     }
@@ -156,7 +153,7 @@ pub(super) fn group(addresses: &[SocketAddr]) -> Pacemakers {
         .collect();
     let voters: BTreeSet<u64> = members.keys().copied().collect();
     let group = Group {
-        me: 1,
+        local_id: 1,
         term: 1,
         leader: Some(1),
         voters: vec![voters],
@@ -170,15 +167,15 @@ pub(super) fn group(addresses: &[SocketAddr]) -> Pacemakers {
 }
 
 /// A listener that accepts connections but never answers.
-pub(super) async fn deaf() -> (TcpListener, SocketAddr) {
+pub(super) async fn silent_listener() -> (TcpListener, SocketAddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     (listener, address)
 }
 
 /// An address at which nothing listens.
-pub(super) async fn nobody() -> SocketAddr {
-    let (listener, address) = deaf().await;
+pub(super) async fn unused_address() -> SocketAddr {
+    let (listener, address) = silent_listener().await;
     drop(listener);
     address
 }

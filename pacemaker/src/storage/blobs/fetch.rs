@@ -38,11 +38,11 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pauses after passes in which files could not be fetched.
 const FETCH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(10));
 /// The time between two searches of the disk itself.
-const LOOK_INTERVAL: Duration = Duration::from_secs(60);
+const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a peer may take to say what it lacks; the caller soon asks again.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a peer is asked in a row if another transfer gets in the way.
-const CROSSINGS_MAX: u32 = 5;
+const CONFLICTS_MAX: u32 = 5;
 
 /// Why a file could not be fetched.
 #[derive(Debug, thiserror::Error)]
@@ -102,8 +102,8 @@ impl Fetches {
     }
 
     /// True if a peer has the complete file.
-    pub(crate) async fn is_elsewhere(&self, digest: &Digest) -> bool {
-        let looks = self
+    pub(crate) async fn is_on_peer(&self, digest: &Digest) -> bool {
+        let queries = self
             .peers
             .group()
             .others()
@@ -114,70 +114,70 @@ impl Fetches {
                 let answer = request.timeout(ANSWER_TIMEOUT).send().await.ok()?;
                 (answer.status() == StatusCode::OK).then_some(())
             });
-        let looks: FuturesUnordered<_> = looks.collect();
-        let found = looks.filter_map(std::future::ready);
+        let queries: FuturesUnordered<_> = queries.collect();
+        let found = queries.filter_map(std::future::ready);
         std::pin::pin!(found).next().await.is_some()
     }
 
     /// True if a peer lacks none of the files here. Then files that were stored on a majority before that peer could
     /// vote are also on a majority that includes it.
     pub(crate) async fn has_all(&self, member: u64) -> bool {
-        let asking = async {
+        let query = async {
             let peer = self.peers.group().other(member)?;
             let path = self.store.kind().replicas;
             let request = self.peers.request(&peer, Method::GET, path).ok()?;
             let answer = request.send().await.ok()?.error_for_status().ok()?;
             answer.json::<Vec<Digest>>().await.ok()
         };
-        match tokio::time::timeout(QUESTION_TIMEOUT, asking).await {
-            Ok(Some(lacking)) => !lacking.iter().any(|digest| self.store.holds(digest)),
+        match tokio::time::timeout(QUERY_TIMEOUT, query).await {
+            Ok(Some(missing)) => !missing.iter().any(|digest| self.store.contains(digest)),
             Ok(None) | Err(_) => false,
         }
     }
 
     /// Keeps this disk complete.
     pub(super) async fn run(&self, replica: &Replica) {
-        let mut looked = Instant::now();
+        let mut last_scan = Instant::now();
         let mut backoff = FETCH_BACKOFF;
         // When failed files are tried again; new ones do not wait for this.
-        let mut again = Instant::now();
+        let mut retry_at = Instant::now();
         loop {
-            if looked.elapsed() >= LOOK_INTERVAL {
+            if last_scan.elapsed() >= SCAN_INTERVAL {
                 let store = self.store.clone();
-                if let Err(error) = blocking(move || store.look()).await {
+                if let Err(error) = blocking(move || store.rescan()).await {
                     tracing::warn!(%error, "could not list the files on the disk");
                 }
-                looked = Instant::now();
+                last_scan = Instant::now();
             }
-            let mut lacking = self.lacking(replica);
-            if lacking.is_empty() {
+            let mut missing = self.missing(replica);
+            if missing.is_empty() {
                 backoff.reset();
             }
-            if Instant::now() < again {
+            if Instant::now() < retry_at {
                 let failures = self.failures.lock();
-                lacking.retain(|file| !failures.contains_key(&file.digest));
+                missing.retain(|file| !failures.contains_key(&file.digest));
             }
-            let is_idle = lacking.is_empty();
-            let fetched = stream::iter(lacking.into_iter().take(FILES_PER_PASS))
+            let is_idle = missing.is_empty();
+            let fetched = stream::iter(missing.into_iter().take(FILES_PER_PASS))
                 .map(|file| self.fetch_one(file))
                 .buffer_unordered(FETCHES_AT_ONCE)
                 .fold(true, async |all, one| all && one);
-            let are_all_here = fetched.await;
-            if !are_all_here {
-                again = Instant::now() + backoff.next_wait();
+            let all_fetched = fetched.await;
+            if !all_fetched {
+                retry_at = Instant::now() + backoff.next_wait();
             }
-            if is_idle || !are_all_here {
+            if is_idle || !all_fetched {
                 tokio::time::sleep_until(Instant::now() + COMPARE_INTERVAL).await;
             }
         }
     }
 
     /// The files that this disk lacks: the newest first, and last those that could not be fetched before.
-    pub(crate) fn lacking(&self, replica: &Replica) -> Vec<PackageReference> {
+    pub(crate) fn missing(&self, replica: &Replica) -> Vec<PackageReference> {
         let mut failures = self.failures.lock();
-        let mut lacking: Vec<_> = replica.read(|state| {
-            (self.store.kind().named)(state)
-                .filter(|named| !self.store.holds(named.digest))
+        let mut missing: Vec<_> = replica.read(|state| {
+            (self.store.kind().referenced)(state)
+                .filter(|named| !self.store.contains(named.digest))
                 .map(|named| {
                     let failed = failures.get(named.digest).copied().unwrap_or(0);
                     let since = Reverse(named.since);
@@ -185,13 +185,13 @@ impl Fetches {
                 })
                 .collect()
         });
-        lacking.sort_unstable();
+        missing.sort_unstable();
         self.count
-            .set(i64::try_from(lacking.len()).unwrap_or(i64::MAX));
-        if lacking.is_empty() {
+            .set(i64::try_from(missing.len()).unwrap_or(i64::MAX));
+        if missing.is_empty() {
             failures.clear();
         }
-        lacking
+        missing
             .into_iter()
             .map(|(_, _, digest, size)| PackageReference { digest, size })
             .collect()
@@ -231,7 +231,7 @@ impl Fetches {
 
     async fn fetch_from(&self, peer: &Peer, file: &PackageReference) -> Result<(), FetchError> {
         let digest = &file.digest;
-        for _ in 0..CROSSINGS_MAX {
+        for _ in 0..CONFLICTS_MAX {
             let offset = self.store.partial_size(digest).await;
             let offset = offset.map_err(ReceiveError::from)?;
             let bytes = self.open(peer, digest, offset).await?.bytes_stream();

@@ -27,9 +27,9 @@ pub(super) struct GrowingFiles {
     /// work.
     pub(super) length_max: u64,
     /// The end of a file that was cut at this length.
-    pub(super) cut: &'static [u8],
+    pub(super) cut_marker: &'static [u8],
     /// The most bytes in all files together.
-    pub(super) room: u64,
+    pub(super) total_max: u64,
 }
 
 /// The files of one kind on this disk.
@@ -38,11 +38,11 @@ pub(super) struct Store {
     kind: &'static GrowingFiles,
     directory: PathBuf,
     /// The approximate size of all files; each [`Store::collect`] counts again.
-    taken: AtomicU64,
+    used: AtomicU64,
     /// Wakes the readers that follow a file.
     followed: Mutex<BTreeMap<u64, watch::Sender<()>>>,
     /// Locked while a piece is written; all files take turns.
-    turn: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 /// Why a piece was not written.
@@ -74,29 +74,29 @@ impl Store {
     /// Creates the directory inside the pacemaker's, and counts what is in it.
     pub(super) fn open(kind: &'static GrowingFiles, directory: &Path) -> io::Result<Self> {
         let directory = directory.join(kind.directory);
-        disk::make(&directory)?;
+        disk::create_dir(&directory)?;
         let files = disk::list(&directory)?;
         Ok(Self {
             kind,
             directory,
-            taken: AtomicU64::new(files.iter().map(|file| file.bytes).sum()),
+            used: AtomicU64::new(files.iter().map(|file| file.bytes).sum()),
             followed: Mutex::default(),
-            turn: Mutex::default(),
+            write_lock: Mutex::default(),
         })
     }
 
     /// Wakes when the file is written, or by [`Store::wake`].
     pub(super) fn follow(&self, number: u64) -> watch::Receiver<()> {
         let mut followed = self.followed.lock();
-        followed.retain(|_, bell| bell.receiver_count() > 0);
+        followed.retain(|_, notifier| notifier.receiver_count() > 0);
         followed.entry(number).or_default().subscribe()
     }
 
-    /// Wakes the readers of the files for which `is_meant` is true.
-    pub(super) fn wake(&self, is_meant: impl Fn(u64) -> bool) {
-        for (number, bell) in &*self.followed.lock() {
-            if is_meant(*number) {
-                bell.send_replace(());
+    /// Wakes the readers of the files for which `is_selected` is true.
+    pub(super) fn wake(&self, is_selected: impl Fn(u64) -> bool) {
+        for (number, notifier) in &*self.followed.lock() {
+            if is_selected(*number) {
+                notifier.send_replace(());
             }
         }
     }
@@ -108,7 +108,7 @@ impl Store {
 
     /// Up to `limit` bytes from `after` on; none if there is no file.
     pub(super) fn read(&self, number: u64, after: u64, limit: u64) -> io::Result<Option<Vec<u8>>> {
-        let Some(mut file) = disk::present(File::open(self.path(number)))? else {
+        let Some(mut file) = disk::if_exists(File::open(self.path(number)))? else {
             return Ok(None);
         };
         file.seek(io::SeekFrom::Start(after))?;
@@ -122,9 +122,9 @@ impl Store {
         &self,
         number: u64,
         offset: u64,
-        piece: &[u8],
+        chunk: &[u8],
     ) -> Result<u64, AppendError> {
-        let _turn = self.turn.lock();
+        let _guard = self.write_lock.lock();
         let length = self.length(number)?;
         let max = self.kind.length_max;
         if offset >= max && length >= max {
@@ -133,19 +133,19 @@ impl Store {
         if offset != length {
             return Err(AppendError::Offset(length));
         }
-        let room = usize::try_from(max - length).unwrap_or(usize::MAX);
-        if let Some((fits, _)) = piece.split_at_checked(room) {
-            return self.write(number, offset, &[fits, self.kind.cut].concat());
+        let space = usize::try_from(max - length).unwrap_or(usize::MAX);
+        if let Some((fits, _)) = chunk.split_at_checked(space) {
+            return self.write(number, offset, &[fits, self.kind.cut_marker].concat());
         }
-        self.write(number, offset, piece)
+        self.write(number, offset, chunk)
     }
 
     /// Makes the file the same as another one, which has these bytes from `offset` on. Returns the file's length.
     ///
     /// Bytes that are already here are compared, and replaced if they differ. A piece that arrives late removes
     /// nothing.
-    pub(super) fn copy(&self, number: u64, offset: u64, piece: &[u8]) -> Result<u64, AppendError> {
-        let _turn = self.turn.lock();
+    pub(super) fn copy(&self, number: u64, offset: u64, chunk: &[u8]) -> Result<u64, AppendError> {
+        let _guard = self.write_lock.lock();
         let length = self.length(number)?;
         if offset > length {
             return Err(AppendError::Offset(length));
@@ -153,14 +153,14 @@ impl Store {
         let longest = self
             .kind
             .length_max
-            .saturating_add(self.kind.cut.len() as u64);
-        if offset.saturating_add(piece.len() as u64) > longest {
+            .saturating_add(self.kind.cut_marker.len() as u64);
+        if offset.saturating_add(chunk.len() as u64) > longest {
             return Err(AppendError::Full);
         }
-        let present = self.read(number, offset, piece.len() as u64)?;
-        let present = present.unwrap_or_default();
-        let same = present.iter().zip(piece).take_while(|(a, b)| a == b);
-        let (known, rest) = piece.split_at(same.count());
+        let existing = self.read(number, offset, chunk.len() as u64)?;
+        let existing = existing.unwrap_or_default();
+        let same = existing.iter().zip(chunk).take_while(|(a, b)| a == b);
+        let (known, rest) = chunk.split_at(same.count());
         if rest.is_empty() {
             return Ok(length);
         }
@@ -175,37 +175,37 @@ impl Store {
     /// Deletes files that the state does not name and that were not written lately, and the oldest if there are too
     /// many.
     pub(super) fn collect(&self, is_named: impl Fn(u64) -> bool) -> io::Result<()> {
-        let mut kept = Vec::new();
+        let mut remaining = Vec::new();
         for file in disk::list(&self.directory)? {
             let number = file.name.strip_suffix(SUFFIX);
             let Some(number) = number.and_then(|number| number.parse().ok()) else {
                 continue;
             };
             if is_named(number) || !file.is_older_than(GRACE) || !disk::clear(&file.path) {
-                kept.push(file);
+                remaining.push(file);
             }
         }
-        kept.sort_unstable_by_key(|file| file.modified);
-        let mut taken: u64 = kept.iter().map(|file| file.bytes).sum();
+        remaining.sort_unstable_by_key(|file| file.modified);
+        let mut used: u64 = remaining.iter().map(|file| file.bytes).sum();
         // Leaves some room for what is written before the next call.
-        let enough = self.kind.room / 8 * 7;
-        for file in kept {
-            if taken <= enough {
+        let target = self.kind.total_max / 8 * 7;
+        for file in remaining {
+            if used <= target {
                 break;
             }
             if disk::clear(&file.path) {
-                taken -= file.bytes;
+                used -= file.bytes;
             }
         }
-        self.taken.store(taken, Ordering::Relaxed);
+        self.used.store(used, Ordering::Relaxed);
         Ok(())
     }
 
     /// Cuts a file at `offset` and appends a piece, either all of it or nothing, so that the writer can repeat it.
-    fn write(&self, number: u64, offset: u64, piece: &[u8]) -> Result<u64, AppendError> {
-        let bytes = piece.len() as u64;
-        let taken = self.taken.load(Ordering::Relaxed).saturating_add(bytes);
-        if taken > self.kind.room || disk_space::check(&self.directory, "log", bytes).is_err() {
+    fn write(&self, number: u64, offset: u64, chunk: &[u8]) -> Result<u64, AppendError> {
+        let bytes = chunk.len() as u64;
+        let used = self.used.load(Ordering::Relaxed).saturating_add(bytes);
+        if used > self.kind.total_max || disk_space::check(&self.directory, "log", bytes).is_err() {
             return Err(AppendError::Full);
         }
         let mut file = OpenOptions::new()
@@ -215,11 +215,11 @@ impl Store {
             .open(self.path(number))?;
         file.set_len(offset)?;
         file.seek(io::SeekFrom::Start(offset))?;
-        if let Err(error) = file.write_all(piece) {
+        if let Err(error) = file.write_all(chunk) {
             file.set_len(offset)?;
             return Err(error.into());
         }
-        self.taken.store(taken, Ordering::Relaxed);
+        self.used.store(used, Ordering::Relaxed);
         self.wake(|one| one == number);
         Ok(offset + bytes)
     }
@@ -238,8 +238,8 @@ mod tests {
     static KIND: GrowingFiles = GrowingFiles {
         directory: "logs",
         length_max: 20,
-        cut: b"...",
-        room: 64,
+        cut_marker: b"...",
+        total_max: 64,
     };
 
     #[test]
@@ -302,13 +302,13 @@ mod tests {
         }
         let full = files.append(5, 0, b"five").unwrap_err();
         assert!(matches!(full, AppendError::Full));
-        let there = || (1..=5).filter(|number| files.length(*number).unwrap() > 0);
+        let existing = || (1..=5).filter(|number| files.length(*number).unwrap() > 0);
 
         files.collect(|_| true).unwrap();
-        assert!(there().eq([2, 3, 4]), "all take too much");
+        assert!(existing().eq([2, 3, 4]), "all take too much");
         assert_eq!(files.append(5, 0, b"five").unwrap(), 4);
         files.collect(|number| number == 2).unwrap();
-        assert!(there().eq([2, 4, 5]), "some are young");
+        assert!(existing().eq([2, 4, 5]), "some are young");
     }
 
     #[test]

@@ -36,7 +36,7 @@ const PARTIAL_MAX_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 /// How much of a file is read at once.
 const READ_BYTES: usize = 128 * 1024;
 /// How long a sender may be silent before its upload is considered interrupted.
-const SENDER_PATIENCE: Duration = Duration::from_secs(30);
+const SENDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The directory of incomplete files.
 const PARTIAL: &str = "partial";
 
@@ -50,7 +50,7 @@ pub(super) struct StoredFiles {
     /// The path of a peer's copies, each of which is below it, under its digest.
     pub(super) replicas: &'static str,
     /// The files that the state names; the others are deleted.
-    pub(super) named: fn(&State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_>,
+    pub(super) referenced: fn(&State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_>,
 }
 
 /// A file that the state names.
@@ -72,17 +72,17 @@ struct Inner {
     kind: &'static StoredFiles,
     directory: PathBuf,
     /// The complete files. This saves asking the disk, which is what really matters.
-    held: RwLock<BTreeSet<Digest>>,
+    stored: RwLock<BTreeSet<Digest>>,
     /// The files that are being written, waited for or relied on.
-    busy: Mutex<BTreeMap<Digest, Arc<Turn>>>,
+    busy: Mutex<BTreeMap<Digest, Arc<FileLock>>>,
 }
 
 /// Locked by the writer of a file.
-type Turn = tokio::sync::Mutex<()>;
+type FileLock = tokio::sync::Mutex<()>;
 
 /// While this exists, a file is not deleted for not being named.
 #[derive(Debug)]
-pub(crate) struct KeepGuard(Arc<Turn>);
+pub(crate) struct PinGuard(Arc<FileLock>);
 
 /// A file that is being uploaded.
 #[derive(Clone, Debug)]
@@ -183,17 +183,17 @@ impl Store {
     /// Creates the directories inside the pacemaker's, and lists what is there. Blocks.
     pub(super) fn open(kind: &'static StoredFiles, directory: &Path) -> io::Result<Self> {
         let directory = directory.join(kind.directory);
-        disk::make(&directory.join(PARTIAL))?;
+        disk::create_dir(&directory.join(PARTIAL))?;
         sync_directory(&directory)?;
         let store = Self {
             inner: Arc::new(Inner {
                 kind,
                 directory,
-                held: RwLock::default(),
+                stored: RwLock::default(),
                 busy: Mutex::default(),
             }),
         };
-        store.look()?;
+        store.rescan()?;
         Ok(store)
     }
 
@@ -213,8 +213,8 @@ impl Store {
     }
 
     /// Lists the complete files on the disk: some may have been deleted by hand. Blocks.
-    pub(super) fn look(&self) -> io::Result<()> {
-        let before = self.held();
+    pub(super) fn rescan(&self) -> io::Result<()> {
+        let before = self.stored();
         let mut found = BTreeSet::new();
         for shard in fs::read_dir(&self.inner.directory)? {
             let shard = shard?;
@@ -223,30 +223,30 @@ impl Store {
                 found.extend(files.iter().filter_map(|file| file.name.parse().ok()));
             }
         }
-        let mut held = self.inner.held.write();
+        let mut stored = self.inner.stored.write();
         for digest in before.difference(&found) {
             tracing::warn!(%digest, "a {} has disappeared from the disk", self.kind().name);
-            held.remove(digest);
+            stored.remove(digest);
         }
-        held.extend(found);
+        stored.extend(found);
         Ok(())
     }
 
     /// True if the complete file is here, without asking the disk.
-    pub(super) fn holds(&self, digest: &Digest) -> bool {
-        self.inner.held.read().contains(digest)
+    pub(super) fn contains(&self, digest: &Digest) -> bool {
+        self.inner.stored.read().contains(digest)
     }
 
     /// The complete files, in order.
-    pub(super) fn held(&self) -> BTreeSet<Digest> {
-        self.inner.held.read().clone()
+    pub(super) fn stored(&self) -> BTreeSet<Digest> {
+        self.inner.stored.read().clone()
     }
 
     /// The length of a complete file.
     pub(crate) async fn size(&self, digest: &Digest) -> io::Result<Option<u64>> {
-        let path = self.whole(digest);
+        let path = self.final_path(digest);
         let size = blocking(move || disk::length(&path)).await?;
-        if size.is_none() && self.inner.held.write().remove(digest) {
+        if size.is_none() && self.inner.stored.write().remove(digest) {
             tracing::warn!(%digest, "a {} has disappeared from the disk", self.kind().name);
         }
         Ok(size)
@@ -259,11 +259,11 @@ impl Store {
     }
 
     /// Keeps a file from being deleted while the state does not name it.
-    pub(crate) fn keep(&self, digest: &Digest) -> KeepGuard {
+    pub(crate) fn pin(&self, digest: &Digest) -> PinGuard {
         let mut busy = self.inner.busy.lock();
         // Removes the files that are not in use.
-        busy.retain(|_, turn| Arc::strong_count(turn) > 1);
-        KeepGuard(Arc::clone(busy.entry(digest.clone()).or_default()))
+        busy.retain(|_, guard| Arc::strong_count(guard) > 1);
+        PinGuard(Arc::clone(busy.entry(digest.clone()).or_default()))
     }
 
     /// Receives the bytes of a file from `offset` on. The whole file has `total` bytes.
@@ -277,19 +277,19 @@ impl Store {
         mut body: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<UploadProgress, ReceiveError> {
         let file = file.into();
-        let turn = self.keep(&file.parts).0.lock_owned().await;
+        let guard = self.pin(&file.parts).0.lock_owned().await;
         if file.is_shared() && self.size(&file.digest).await?.is_some() {
             // The file may have been copied there by hand.
-            self.inner.held.write().insert(file.digest);
+            self.inner.stored.write().insert(file.digest);
             return Ok(UploadProgress::Already);
         }
         let store = self.clone();
-        let begin = move || Upload::begin(store, file, offset, total, turn);
+        let begin = move || Upload::begin(store, file, offset, total, guard);
         // The writer of a piece holds the lock until it is written, even if this future is dropped. So the next upload
         // begins after that piece.
         let mut upload = blocking(begin).await?;
         let is_broken = loop {
-            match tokio::time::timeout(SENDER_PATIENCE, body.next()).await {
+            match tokio::time::timeout(SENDER_TIMEOUT, body.next()).await {
                 Ok(Some(Ok(piece))) => upload = blocking(move || upload.write(&piece)).await?,
                 Ok(None) => break false,
                 Ok(Some(Err(_))) | Err(_) => break true,
@@ -312,12 +312,12 @@ impl Store {
     pub(crate) async fn make_durable(&self, digest: &Digest) -> io::Result<()> {
         let (store, digest) = (self.clone(), digest.clone());
         blocking(move || {
-            let whole = store.whole(&digest);
-            let file = fs::File::options().append(true).open(&whole)?;
+            let path = store.final_path(&digest);
+            let file = fs::File::options().append(true).open(&path)?;
             let flush = || {
                 file.set_modified(SystemTime::now())?;
                 file.sync_all()?;
-                sync_directory(whole.parent().unwrap_or(&whole))?;
+                sync_directory(path.parent().unwrap_or(&path))?;
                 sync_directory(&store.inner.directory)
             };
             flush().inspect_err(|_| store.remove_damaged(&digest))
@@ -326,9 +326,9 @@ impl Store {
     }
 
     /// Deletes files that the state does not name and that were not requested lately, and abandoned uploads. Blocks.
-    pub(super) fn collect(&self, is_named: impl Fn(&Digest) -> bool) -> io::Result<()> {
-        for digest in self.held() {
-            if let Err(error) = self.remove_if_needless(&digest, &is_named, GRACE) {
+    pub(super) fn collect(&self, is_referenced: impl Fn(&Digest) -> bool) -> io::Result<()> {
+        for digest in self.stored() {
+            if let Err(error) = self.remove_if_unused(&digest, &is_referenced, GRACE) {
                 let name = self.kind().name;
                 tracing::warn!(%digest, %error, "could not delete a {name} that is not needed");
             }
@@ -352,21 +352,21 @@ impl Store {
     }
 
     /// Deletes a file if the state does not name it, and it was not requested within `grace`. Blocks.
-    pub(super) fn remove_if_needless(
+    pub(super) fn remove_if_unused(
         &self,
         digest: &Digest,
-        is_named: impl Fn(&Digest) -> bool,
+        is_referenced: impl Fn(&Digest) -> bool,
         grace: Duration,
     ) -> io::Result<()> {
-        let path = self.whole(digest);
+        let path = self.final_path(digest);
         let removed = self.unless_busy(digest, || {
-            let is_needless = !is_named(digest)
-                && disk::present(fs::metadata(&path))?
+            let is_unused = !is_referenced(digest)
+                && disk::if_exists(fs::metadata(&path))?
                     .map(|metadata| metadata.modified())
                     .transpose()?
                     .is_some_and(|modified| disk::is_older_than(modified, grace));
-            if is_needless {
-                self.take_away(digest)
+            if is_unused {
+                self.unlink(digest)
             } else {
                 Ok(None)
             }
@@ -385,7 +385,7 @@ impl Store {
     ) -> io::Result<Option<T>> {
         let busy = self.inner.busy.lock();
         match busy.get(digest) {
-            Some(turn) if Arc::strong_count(turn) > 1 => Ok(None),
+            Some(guard) if Arc::strong_count(guard) > 1 => Ok(None),
             Some(_) | None => work(),
         }
     }
@@ -395,23 +395,23 @@ impl Store {
     fn remove_damaged(&self, digest: &Digest) {
         let name = self.kind().name;
         tracing::error!(%digest, "a {name} is damaged on the disk: deleting it and fetching it again");
-        if let Err(error) = self.take_away(digest) {
+        if let Err(error) = self.unlink(digest) {
             tracing::error!(%digest, %error, "could not delete a damaged {name}");
         }
     }
 
     /// Deletes a complete file. Its space is freed when the returned handle is dropped, which takes a while for a
     /// large one.
-    fn take_away(&self, digest: &Digest) -> io::Result<Option<fs::File>> {
-        self.inner.held.write().remove(digest);
-        let path = self.whole(digest);
-        let file = disk::present(fs::File::open(&path))?;
+    fn unlink(&self, digest: &Digest) -> io::Result<Option<fs::File>> {
+        self.inner.stored.write().remove(digest);
+        let path = self.final_path(digest);
+        let file = disk::if_exists(fs::File::open(&path))?;
         disk::remove(&path)?;
         Ok(file)
     }
 
-    fn whole(&self, digest: &Digest) -> PathBuf {
-        whole_in(&self.inner.directory, digest)
+    fn final_path(&self, digest: &Digest) -> PathBuf {
+        final_path_in(&self.inner.directory, digest)
     }
 
     fn partial(&self, digest: &Digest) -> PathBuf {
@@ -420,7 +420,7 @@ impl Store {
 }
 
 /// The path of a complete file in the directory of its kind.
-pub(super) fn whole_in(directory: &Path, digest: &Digest) -> PathBuf {
+pub(super) fn final_path_in(directory: &Path, digest: &Digest) -> PathBuf {
     let (shard, _) = digest.as_str().split_at(2);
     directory.join(shard).join(digest.as_str())
 }

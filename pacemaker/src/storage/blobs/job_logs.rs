@@ -44,9 +44,9 @@ const ENDS_INTERVAL: Duration = Duration::from_millis(5);
 static KIND: GrowingFiles = GrowingFiles {
     directory: "job-logs",
     length_max: JOB_LOG_MAX_BYTES,
-    cut: b"\n[the rest of this log was cut: it reached 16 MiB]\n",
+    cut_marker: b"\n[the rest of this log was cut: it reached 16 MiB]\n",
     // The state bounds the number of jobs.
-    room: u64::MAX,
+    total_max: u64::MAX,
 };
 
 /// The logs of jobs; clones share their state.
@@ -64,7 +64,7 @@ struct Inner {
     /// The logs that this leader has completed in its term.
     complete: Mutex<(u64, BTreeSet<JobId>)>,
     /// Followers that did not accept a piece in time, and since when.
-    away: Mutex<BTreeMap<u64, Instant>>,
+    lagging: Mutex<BTreeMap<u64, Instant>>,
 }
 
 /// A piece of a log.
@@ -121,7 +121,7 @@ impl JobLogs {
                 peers,
                 newest_term: AtomicU64::new(0),
                 complete: Mutex::default(),
-                away: Mutex::default(),
+                lagging: Mutex::default(),
             }),
         })
     }
@@ -132,7 +132,7 @@ impl JobLogs {
     }
 
     /// Wakes the readers of logs whose jobs have ended: the end of a log adds no bytes.
-    pub(super) async fn tell_ends(&self, replica: &Replica) {
+    pub(super) async fn notify_ended(&self, replica: &Replica) {
         let mut changes = replica.changes();
         while changes.changed().await.is_ok() {
             let has_ended = |number| {
@@ -156,22 +156,23 @@ impl JobLogs {
         &self,
         job: JobId,
         offset: u64,
-        piece: Bytes,
+        chunk: Bytes,
     ) -> Result<u64, ShareError> {
         let group = self.inner.peers.group();
         // Only the leader of a term may write in it.
-        if group.leader != Some(group.me) {
+        if group.leader != Some(group.local_id) {
             return Err(ShareError::Deposed);
         }
-        self.complete(job, &group).await?;
-        let next = offset.saturating_add(piece.len() as u64);
-        let append = move |files: &Store| files.append(job.0, offset, &piece);
+        self.catch_up(job, &group).await?;
+        let next = offset.saturating_add(chunk.len() as u64);
+        let append = move |files: &Store| files.append(job.0, offset, &chunk);
         let appended = self.on_disk(append).await;
         let length = match &appended {
             Ok(length) | Err(AppendError::Offset(length)) => *length,
             Err(AppendError::Full | AppendError::Io(_)) => return Ok(appended?),
         };
-        self.spread(job, offset.min(length), length, &group).await?;
+        self.replicate(job, offset.min(length), length, &group)
+            .await?;
         appended?;
         Ok(next)
     }
@@ -182,14 +183,14 @@ impl JobLogs {
         job: JobId,
         offset: u64,
         term: u64,
-        piece: Bytes,
+        chunk: Bytes,
     ) -> Result<u64, ShareError> {
         let known = self.inner.peers.group().term.max(term);
         let newest = self.inner.newest_term.fetch_max(known, Ordering::AcqRel);
         if term < known.max(newest) {
             return Err(ShareError::Deposed);
         }
-        let put = self.on_disk(move |files| files.copy(job.0, offset, &piece));
+        let put = self.on_disk(move |files| files.copy(job.0, offset, &chunk));
         Ok(put.await?)
     }
 
@@ -217,7 +218,7 @@ impl JobLogs {
     pub(crate) async fn refresh(&self, job: JobId) -> Result<(), ShareError> {
         let group = self.inner.peers.group();
         match group.leader {
-            Some(leader) if leader == group.me => self.complete(job, &group).await,
+            Some(leader) if leader == group.local_id => self.catch_up(job, &group).await,
             Some(leader) => match group.other(leader) {
                 Some(peer) => self.fetch(&peer, Extent::Completed, job, group.term).await,
                 None => Err(ShareError::Silent(leader)),

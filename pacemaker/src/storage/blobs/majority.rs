@@ -11,26 +11,26 @@ use crate::consensus::peer_requests::Pacemakers;
 
 /// How long the slower pacemakers are waited for after a majority has succeeded. Most need no more, and those that do
 /// must ask later for what they missed.
-const STRAGGLER_PATIENCE: Duration = Duration::from_millis(100);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs requests to the other pacemakers until a majority has succeeded, or all have ended. Returns the members that
 /// succeeded, including this pacemaker, and the errors of the others.
 pub(super) async fn majority<E>(
     peers: &Pacemakers,
-    doing: impl IntoIterator<Item = impl Future<Output = (u64, Result<(), E>)>>,
+    action: impl IntoIterator<Item = impl Future<Output = (u64, Result<(), E>)>>,
 ) -> (BTreeSet<u64>, Vec<E>) {
-    let mut doing: FuturesUnordered<_> = doing.into_iter().collect();
-    let mut done = BTreeSet::from([peers.group().me]);
+    let mut action: FuturesUnordered<_> = action.into_iter().collect();
+    let mut done = BTreeSet::from([peers.group().local_id]);
     let mut failures = Vec::new();
-    let mut enough = None;
+    let mut deadline = None;
     loop {
         // The voters may change in the meantime.
-        if enough.is_none() && peers.group().has_majority(&done) {
-            enough = Some(Instant::now() + STRAGGLER_PATIENCE);
+        if deadline.is_none() && peers.group().has_majority(&done) {
+            deadline = Some(Instant::now() + STRAGGLER_TIMEOUT);
         }
-        let next = match enough {
-            None => doing.next().await,
-            Some(until) => tokio::time::timeout_at(until, doing.next())
+        let next = match deadline {
+            None => action.next().await,
+            Some(until) => tokio::time::timeout_at(until, action.next())
                 .await
                 .unwrap_or(None),
         };

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 use super::disk::blocking;
 use super::fetch::Fetches;
-use super::immutable::{ReferencedFile, Store, StoredFiles, whole_in};
+use super::immutable::{ReferencedFile, Store, StoredFiles, final_path_in};
 use super::push::Pushes;
 use crate::consensus::peer_requests::{Pacemakers, REPLICA_PACKAGES};
 use crate::consensus::replica::Replica;
@@ -46,10 +46,10 @@ pub(super) static KIND: StoredFiles = StoredFiles {
     name: "package",
     directory: "packages",
     replicas: REPLICA_PACKAGES,
-    named,
+    referenced,
 };
 
-fn named(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
+fn referenced(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
     let packages = state.packages().iter();
     Box::new(packages.map(|(digest, record)| ReferencedFile {
         digest,
@@ -60,7 +60,7 @@ fn named(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
 
 /// The path of a package in a pacemaker's directory.
 pub(crate) fn package_path(directory: &Path, digest: &Digest) -> PathBuf {
-    whole_in(&directory.join(KIND.directory), digest)
+    final_path_in(&directory.join(KIND.directory), digest)
 }
 
 /// The packages on this disk, and their transfers from and to the peers; clones share their state.
@@ -82,9 +82,9 @@ impl Packages {
         metrics: &Metrics,
     ) -> io::Result<Self> {
         let store = Store::open(&KIND, directory)?;
-        let lacking = metrics.packages_lacking.clone();
+        let missing = metrics.packages_missing.clone();
         Ok(Self {
-            fetches: Fetches::new(store.clone(), peers.clone(), lacking),
+            fetches: Fetches::new(store.clone(), peers.clone(), missing),
             pushes: Pushes::new(store.clone(), peers.clone()),
             store,
         })
@@ -95,8 +95,8 @@ impl Packages {
         &self,
         package: &PackageReference,
     ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-        let here = self.store.read(&package.digest, package.size, 0).await?;
-        Ok(match here {
+        let local = self.store.read(&package.digest, package.size, 0).await?;
+        Ok(match local {
             Some(bytes) => bytes.boxed(),
             None => self.fetches.stream(package, 0).boxed(),
         })
@@ -115,7 +115,7 @@ impl UnusedPackages {
             return;
         }
         let time = replica.now();
-        let needless = replica.read(|state| {
+        let unused = replica.read(|state| {
             let was_used =
                 |digest: &Digest| state.packages().get(digest).is_some_and(|one| one.was_used);
             let grace = |digest: &Digest| {
@@ -125,12 +125,12 @@ impl UnusedPackages {
                     PACKAGE_GRACE.duration()
                 }
             };
-            let needless = state.needless_packages(time).into_iter();
-            needless
+            let unused = state.unused_packages(time).into_iter();
+            unused
                 .map(|digest| (digest.clone(), grace(&digest)))
                 .collect()
         });
-        let digests = self.ripe(&needless, Instant::now());
+        let digests = self.expired(&unused, Instant::now());
         if digests.is_empty() {
             return;
         }
@@ -146,14 +146,14 @@ impl UnusedPackages {
     }
 
     /// Records the packages that are unused now, each with its grace, and returns some whose grace has passed.
-    fn ripe(&mut self, needless: &BTreeMap<Digest, Duration>, now: Instant) -> BTreeSet<Digest> {
-        self.0.retain(|digest, _| needless.contains_key(digest));
-        let ripe = needless.iter().filter(|(digest, grace)| {
+    fn expired(&mut self, unused: &BTreeMap<Digest, Duration>, now: Instant) -> BTreeSet<Digest> {
+        self.0.retain(|digest, _| unused.contains_key(digest));
+        let expired = unused.iter().filter(|(digest, grace)| {
             let since = self.0.entry((*digest).clone()).or_insert(now);
             now.duration_since(*since) >= **grace
         });
-        let ripe: Vec<_> = ripe.map(|(digest, _)| digest.clone()).collect();
-        ripe.into_iter().take(FORGET_AT_ONCE).collect()
+        let expired: Vec<_> = expired.map(|(digest, _)| digest.clone()).collect();
+        expired.into_iter().take(FORGET_AT_ONCE).collect()
     }
 }
 
@@ -187,7 +187,7 @@ impl SeenPackages {
             let is_named = move |digest: &Digest| replica.read(|state| state.has_package(digest));
             // A file that was requested since the last search may belong to a new upload, so it waits for the hour.
             if let Err(error) =
-                blocking(move || store.remove_if_needless(&file, is_named, SWEEP_INTERVAL)).await
+                blocking(move || store.remove_if_unused(&file, is_named, SWEEP_INTERVAL)).await
             {
                 tracing::warn!(%digest, %error, "could not delete a package that is not needed");
             }
@@ -205,19 +205,19 @@ mod tests {
         let [one, other] = ["one", "other"].map(|name| Digest::of(name.as_bytes()));
         let only = BTreeSet::from([one.clone()]);
         let both = BTreeSet::from([one, other]);
-        let begin = Instant::now();
-        let at = |half_graces: u32| begin + PACKAGE_GRACE.duration() / 2 * half_graces;
+        let start = Instant::now();
+        let at = |half_graces: u32| start + PACKAGE_GRACE.duration() / 2 * half_graces;
 
-        let mut ripe = |needless: &BTreeSet<Digest>, now| {
-            let graces = needless
+        let mut expired = |unused: &BTreeSet<Digest>, now| {
+            let graces = unused
                 .iter()
                 .map(|one| (one.clone(), PACKAGE_GRACE.duration()));
-            seen.ripe(&graces.collect(), now)
+            seen.expired(&graces.collect(), now)
         };
 
-        assert!(ripe(&both, at(0)).is_empty());
-        assert!(ripe(&only, at(1)).is_empty());
-        assert_eq!(ripe(&both, at(2)), only);
-        assert_eq!(ripe(&both, at(4)), both);
+        assert!(expired(&both, at(0)).is_empty());
+        assert!(expired(&only, at(1)).is_empty());
+        assert_eq!(expired(&both, at(2)), only);
+        assert_eq!(expired(&both, at(4)), both);
     }
 }

@@ -28,11 +28,11 @@ const ATTEMPTS: u32 = 5;
 /// The pauses between those attempts. Together, they last about as long as an election.
 const PUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// How long a peer may accept no data and give no answer: at the end, it flushes up to a gibibyte.
-const PEER_PATIENCE: Duration = Duration::from_secs(20);
+const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often progress is checked.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The statuses of a peer if another transfer was faster, if only a part arrived, or if it cannot answer now.
-const TRY_AGAIN: [StatusCode; 5] = [
+const RETRY_STATUSES: [StatusCode; 5] = [
     StatusCode::ACCEPTED,
     StatusCode::BAD_REQUEST,
     StatusCode::CONFLICT,
@@ -86,13 +86,13 @@ impl PeerError {
     fn is_final(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Stalled => false,
-            Self::Answer(status) => !TRY_AGAIN.contains(status),
+            Self::Answer(status) => !RETRY_STATUSES.contains(status),
             Self::Unreadable => true,
         }
     }
 
     /// True if the file may be damaged here.
-    fn is_doubt(&self) -> bool {
+    fn suggests_damage(&self) -> bool {
         matches!(
             self,
             Self::Answer(StatusCode::UNPROCESSABLE_ENTITY) | Self::Unreadable
@@ -122,8 +122,8 @@ impl Pushes {
         if group.has_majority(&stored) {
             return Ok(());
         }
-        let is_doubtful = failures.iter().any(PeerError::is_doubt);
-        if is_doubtful && !self.store.is_sound(&file.digest, Duration::ZERO).await {
+        let may_be_damaged = failures.iter().any(PeerError::suggests_damage);
+        if may_be_damaged && !self.store.is_intact(&file.digest, Duration::ZERO).await {
             return Err(PushError::Damaged);
         }
         let voters: BTreeSet<u64> = group.voters.into_iter().flatten().collect();
@@ -134,14 +134,14 @@ impl Pushes {
     }
 
     async fn push(&self, peer: &Peer, file: &PackageReference) -> Result<(), PeerError> {
-        let mut arrived = 0;
+        let mut received = 0;
         let mut attempts = 0;
         loop {
-            let sent = match self.arrived(peer, file).await {
+            let sent = match self.received_bytes(peer, file).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(offset)) => {
-                    if offset > arrived {
-                        (arrived, attempts) = (offset, 0);
+                    if offset > received {
+                        (received, attempts) = (offset, 0);
                     }
                     self.send(peer, file, offset).await
                 }
@@ -161,13 +161,13 @@ impl Pushes {
                 );
                 return Err(error);
             }
-            let pause = PUSH_BACKOFF.wait_after(attempts);
-            tokio::time::sleep_until(Instant::now() + pause).await;
+            let delay = PUSH_BACKOFF.wait_after(attempts);
+            tokio::time::sleep_until(Instant::now() + delay).await;
         }
     }
 
     /// How much of the file a peer has; none if it has all of it.
-    async fn arrived(
+    async fn received_bytes(
         &self,
         peer: &Peer,
         file: &PackageReference,
@@ -195,8 +195,8 @@ impl Pushes {
     ) -> Result<(), PeerError> {
         let bytes = self.store.read(&file.digest, file.size, offset).await;
         let bytes = bytes.ok().flatten().ok_or(PeerError::Unreadable)?;
-        let taken = Arc::new(AtomicU64::new(0));
-        let count = Arc::clone(&taken);
+        let sent = Arc::new(AtomicU64::new(0));
+        let count = Arc::clone(&sent);
         let bytes = bytes.inspect(move |_| {
             count.fetch_add(1, Ordering::Relaxed);
         });
@@ -208,7 +208,7 @@ impl Pushes {
             .send();
         let answer = tokio::select! {
             answer = sending => answer.map_err(unreachable)?,
-            () = stalled(&taken) => return Err(PeerError::Stalled),
+            () = stalled(&sent) => return Err(PeerError::Stalled),
         };
         match answer.status() {
             StatusCode::OK | StatusCode::CREATED => Ok(()),
@@ -229,15 +229,15 @@ impl Pushes {
 }
 
 /// Resolves when the peer has accepted no data for too long.
-async fn stalled(taken: &AtomicU64) {
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
+async fn stalled(sent: &AtomicU64) {
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     let mut seen = (u64::MAX, Instant::now());
     loop {
-        let now = looks.tick().await;
-        let count = taken.load(Ordering::Relaxed);
+        let now = ticks.tick().await;
+        let count = sent.load(Ordering::Relaxed);
         if count != seen.0 {
             seen = (count, now);
-        } else if now.duration_since(seen.1) >= PEER_PATIENCE {
+        } else if now.duration_since(seen.1) >= PEER_TIMEOUT {
             return;
         }
     }

@@ -21,7 +21,7 @@ use crate::storage::blobs::package_path;
 /// The largest file that is read into memory. The state of a thousand applications has a few megabytes.
 const SMALL_FILE_MAX_BYTES: u64 = 1 << 30;
 /// How much of a package is read at once.
-const PIECE_BYTES: usize = 128 * 1024;
+const CHUNK_BYTES: usize = 128 * 1024;
 
 /// A complete backup whose checksums are right.
 #[derive(Debug)]
@@ -119,7 +119,7 @@ impl ClusterBackup {
 
     /// When the backup was made.
     #[must_use]
-    pub fn made(&self) -> Timestamp {
+    pub fn created_at(&self) -> Timestamp {
         self.index.at
     }
 
@@ -178,7 +178,10 @@ impl ClusterBackup {
         directory: &Path,
         machine: &NodeDescription,
     ) -> Result<NodeId, BackupError> {
-        Ok(self.state.found(directory, machine, wall_clock()).await?)
+        Ok(self
+            .state
+            .bootstrap(directory, machine, wall_clock())
+            .await?)
     }
 }
 
@@ -217,12 +220,12 @@ fn copy_package(
     let folder = path.as_deref().and_then(Path::parent);
     folder.map(host::create_private_directory).transpose()?;
     let mut output = path.as_deref().map(host::create_private).transpose()?;
-    let (mut hasher, mut piece, mut length) = (Hasher::default(), vec![0; PIECE_BYTES], 0);
-    while let count @ 1.. = input.read(&mut piece)? {
-        hasher.update(&piece[..count]);
+    let (mut hasher, mut chunk, mut length) = (Hasher::default(), vec![0; CHUNK_BYTES], 0);
+    while let count @ 1.. = input.read(&mut chunk)? {
+        hasher.update(&chunk[..count]);
         length += count as u64;
         if let Some(output) = &mut output {
-            output.write_all(&piece[..count])?;
+            output.write_all(&chunk[..count])?;
         }
     }
     if length != size {

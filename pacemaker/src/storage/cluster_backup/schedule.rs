@@ -5,21 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteClusterBackup};
+use pacemaker_core::command::{Command, RecordClusterBackup};
 use pacemaker_core::records::cluster::ClusterBackup;
 
 use super::{AuthorityKey, BackupWriter};
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::storage::backups::BackupKeeper;
+use crate::storage::backups::BackupRunner;
 
 /// The pause after a result could not be recorded, before the whole backup is made again.
-const RETRY_PAUSE: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Makes the backups that were ordered or scheduled.
 #[derive(Clone, Debug)]
 pub(crate) struct ScheduledBackups {
     pub(crate) writer: BackupWriter,
-    pub(crate) keeper: BackupKeeper,
+    pub(crate) runner: BackupRunner,
 }
 
 impl Duty for ScheduledBackups {
@@ -41,12 +41,12 @@ impl Duty for ScheduledBackups {
             Ok(backup) => tracing::info!(object = backup.object, "made a backup of the cluster"),
             Err(error) => tracing::warn!(error, "could not make a backup of the cluster"),
         }
-        let note = Command::NoteClusterBackup(NoteClusterBackup { order, result });
-        if let Err(error) = self.writer.proposer.propose(note).await {
+        let command = Command::RecordClusterBackup(RecordClusterBackup { order, result });
+        if let Err(error) = self.writer.proposer.propose(command).await {
             tracing::warn!(%error, "could not record a backup of the cluster: trying again in a minute");
-            return AttemptOutcome::RetryAfter(RETRY_PAUSE);
+            return AttemptOutcome::RetryAfter(RETRY_DELAY);
         }
-        self.keeper.clone().sweep().await;
+        self.runner.clone().sweep().await;
         AttemptOutcome::Done
     }
 }
@@ -70,7 +70,7 @@ impl ScheduledBackups {
             .writer
             .write(AuthorityKey::Locked(key), Arc::clone(&missing))
             .await?;
-        let size = self.keeper.open(bucket)?.write(&object, bytes).await?.size;
+        let size = self.runner.open(bucket)?.write(&object, bytes).await?.size;
         let missing = missing.lock().len();
         Ok(ClusterBackup {
             missing,

@@ -42,7 +42,7 @@ impl BackupWriter {
             // The cluster may forget a package before its turn comes.
             let packages = copy.state().packages().iter().map(|(digest, record)| {
                 let (digest, size) = (digest.clone(), record.size);
-                (store.keep(&digest), PackageReference { digest, size })
+                (store.pin(&digest), PackageReference { digest, size })
             });
             let packages: Vec<_> = packages.collect();
             copy.encode().map(|state| (state, packages))
@@ -57,15 +57,15 @@ impl BackupWriter {
         };
         let index = small_file(INDEX, serde_json::to_vec_pretty(&index)?.into())?;
 
-        let (source, noted) = (self.packages.clone(), Arc::clone(&missing));
+        let (source, recorded) = (self.packages.clone(), Arc::clone(&missing));
         let packages = stream::iter(packages).then(move |(kept, package)| {
-            let (source, noted) = (source.clone(), Arc::clone(&noted));
+            let (source, recorded) = (source.clone(), Arc::clone(&recorded));
             async move {
                 let file = package_file(&source, &package).await;
                 // An open file can be read even if it is deleted.
                 drop(kept);
                 Ok::<Content, io::Error>(file?.unwrap_or_else(|| {
-                    noted.lock().push(package.digest);
+                    recorded.lock().push(package.digest);
                     stream::empty().boxed()
                 }))
             }

@@ -28,11 +28,11 @@ use crate::raft::Proposer;
 /// The time between two rounds, and so the output that a lost machine takes with it.
 const COPY_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two checks of the limits.
-const TIDY_INTERVAL: Duration = Duration::from_secs(60);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 /// The pieces of one log per round, up to 16 MiB, so that a flood does not hold up the other logs.
-const PIECES_PER_ROUND: usize = 64;
+const CHUNKS_PER_ROUND: usize = 64;
 /// The hearts that are copied at the same time.
-const HEARTS_AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// The progress of copying one heart's logs.
 #[derive(Debug, Default)]
@@ -58,14 +58,14 @@ impl InstanceLogs {
         let mut interval = tokio::time::interval(COPY_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut progress = BTreeMap::new();
-        let mut tidied = Instant::now();
+        let mut pruned_at = Instant::now();
         let rounds = async {
             loop {
                 interval.tick().await;
                 progress = self.round(std::mem::take(&mut progress)).await;
-                if tidied.elapsed() >= TIDY_INTERVAL && self.copies.is_dir() {
-                    tidied = Instant::now();
-                    if let Err(error) = self.tidy(&proposer).await {
+                if pruned_at.elapsed() >= PRUNE_INTERVAL && self.copies_dir.is_dir() {
+                    pruned_at = Instant::now();
+                    if let Err(error) = self.prune(&proposer).await {
                         tracing::warn!(%error, "could not remove old copies of logs");
                     }
                 }
@@ -80,7 +80,9 @@ impl InstanceLogs {
     ) -> BTreeMap<NodeId, CopyProgress> {
         let group = self.pacemakers.group();
         let mut hearts = self.nodes_with(Role::Heart);
-        hearts.retain(|heart| copier(heart.id, group.members.keys().copied()) == Some(group.me));
+        hearts.retain(|heart| {
+            copier(heart.id, group.members.keys().copied()) == Some(group.local_id)
+        });
         let copy = |heart: Node| {
             let mut progress = before.remove(&heart.id).unwrap_or_default();
             async move {
@@ -96,7 +98,7 @@ impl InstanceLogs {
             }
         };
         let copies = stream::iter(hearts).map(copy);
-        copies.buffer_unordered(HEARTS_AT_ONCE).collect().await
+        copies.buffer_unordered(CONCURRENCY).collect().await
     }
 
     async fn copy_heart(&self, heart: &Node, progress: &mut CopyProgress) -> io::Result<()> {
@@ -138,9 +140,9 @@ impl InstanceLogs {
         offset: &mut u64,
         length: u64,
     ) -> io::Result<bool> {
-        let place = StoredLog::place(&self.copies, owner);
-        *offset = blocking(move || logs::length(&place)).await?.max(*offset);
-        for _ in 0..PIECES_PER_ROUND {
+        let path = StoredLog::path_for(&self.copies_dir, owner);
+        *offset = blocking(move || logs::length(&path)).await?.max(*offset);
+        for _ in 0..CHUNKS_PER_ROUND {
             if *offset >= length {
                 return Ok(true);
             }
@@ -151,18 +153,18 @@ impl InstanceLogs {
             let Some(answer) = send(request).await? else {
                 return Ok(true);
             };
-            let piece = LogChunk::read(answer, LogPosition::After(*offset)).await;
-            let piece = piece.map_err(io::Error::other)?;
-            if piece.bytes.is_empty() {
+            let log_chunk = LogChunk::read(answer, LogPosition::After(*offset)).await;
+            let log_chunk = log_chunk.map_err(io::Error::other)?;
+            if log_chunk.bytes.is_empty() {
                 return Ok(true);
             }
             let chunk = Chunk {
-                next_offset: piece.next_offset.max(piece.bytes.len() as u64),
-                bytes: piece.bytes.into(),
+                next_offset: log_chunk.next_offset.max(log_chunk.bytes.len() as u64),
+                bytes: log_chunk.bytes.into(),
             };
-            let (root, owner) = (self.copies.clone(), owner.clone());
-            blocking(move || logs::append_to_copy(&root, &owner, &chunk, &piece.times)).await?;
-            *offset = piece.next_offset;
+            let (root, owner) = (self.copies_dir.clone(), owner.clone());
+            blocking(move || logs::append_to_copy(&root, &owner, &chunk, &log_chunk.times)).await?;
+            *offset = log_chunk.next_offset;
         }
         Ok(*offset >= length)
     }
@@ -172,17 +174,17 @@ impl InstanceLogs {
     }
 
     /// Applies the limits, and removes the copies of deleted applications.
-    async fn tidy(&self, proposer: &Proposer) -> io::Result<()> {
-        let root = self.copies.clone();
-        let places = blocking(move || StoredLog::places(&root)).await?;
+    async fn prune(&self, proposer: &Proposer) -> io::Result<()> {
+        let root = self.copies_dir.clone();
+        let paths = blocking(move || StoredLog::all_paths(&root)).await?;
         // A state that is behind would lack applications that exist.
-        let is_current = proposer.is_led() && proposer.barrier().await.is_ok();
+        let is_current = proposer.has_leader() && proposer.barrier().await.is_ok();
         let known: BTreeSet<_> = self
             .replica
             .read(|state| state.applications().keys().copied().collect());
-        let root = self.copies.clone();
+        let root = self.copies_dir.clone();
         blocking(move || {
-            let mut copies: Vec<_> = places.into_iter().filter_map(StoredLog::at).collect();
+            let mut copies: Vec<_> = paths.into_iter().filter_map(StoredLog::at).collect();
             let is_deleted =
                 |copy: &mut StoredLog| is_current && !known.contains(&copy.owner.application);
             for copy in copies.extract_if(.., is_deleted) {

@@ -14,7 +14,7 @@ use pacemaker_client::LogEntries;
 use tokio::time::timeout;
 
 /// The longest that a node may search without finding a line: enough for the largest logs on a slow disk.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The answer of one node.
 pub(super) struct NodeAnswer {
@@ -34,7 +34,7 @@ impl NodeAnswer {
 
     /// Reads the next line. Returns a warning if the answer ends early.
     async fn advance(&mut self) -> Option<String> {
-        let why = match timeout(SILENCE_MAX, self.entries.next()).await {
+        let reason = match timeout(IDLE_TIMEOUT, self.entries.next()).await {
             Ok(None) => return None,
             Ok(Some(Ok(LogEntry::Line(line)))) => {
                 self.next = Some(line);
@@ -44,7 +44,7 @@ impl NodeAnswer {
             Ok(Some(Err(error))) => error_chain(&error),
             Err(_) => "it stopped answering".to_owned(),
         };
-        Some(format!("lines from {} are missing: {why}", self.node))
+        Some(format!("lines from {} are missing: {reason}", self.node))
     }
 }
 

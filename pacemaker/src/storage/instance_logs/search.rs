@@ -23,7 +23,7 @@ use crate::consensus::peer_requests::REPLICA_LOG_SEARCH;
 /// The time in which a node must accept a search. It answers before it begins to read.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The nodes that are asked at the same time.
-const ASKED_AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 /// The time before and after a request in which output may belong to it: clocks differ, and programs buffer.
 const REQUEST_MARGIN: Span = Span::seconds(1);
 
@@ -44,17 +44,17 @@ impl InstanceLogs {
         application: ApplicationId,
         search: LogSearch,
     ) -> BoxStream<'static, LogEntry> {
-        let asked = NodeLogSearch {
+        let query = NodeLogSearch {
             application,
             search,
             except: BTreeSet::new(),
         };
         let entries = async move {
-            let tail = asked.search.tail;
-            let answers = if asked.search.requests {
-                self.ask_routers(&asked).await
+            let tail = query.search.tail;
+            let answers = if query.search.requests {
+                self.query_routers(&query).await
             } else {
-                self.ask_hearts(asked).await
+                self.query_hearts(query).await
             };
             merge(answers.all, answers.warnings, tail).await
         };
@@ -109,15 +109,18 @@ impl InstanceLogs {
         Ok(self.search(application, during).chain(request).boxed())
     }
 
-    async fn ask_routers(&self, asked: &NodeLogSearch) -> Answers {
+    async fn query_routers(&self, query: &NodeLogSearch) -> Answers {
         let mut answers = Answers::default();
-        for (node, reply) in self.ask_all(Role::Router, ROUTER_SEARCH.path, asked).await {
+        for (node, reply) in self
+            .query_all(Role::Router, ROUTER_SEARCH.path, query)
+            .await
+        {
             let name = node.description.name;
             match reply {
                 Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
-                Err(why) => answers
+                Err(reason) => answers
                     .warnings
-                    .push(format!("{name} {why}: its requests are missing")),
+                    .push(format!("{name} {reason}: its requests are missing")),
             }
         }
         answers
@@ -125,18 +128,18 @@ impl InstanceLogs {
 
     /// Asks all hearts, because the state remembers only the last instances. Copies stand in for those that do not
     /// answer or have left the cluster.
-    async fn ask_hearts(&self, mut asked: NodeLogSearch) -> Answers {
+    async fn query_hearts(&self, mut query: NodeLogSearch) -> Answers {
         let mut answers = Answers::default();
-        for (node, reply) in self.ask_all(Role::Heart, HEART_SEARCH.path, &asked).await {
+        for (node, reply) in self.query_all(Role::Heart, HEART_SEARCH.path, &query).await {
             let name = node.description.name;
             match reply {
                 Ok(entries) => {
-                    asked.except.insert(node.id);
+                    query.except.insert(node.id);
                     answers.all.push(NodeAnswer::new(name, entries));
                 }
-                Err(why) if self.may_have_run(asked.application, node.id) => {
+                Err(reason) if self.may_have_run(query.application, node.id) => {
                     let rest = "only the lines that were copied to another machine are shown";
-                    answers.warnings.push(format!("{name} {why}: {rest}"));
+                    answers.warnings.push(format!("{name} {reason}: {rest}"));
                 }
                 Err(_) => {}
             }
@@ -150,31 +153,31 @@ impl InstanceLogs {
                 let request = self
                     .pacemakers
                     .request(&peer, Method::POST, REPLICA_LOG_SEARCH);
-                (peer.member, send(request.ok(), &asked).await)
+                (peer.member, send(request.ok(), &query).await)
             });
         for (member, reply) in futures_util::future::join_all(others).await {
             let name = format!("the copies on node {member}");
             match reply {
                 Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
-                Err(why) => answers.warnings.push(format!(
-                    "node {member} {why}: its copies of the logs of lost machines are missing"
+                Err(reason) => answers.warnings.push(format!(
+                    "node {member} {reason}: its copies of the logs of lost machines are missing"
                 )),
             }
         }
-        let own = log_entries(self.search_copies(asked));
+        let local = log_entries(self.search_copies(query));
         answers
             .all
-            .push(NodeAnswer::new("this pacemaker's copies".to_owned(), own));
+            .push(NodeAnswer::new("this pacemaker's copies".to_owned(), local));
         answers
     }
 
-    async fn ask_all(&self, role: Role, path: &str, asked: &NodeLogSearch) -> Vec<(Node, Reply)> {
-        let ask = |node: Node| async move {
+    async fn query_all(&self, role: Role, path: &str, query: &NodeLogSearch) -> Vec<(Node, Reply)> {
+        let query_node = |node: Node| async move {
             let request = self.nodes.request(&node, Method::POST, path);
-            (node, send(request.ok(), asked).await)
+            (node, send(request.ok(), query).await)
         };
-        let replies = stream::iter(self.nodes_with(role)).map(ask);
-        replies.buffered(ASKED_AT_ONCE).collect().await
+        let replies = stream::iter(self.nodes_with(role)).map(query_node);
+        replies.buffered(CONCURRENCY).collect().await
     }
 
     /// False if the state shows that the application never had an instance on this node.
@@ -189,11 +192,14 @@ impl InstanceLogs {
     }
 }
 
-async fn send(request: Option<RequestBuilder>, asked: &NodeLogSearch) -> Reply {
-    const SILENT: &str = "does not answer";
-    let sent = timeout(ACCEPT_TIMEOUT, request.ok_or(SILENT)?.json(asked).send());
+async fn send(request: Option<RequestBuilder>, query: &NodeLogSearch) -> Reply {
+    const NO_RESPONSE: &str = "does not answer";
+    let sent = timeout(
+        ACCEPT_TIMEOUT,
+        request.ok_or(NO_RESPONSE)?.json(query).send(),
+    );
     let Ok(Ok(response)) = sent.await else {
-        return Err(SILENT);
+        return Err(NO_RESPONSE);
     };
     match response.status() {
         StatusCode::OK => Ok(log_entries(

@@ -8,7 +8,7 @@ use common::api::{CronRunState, CronRunView};
 use crate::crons::{NEVER, World};
 
 /// More than what an outcome may take, far below what a hostile receiver would.
-const SOON: Duration = Duration::from_secs(10);
+const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 async fn world(quantity: u32, uris: &[&str]) -> World {
     let lines = uris.iter().map(|uri| {
@@ -22,7 +22,7 @@ async fn check(world: &World, uri: &str, state: CronRunState, words: &str) -> Cr
     let run = world.run(uri).await;
     assert_eq!(run.state, state, "{uri}: {run:?}");
     assert!(run.outcome.contains(words), "{uri}: {run:?}");
-    assert!(started.elapsed() < SOON, "{uri}");
+    assert!(started.elapsed() < TIME_LIMIT, "{uri}");
     run
 }
 
@@ -83,7 +83,7 @@ async fn receiver_that_never_ends_is_left_at_the_timeout() {
 
 #[tokio::test]
 async fn redirects_lead_nowhere_but_to_the_same_instance() {
-    let elsewhere = [
+    let foreign_urls = [
         "http://localhost:1/",
         "http://169.254.169.254/latest/meta-data/",
         "unix:/var/run/docker.sock",
@@ -91,21 +91,21 @@ async fn redirects_lead_nowhere_but_to_the_same_instance() {
         "https://hello.example.com/ok",
         "http://127.0.0.1:1/ok",
     ];
-    let mut uris: Vec<String> = elsewhere.map(|to| format!("/moved?{to}")).into();
+    let mut uris: Vec<String> = foreign_urls.map(|to| format!("/moved?{to}")).into();
     uris.push("/moved?/ok".to_owned());
     uris.push("/moved?http://HERE/ok".to_owned());
     uris.push("/moved?http://hello.example.com/ok".to_owned());
     let uris: Vec<&str> = uris.iter().map(String::as_str).collect();
     let world = world(1, &uris).await;
 
-    for uri in &uris[..elsewhere.len()] {
+    for uri in &uris[..foreign_urls.len()] {
         check(&world, uri, Failed, "not followed").await;
     }
-    for uri in &uris[elsewhere.len()..] {
+    for uri in &uris[foreign_urls.len()..] {
         check(&world, uri, Succeeded, "200").await;
     }
     let followed = world.receiver.calls_of("/ok");
-    assert_eq!(followed.len(), uris.len() - elsewhere.len());
+    assert_eq!(followed.len(), uris.len() - foreign_urls.len());
     assert!(
         followed
             .iter()
@@ -120,11 +120,11 @@ async fn body_without_end_costs_no_memory_and_little_time() {
 
     let run = check(&world, "/huge", Succeeded, "the rest was not read").await;
 
-    let grown = resident_kilobytes().saturating_sub(before);
-    assert!(grown < 48 * 1024, "{grown} KiB");
+    let growth = resident_kilobytes().saturating_sub(before);
+    assert!(growth < 48 * 1024, "{growth} KiB");
     let log = world.client.cron_run_log(run.id, 0).await.unwrap();
-    let kept = log.bytes.iter().filter(|byte| **byte == b'x').count();
-    assert!((1_048_576..1_048_700).contains(&kept), "{kept}");
+    let logged = log.bytes.iter().filter(|byte| **byte == b'x').count();
+    assert!((1_048_576..1_048_700).contains(&logged), "{logged}");
     assert!(log.is_end);
 }
 

@@ -17,9 +17,9 @@ use crate::crons::receiver::Call;
 use crate::harness::eventually;
 
 /// How long a busy leader takes to decide about a slot, milliseconds of the clock: half a second.
-const SLOW_TO_DECIDE: u64 = 10_000;
+const MAX_DECISION_MS: u64 = 10_000;
 /// The longest attempt, milliseconds of the clock: its timeout.
-const LONGEST: u64 = 50_000;
+const MAX_ATTEMPT_MS: u64 = 50_000;
 /// Crons that are due in each slot, by what they do.
 const CRONS: &str = "
     {runspec: \"* * * * *\", uri: /ok?plain-1, name: plain-1, timeout: 10s}
@@ -60,61 +60,61 @@ async fn killed_leaders_fire_no_slot_twice_and_lose_none() {
         // Most from 12 s of the clock before a slot to 24 s after it: 0.6 s before to 1.2 s after.
         let next = fleet.wall.now().0.next_multiple_of(60_000);
         let moment = Timestamp((next + random.below(36_000)).saturating_sub(12_000));
-        let left = fleet.wall.real(moment.since(fleet.wall.now()));
-        let until = Instant::now() + left;
+        let remaining = fleet.wall.real_duration(moment.since(fleet.wall.now()));
+        let until = Instant::now() + remaining;
         tokio::time::sleep_until(until.into()).await;
         fleet.processes.kill(leader);
         let (killed, died) = (Instant::now(), fleet.wall.now());
         fleet.processes.leader().await;
-        deaths.push(Death {
+        deaths.push(LeaderKill {
             member: leader,
             died,
             led: fleet.wall.now(),
-            took: killed.elapsed(),
+            elapsed: killed.elapsed(),
         });
         fleet.processes.launch(leader, "");
     }
     let quiet = Timestamp(fleet.wall.now().0.next_multiple_of(60_000) + 150_000);
-    fleet.wall_is_past(quiet).await;
+    fleet.wait_until(quiet).await;
     history
         .settle(&fleet, &names, Timestamp(quiet.0 - 120_000))
         .await;
 
-    let figures = history.check(&names, &fleet.receiver.calls());
+    let stats = history.check(&names, &fleet.receiver.calls());
     history.check_losses(&deaths);
-    let mut took: Vec<Duration> = deaths.iter().map(|death| death.took).collect();
-    took.sort_unstable();
+    let mut elapsed: Vec<Duration> = deaths.iter().map(|kill| kill.elapsed).collect();
+    elapsed.sort_unstable();
     println!(
         "{kills} kills; next leader after {:?} (median)",
-        took.get(took.len() / 2)
+        elapsed.get(elapsed.len() / 2)
     );
-    println!("{figures}");
+    println!("{stats}");
 }
 
 /// A leader that was killed.
 #[derive(Debug)]
-struct Death {
+struct LeaderKill {
     member: u64,
     died: Timestamp,
     /// When another was seen to lead.
     led: Timestamp,
-    took: Duration,
+    elapsed: Duration,
 }
 
-impl Death {
+impl LeaderKill {
     /// True when no leader could fire this slot in time: it became due when there was none any
     /// more, or right before, and was too old when there was one again.
-    fn excuses_missing(&self, slot: Timestamp) -> bool {
-        let fired_until = Timestamp((self.led.0 + SLOW_TO_DECIDE).saturating_sub(GRACE));
-        slot.0 + SLOW_TO_DECIDE >= self.died.0 && slot <= fired_until
+    fn explains_missed(&self, slot: Timestamp) -> bool {
+        let fired_until = Timestamp((self.led.0 + MAX_DECISION_MS).saturating_sub(GRACE));
+        slot.0 + MAX_DECISION_MS >= self.died.0 && slot <= fired_until
     }
 
     /// True when an attempt of its own was under way when it died.
-    fn excuses_losing(&self, run: &CronRunView) -> bool {
-        let is_its_own = run.node.is_some_and(|node| node.0 == self.member);
+    fn explains_lost(&self, run: &CronRunView) -> bool {
+        let ran_on_member = run.node.is_some_and(|node| node.0 == self.member);
         let started = run.started.unwrap();
-        let longest = LONGEST * u64::from(run.attempts);
-        is_its_own && started.0 <= self.died.0 && started.0 + longest >= self.died.0
+        let longest = MAX_ATTEMPT_MS * u64::from(run.attempts);
+        ran_on_member && started.0 <= self.died.0 && started.0 + longest >= self.died.0
     }
 }
 
@@ -125,9 +125,9 @@ struct History(BTreeMap<String, BTreeMap<RunId, CronRunView>>);
 impl History {
     async fn read(&mut self, fleet: &Fleet, names: &[String]) {
         for name in names {
-            let kept = self.0.entry(name.clone()).or_default();
+            let recorded = self.0.entry(name.clone()).or_default();
             for run in fleet.runs(name).await {
-                kept.insert(run.id, run);
+                recorded.insert(run.id, run);
             }
         }
     }
@@ -155,7 +155,7 @@ impl History {
         for call in calls {
             by_run.entry(RunId(call.run())).or_default().push(call);
         }
-        let mut figures = String::new();
+        let mut stats = String::new();
         for name in names {
             let runs: Vec<CronRunView> = self.0[name].values().cloned().collect();
             let mut states: BTreeMap<String, u64> = BTreeMap::new();
@@ -171,32 +171,32 @@ impl History {
                 assert_every_slot_has_one_record(&runs);
             }
             writeln!(
-                figures,
+                stats,
                 "{name}: {} records, slots by outcome {states:?}",
                 runs.len()
             )
             .unwrap();
         }
-        write!(figures, "{} calls in all", calls.len()).unwrap();
-        figures
+        write!(stats, "{} calls in all", calls.len()).unwrap();
+        stats
     }
 }
 
 impl History {
     /// Slots are missed and runs lost by kills, and by nothing else.
-    fn check_losses(&self, deaths: &[Death]) {
+    fn check_losses(&self, kills: &[LeaderKill]) {
         for run in self.0.values().flat_map(BTreeMap::values) {
             match run.state {
                 CronRunState::Missed => {
                     let slots = (run.scheduled.0..=run.last_scheduled.0).step_by(60_000);
                     for slot in slots.map(Timestamp) {
-                        let is_excused = deaths.iter().any(|death| death.excuses_missing(slot));
-                        assert!(is_excused, "{slot} of {run:?}: {deaths:?}");
+                        let is_excused = kills.iter().any(|kill| kill.explains_missed(slot));
+                        assert!(is_excused, "{slot} of {run:?}: {kills:?}");
                     }
                 }
                 CronRunState::Lost => {
-                    let is_excused = deaths.iter().any(|death| death.excuses_losing(run));
-                    assert!(is_excused, "{run:?}: {deaths:?}");
+                    let is_excused = kills.iter().any(|kill| kill.explains_lost(run));
+                    assert!(is_excused, "{run:?}: {kills:?}");
                 }
                 CronRunState::Succeeded
                 | CronRunState::Failed
@@ -214,44 +214,44 @@ impl History {
 /// One record against its calls.
 fn check_run(run: &CronRunView, calls: &[&Call]) {
     let attempts: BTreeSet<u32> = calls.iter().map(|call| call.attempt()).collect();
-    let why = || format!("{run:?}: attempts {attempts:?} came");
+    let reason = || format!("{run:?}: attempts {attempts:?} came");
     assert_eq!(
         attempts.len(),
         calls.len(),
         "an attempt was sent twice: {}",
-        why()
+        reason()
     );
     assert!(
         attempts.iter().all(|attempt| *attempt <= run.attempts),
         "{}",
-        why()
+        reason()
     );
     let slot = run.scheduled.to_string();
     for call in calls {
-        assert_eq!(call.header("pm-cron-scheduled"), slot, "{}", why());
+        assert_eq!(call.header("pm-cron-scheduled"), slot, "{}", reason());
     }
-    let came = attempts.contains(&run.attempts);
+    let arrived = attempts.contains(&run.attempts);
     match run.state {
         CronRunState::Succeeded => {
-            assert!(came && run.status == Some(200), "{}", why());
+            assert!(arrived && run.status == Some(200), "{}", reason());
         }
         // The receiver answers all that it takes, so what has no answer was not taken.
-        CronRunState::Failed => assert_eq!(came, run.status.is_some(), "{}", why()),
+        CronRunState::Failed => assert_eq!(arrived, run.status.is_some(), "{}", reason()),
         CronRunState::Lost | CronRunState::TimedOut => {
             let is_unsent = ["not sent", "no instance"];
             let is_unsent = is_unsent.iter().any(|words| run.outcome.starts_with(words));
-            assert!(!(is_unsent && came), "{}", why());
+            assert!(!(is_unsent && arrived), "{}", reason());
         }
         // The last attempt may have been replaced before it came.
-        CronRunState::Replaced => assert_eq!(run.status, None, "{}", why()),
+        CronRunState::Replaced => assert_eq!(run.status, None, "{}", reason()),
         CronRunState::Skipped | CronRunState::Missed => {
-            assert!(calls.is_empty(), "{}", why());
+            assert!(calls.is_empty(), "{}", reason());
         }
         CronRunState::Waiting | CronRunState::Running | CronRunState::Backoff => {
-            panic!("not final: {}", why());
+            panic!("not final: {}", reason());
         }
     }
-    assert!(!run.outcome.is_empty(), "{}", why());
+    assert!(!run.outcome.is_empty(), "{}", reason());
 }
 
 /// No two runs of a cron were sent for one slot.
@@ -265,13 +265,13 @@ fn assert_no_slot_twice(name: &str, runs: &[CronRunView], calls: &BTreeMap<RunId
             run.scheduled
         );
         let is_retried = matches!(name, "retried" | "failing");
-        let most = if is_retried { 4 } else { 1 };
-        assert!(calls[&run.id].len() <= most, "{run:?}");
+        let max = if is_retried { 4 } else { 1 };
+        assert!(calls[&run.id].len() <= max, "{run:?}");
     }
 }
 
-fn number(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).map_or(otherwise, |text| text.parse().unwrap())
+fn number(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
 /// SplitMix64.

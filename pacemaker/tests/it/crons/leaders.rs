@@ -55,7 +55,7 @@ impl Fleet {
             wall: WallClock::scaled(start, RATE),
             _node: node,
         };
-        fleet.wall_is_past(start).await;
+        fleet.wait_until(start).await;
         fleet
     }
 
@@ -71,7 +71,7 @@ impl Fleet {
     }
 
     /// Waits until this clock has passed `time`.
-    pub(super) async fn wall_is_past(&self, time: Timestamp) {
+    pub(super) async fn wait_until(&self, time: Timestamp) {
         eventually("time has passed", async || {
             (self.wall.now() > time).then_some(())
         })
@@ -80,39 +80,39 @@ impl Fleet {
 }
 
 /// When a leader died, and when another was seen to lead.
-struct Death {
+struct LeaderCrash {
     died: Timestamp,
     led: Timestamp,
 }
 
 /// A leader that dies at a crash point, of its first slot; answers what the history says three
 /// slots later, oldest first.
-async fn die_at(point: &str, cron: &str) -> (Fleet, Vec<CronRunView>, Death) {
+async fn crash_at(point: &str, cron: &str) -> (Fleet, Vec<CronRunView>, LeaderCrash) {
     let mut fleet = Fleet::with(1, cron).await;
-    let former = fleet.processes.leader().await;
-    for member in (1..=3).filter(|member| *member != former) {
+    let old_leader = fleet.processes.leader().await;
+    for member in (1..=3).filter(|member| *member != old_leader) {
         fleet.processes.kill(member);
         fleet.processes.launch(member, point);
         fleet.processes.answers(member).await;
     }
     fleet.processes.leader().await;
-    fleet.processes.kill(former);
+    fleet.processes.kill(old_leader);
     let armed = fleet.processes.leader().await;
     // The others carry on, whoever of them leads next.
-    fleet.processes.launch(former, "");
-    fleet.processes.answers(former).await;
-    let third = 6 - former - armed;
+    fleet.processes.launch(old_leader, "");
+    fleet.processes.answers(old_leader).await;
+    let third = 6 - old_leader - armed;
     fleet.processes.kill(third);
     fleet.processes.launch(third, "");
-    fleet.processes.has_died(armed).await;
+    fleet.processes.wait_for_exit(armed).await;
     let died = fleet.wall.now();
     fleet.processes.leader().await;
     let led = fleet.wall.now();
     fleet.processes.launch(armed, "");
-    fleet.wall_is_past(Timestamp(led.0 + 180_000)).await;
+    fleet.wait_until(Timestamp(led.0 + 180_000)).await;
     let mut runs = fleet.runs("cron").await;
     runs.reverse();
-    (fleet, runs, Death { died, led })
+    (fleet, runs, LeaderCrash { died, led })
 }
 
 /// Calls by run and attempt.
@@ -142,7 +142,7 @@ pub(super) fn assert_every_slot_has_one_record(runs: &[CronRunView]) {
 #[tokio::test]
 async fn leader_that_dies_before_the_record_leaves_the_slot_to_the_next() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
-    let (fleet, runs, Death { died, led }) = die_at("before-record", cron).await;
+    let (fleet, runs, LeaderCrash { died, led }) = crash_at("before-record", cron).await;
 
     assert_every_slot_has_one_record(&runs);
     assert!(
@@ -169,7 +169,7 @@ async fn leader_that_dies_before_the_record_leaves_the_slot_to_the_next() {
 #[tokio::test]
 async fn leader_that_dies_between_record_and_request_loses_the_run_and_says_so() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
-    let (fleet, runs, _) = die_at("before-request", cron).await;
+    let (fleet, runs, _) = crash_at("before-request", cron).await;
 
     assert_every_slot_has_one_record(&runs);
     let lost: Vec<_> = runs
@@ -188,7 +188,7 @@ async fn leader_that_dies_between_record_and_request_loses_the_run_and_says_so()
 #[tokio::test]
 async fn leader_that_dies_before_the_outcome_is_told_fires_no_second_time() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
-    let (fleet, runs, _) = die_at("after-answer", cron).await;
+    let (fleet, runs, _) = crash_at("after-answer", cron).await;
 
     assert_every_slot_has_one_record(&runs);
     let lost: Vec<_> = runs
@@ -206,7 +206,7 @@ async fn leader_that_dies_before_the_outcome_is_told_fires_no_second_time() {
 #[tokio::test]
 async fn retries_of_a_lost_run_carry_its_number() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s, retries: 3}";
-    let (fleet, runs, _) = die_at("after-answer", cron).await;
+    let (fleet, runs, _) = crash_at("after-answer", cron).await;
 
     assert_every_slot_has_one_record(&runs);
     let again: Vec<_> = runs.iter().filter(|run| run.attempts > 1).collect();
@@ -231,11 +231,11 @@ async fn leader_that_was_stopped_over_a_slot_fires_nothing_when_it_goes_on() {
 
     fleet.processes.signal(leader, Signal::STOP);
     let stopped = fleet.wall.now();
-    fleet.processes.leader_but(leader).await;
-    fleet.wall_is_past(Timestamp(stopped.0 + 150_000)).await;
+    fleet.processes.leader_except(leader).await;
+    fleet.wait_until(Timestamp(stopped.0 + 150_000)).await;
     fleet.processes.signal(leader, Signal::CONT);
     let resumed = fleet.wall.now();
-    fleet.wall_is_past(Timestamp(resumed.0 + 130_000)).await;
+    fleet.wait_until(Timestamp(resumed.0 + 130_000)).await;
 
     let mut runs = fleet.runs("cron").await;
     runs.reverse();
@@ -267,8 +267,8 @@ async fn leader_that_is_told_to_stop_right_after_a_slot_loses_no_run() {
     let until = Instant::now() + fleet.wall.until(moment);
     tokio::time::sleep_until(until).await;
     fleet.processes.signal(leader, Signal::TERM);
-    fleet.processes.has_died(leader).await;
-    fleet.wall_is_past(Timestamp(slot.0 + 130_000)).await;
+    fleet.processes.wait_for_exit(leader).await;
+    fleet.wait_until(Timestamp(slot.0 + 130_000)).await;
 
     let mut runs = fleet.runs("cron").await;
     runs.reverse();
@@ -302,15 +302,18 @@ async fn log_of_a_run_is_read_through_any_pacemaker_while_its_runner_lives() {
     fleet.processes.kill(runner);
     let other = fleet.processes.leader().await;
     let client = fleet.processes.client_of(other);
-    let told = eventually("the log is said to be elsewhere", async || {
+    let reported = eventually("the log is said to be elsewhere", async || {
         let error = client.cron_run_log(run.id, 0).await.err()?;
         error.problem().cloned()
     })
     .await;
-    assert_eq!((told.status, &*told.code), (503, "cron_log_unreachable"));
+    assert_eq!(
+        (reported.status, &*reported.code),
+        (503, "cron_log_unreachable")
+    );
     assert!(
-        told.detail.contains(&format!("pacemaker {runner}")),
-        "{told:?}"
+        reported.detail.contains(&format!("pacemaker {runner}")),
+        "{reported:?}"
     );
 }
 
@@ -328,7 +331,7 @@ async fn outcome_of_a_deposed_leaders_request_still_arrives() {
     let runner = fleet.client.cron_run(run.id).await.unwrap().node.unwrap().0;
 
     fleet.processes.signal(runner, Signal::STOP);
-    fleet.processes.leader_but(runner).await;
+    fleet.processes.leader_except(runner).await;
     fleet.processes.signal(runner, Signal::CONT);
     eventually("it follows another", async || {
         let view = fleet.processes.client_of(runner).cluster().await.ok()?;

@@ -18,7 +18,7 @@ async fn forbidden_overlap_skips_slots_while_a_run_goes_on() {
     )
     .await;
 
-    let skipped = world.run_in("cron", CronRunState::Skipped).await;
+    let skipped = world.wait_for_run("cron", CronRunState::Skipped).await;
     assert!(!skipped.outcome.is_empty());
     assert_eq!(world.receiver.calls().len(), 1);
     let key = key();
@@ -26,7 +26,7 @@ async fn forbidden_overlap_skips_slots_while_a_run_goes_on() {
     let refused = refused.await.unwrap_err();
     assert_eq!(refused.status(), Some(409), "{refused}");
     world.receiver.open_gate(true);
-    world.run_in("cron", CronRunState::Succeeded).await;
+    world.wait_for_run("cron", CronRunState::Succeeded).await;
     eventually("slots are run again", async || {
         (world.receiver.calls().len() >= 2).then_some(())
     })
@@ -48,7 +48,7 @@ async fn allowed_overlap_runs_side_by_side() {
     })
     .await;
     world.receiver.open_gate(true);
-    world.run_in("cron", CronRunState::Succeeded).await;
+    world.wait_for_run("cron", CronRunState::Succeeded).await;
 
     assert_eq!(world.receiver.dropped(), 0);
 }
@@ -58,13 +58,13 @@ async fn replacing_overlap_drops_the_request_of_the_old_run() {
     let crons = "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h, overlap: replace}";
     let world = World::fast(1, crons).await;
 
-    let replaced = world.run_in("cron", CronRunState::Replaced).await;
+    let replaced = world.wait_for_run("cron", CronRunState::Replaced).await;
     eventually("its request is dropped", async || {
         (world.receiver.dropped() >= 1).then_some(())
     })
     .await;
     world.receiver.open_gate(true);
-    let succeeded = world.run_in("cron", CronRunState::Succeeded).await;
+    let succeeded = world.wait_for_run("cron", CronRunState::Succeeded).await;
 
     assert!(succeeded.id > replaced.id);
     let again = world.client.cron_run(replaced.id).await.unwrap();
@@ -117,8 +117,8 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
         {runspec: \"* * * * *\", uri: /ok?once, name: once, missed: once}
     ";
     let world = World::fast(1, crons).await;
-    world.run_in("skip", CronRunState::Succeeded).await;
-    world.run_in("once", CronRunState::Succeeded).await;
+    world.wait_for_run("skip", CronRunState::Succeeded).await;
+    world.wait_for_run("once", CronRunState::Succeeded).await;
     let wall = world.wall;
     let receiver = world.receiver.clone();
     let address = world.pacemaker.address.to_string();
@@ -162,12 +162,12 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     let calls = receiver.calls_of("/ok?once");
     let during = |slot: Timestamp| slot > since && slot.0 + 30_000 < started.0;
     let once = runs("once").await;
-    let made_up: Vec<_> = once
+    let caught_up: Vec<_> = once
         .iter()
         .filter(|run| during(run.last_scheduled) && run.attempts > 0)
         .collect();
-    assert_eq!(made_up.len(), 1, "{once:?}");
-    let sent = calls.iter().filter(|call| call.run() == made_up[0].id.0);
+    assert_eq!(caught_up.len(), 1, "{once:?}");
+    let sent = calls.iter().filter(|call| call.run() == caught_up[0].id.0);
     assert_eq!(sent.count(), 1);
 }
 
@@ -178,7 +178,7 @@ async fn new_slots_go_to_the_new_version_and_old_requests_end_by_themselves() {
         "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h}",
     )
     .await;
-    let old = world.run_in("cron", CronRunState::Running).await;
+    let old = world.wait_for_run("cron", CronRunState::Running).await;
 
     world
         .deploy(

@@ -47,8 +47,8 @@ impl Processes {
         eventually("three vote", async || {
             let status = client.cluster_status().await.ok()?;
             let mut members = status.members.iter();
-            let is_whole = members.all(|member| member.part == common::api::MemberPart::Voter);
-            (is_whole && status.members.len() == 3).then_some(())
+            let is_complete = members.all(|member| member.part == common::api::MemberPart::Voter);
+            (is_complete && status.members.len() == 3).then_some(())
         })
         .await;
         processes
@@ -85,7 +85,7 @@ impl Processes {
     }
 
     /// Waits until a member has killed itself, or has stopped.
-    pub(crate) async fn has_died(&mut self, member: u64) {
+    pub(crate) async fn wait_for_exit(&mut self, member: u64) {
         let child = self.running.get_mut(&member).unwrap();
         let ended = std::cell::RefCell::new(child);
         eventually("the process has ended", async || {
@@ -131,11 +131,11 @@ impl Processes {
 
     /// The member that leads, by the word of all that run.
     pub(crate) async fn leader(&self) -> u64 {
-        self.leader_but(0).await
+        self.leader_except(0).await
     }
 
     /// The same when one of them is not asked, and is not it.
-    pub(crate) async fn leader_but(&self, other: u64) -> u64 {
+    pub(crate) async fn leader_except(&self, other: u64) -> u64 {
         eventually("all agree on a leader", async || {
             let mut leaders = Vec::new();
             for member in self.running.keys().filter(|member| **member != other) {

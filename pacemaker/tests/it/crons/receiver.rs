@@ -31,7 +31,7 @@ pub(crate) struct Call {
     /// Calls of `/gate` that the caller had dropped when it came.
     pub(crate) dropped_before: u32,
     /// By the system's clock.
-    pub(crate) came: Timestamp,
+    pub(crate) received_at: Timestamp,
 }
 
 impl Call {
@@ -125,16 +125,18 @@ impl Receiver {
         };
         call.dropped_before = self.dropped();
         let uri = call.uri.clone();
-        let here = stream.local_addr().unwrap();
+        let local_addr = stream.local_addr().unwrap();
         self.0.calls.lock().unwrap().push(call);
         // A caller that has gone away is no fault of the receiver.
-        self.answer(&uri, here, &mut stream).await.unwrap_or(());
+        self.answer(&uri, local_addr, &mut stream)
+            .await
+            .unwrap_or(());
     }
 
     async fn answer(
         &self,
         uri: &str,
-        here: SocketAddr,
+        local_addr: SocketAddr,
         stream: &mut TcpStream,
     ) -> std::io::Result<()> {
         let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
@@ -149,17 +151,17 @@ impl Receiver {
                         return Ok(());
                     }
                 }
-                say(stream, "200 OK", "", "opened").await
+                respond(stream, "200 OK", "", "opened").await
             }
             "/slow" => {
                 let end = tokio::time::Instant::now() + SLOW;
                 tokio::time::sleep_until(end).await;
-                say(stream, "200 OK", "", "at last").await
+                respond(stream, "200 OK", "", "at last").await
             }
-            "/fail" => say(stream, "500 Internal Server Error", "", "sorry").await,
+            "/fail" => respond(stream, "500 Internal Server Error", "", "sorry").await,
             "/moved" => {
-                let location = query.replace("HERE", &here.to_string());
-                say(
+                let location = query.replace("HERE", &local_addr.to_string());
+                respond(
                     stream,
                     "302 Found",
                     &format!("Location: {location}\r\n"),
@@ -167,14 +169,14 @@ impl Receiver {
                 )
                 .await
             }
-            "/loop" => say(stream, "302 Found", "Location: /loop\r\n", "").await,
+            "/loop" => respond(stream, "302 Found", "Location: /loop\r\n", "").await,
             "/continue" => {
                 let early = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n";
                 stream.write_all(early).await?;
-                say(stream, "200 OK", "", "in the end").await
+                respond(stream, "200 OK", "", "in the end").await
             }
             "/old" => stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nold words").await,
-            "/ok" => say(stream, "200 OK", "X-Seen: yes\r\n", "done").await,
+            "/ok" => respond(stream, "200 OK", "X-Seen: yes\r\n", "done").await,
             _ => misbehave(path, stream).await,
         }
     }
@@ -239,7 +241,7 @@ async fn misbehave(path: &str, stream: &mut TcpStream) -> std::io::Result<()> {
     }
 }
 
-async fn say(
+async fn respond(
     stream: &mut TcpStream,
     status: &str,
     headers: &str,
@@ -274,6 +276,6 @@ async fn read(instance: InstanceId, stream: &mut TcpStream) -> Option<Call> {
             .map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
             .collect(),
         dropped_before: 0,
-        came: real_now(),
+        received_at: real_now(),
     })
 }

@@ -134,7 +134,7 @@ async fn suspended_cron_fires_nothing_until_it_is_resumed() {
     assert_eq!(view.next, None);
     let newest = world.runs("clean").await[0].id;
     let since = world.wall.now();
-    world.wall_is_past(Timestamp(since.0 + 150_000)).await;
+    world.wait_until(Timestamp(since.0 + 150_000)).await;
     assert_eq!(world.runs("clean").await[0].id, newest);
 
     let resumed_at = world.wall.now();
@@ -178,7 +178,7 @@ async fn a_hundred_crons_that_are_due_at_once_all_fire_once() {
         .collect();
     assert_eq!(slots.len(), calls.len(), "a run was sent twice");
     for cron in ["cron-0", "cron-50", "cron-99"] {
-        world.run_in(cron, CronRunState::Succeeded).await;
+        world.wait_for_run(cron, CronRunState::Succeeded).await;
     }
     let metrics = world
         .pacemaker
@@ -199,7 +199,7 @@ async fn a_hundred_crons_that_are_due_at_once_all_fire_once() {
 async fn refusals_have_codes_of_their_own() {
     let crons = format!("{{runspec: \"{NEVER}\", uri: /ok, name: clean}}");
     let world = World::with(1, &crons).await;
-    let ask = async |method: reqwest::Method, path: &str, body: &str| {
+    let send = async |method: reqwest::Method, path: &str, body: &str| {
         let request = world.pacemaker.request(method, path);
         let request = request.header("content-type", "application/json");
         problem(request.body(body.to_owned()).send().await.unwrap()).await
@@ -207,21 +207,21 @@ async fn refusals_have_codes_of_their_own() {
     let (get, post) = (reqwest::Method::GET, reqwest::Method::POST);
 
     for path in ["/v1/applications/9/crons", "/v1/applications/9/cron-runs"] {
-        let refused = ask(get.clone(), path, "").await;
+        let refused = send(get.clone(), path, "").await;
         assert_eq!(refused, (404, "application_not_found".to_owned()), "{path}");
     }
     for path in ["/v1/cron-runs/99", "/v1/cron-runs/99/log"] {
-        let refused = ask(get.clone(), path, "").await;
+        let refused = send(get.clone(), path, "").await;
         assert_eq!(refused, (404, "cron_run_not_found".to_owned()), "{path}");
     }
     for path in ["cron-runs", "crons/suspend", "crons/resume"] {
         let path = format!("/v1/applications/1/{path}");
-        let refused = ask(post.clone(), &path, "{\"cron\": \"web/other\"}").await;
+        let refused = send(post.clone(), &path, "{\"cron\": \"web/other\"}").await;
         assert_eq!(refused, (404, "cron_not_found".to_owned()), "{path}");
-        let refused = ask(post.clone(), &path, "{\"corn\": \"clean\"}").await;
+        let refused = send(post.clone(), &path, "{\"corn\": \"clean\"}").await;
         assert_eq!(refused, (400, "body_invalid".to_owned()), "{path}");
     }
-    let refused = ask(get, "/v1/applications/1/cron-runs?cron=other", "").await;
+    let refused = send(get, "/v1/applications/1/cron-runs?cron=other", "").await;
     assert_eq!(refused, (404, "cron_not_found".to_owned()));
 }
 

@@ -14,7 +14,7 @@ use crate::harness::eventually;
 const RATE: u32 = 5;
 const MINUTE: u64 = 60_000;
 /// Until the stampede, by that clock: enough for all to be deployed.
-const AHEAD: u64 = 60_000;
+const LEAD_TIME_MS: u64 = 60_000;
 const APPLICATIONS: usize = 12;
 /// As many as one instance type may have: 1,200 in all, where 1,024 are begun at once.
 const CRONS_EACH: usize = 100;
@@ -25,7 +25,7 @@ async fn c5_stampede_runs_every_cron_once_while_the_api_answers() {
     let wall = WallClock::scaled(start, RATE);
     let never = format!("{{runspec: \"{NEVER}\", uri: /ok, name: never}}");
     let world = World::with_clock(wall, 1, &never).await;
-    let slot = Timestamp((wall.now().0 + AHEAD).next_multiple_of(MINUTE));
+    let slot = Timestamp((wall.now().0 + LEAD_TIME_MS).next_multiple_of(MINUTE));
     let (hour, minute) = (slot.0 / MINUTE / 60 % 24, slot.0 / MINUTE % 60);
     let mut crons = String::new();
     for number in 0..CRONS_EACH {
@@ -40,7 +40,7 @@ async fn c5_stampede_runs_every_cron_once_while_the_api_answers() {
     assert!(wall.now() < slot, "it took too long to deploy them");
     assert!(world.receiver.calls().is_empty());
 
-    world.wall_is_past(slot).await;
+    world.wait_until(slot).await;
     let calls = eventually("all have been called", async || {
         // Every one of these must be answered, however much goes on.
         for application in &applications {
@@ -64,7 +64,7 @@ async fn c5_stampede_runs_every_cron_once_while_the_api_answers() {
     .await;
 
     let due = start.0 + (slot.0 - start.0) / u64::from(RATE);
-    let first = calls.iter().map(|call| call.came.0).min();
+    let first = calls.iter().map(|call| call.received_at.0).min();
     assert!(first >= Some(due), "{first:?} is before {due}");
     let runs: BTreeSet<u64> = calls.iter().map(|call| call.run()).collect();
     assert_eq!(runs.len(), APPLICATIONS * CRONS_EACH);

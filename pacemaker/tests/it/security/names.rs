@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::api::sessions::{LOG_IN, LOG_OUT, LogInProof, LogInRequest};
 use common::api::tokens::CreateToken;
-use common::api::users::{INVITE, InvitePerson};
+use common::api::users::{INVITE, InviteUser};
 use common::api::{
     CreateWorkspace, DeployRequest, applications, cluster, domains, repositories, services,
     settings, tokens, users,
@@ -18,8 +18,8 @@ use pacemaker_client::Client;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::rights::RIGHTS;
-use crate::deploy::{MANIFEST, finished, upload};
+use super::rights::PERMISSIONS;
+use crate::deploy::{MANIFEST, upload, wait_for_job};
 use crate::harness::fresh;
 use crate::node::FakeNode;
 
@@ -115,7 +115,7 @@ impl Names {
     }
 
     /// The answer without what was asked for, so that two can be compared.
-    async fn answer(&self, request: reqwest::RequestBuilder) -> String {
+    async fn masked_response(&self, request: reqwest::RequestBuilder) -> String {
         let answer = request.send().await.unwrap();
         let offset = answer.headers().get("upload-offset").cloned();
         let seen = format!("{} {offset:?} ", answer.status());
@@ -137,15 +137,15 @@ async fn token(client: &Client, name: &str, role: UserRole, workspace: &str) -> 
         application: None,
         ttl: None,
     };
-    let made = client.change(&tokens::CREATE, (), &request, None);
-    made.await.unwrap();
+    let created = client.change(&tokens::CREATE, (), &request, None);
+    created.await.unwrap();
     name.to_owned()
 }
 
 /// A person whom nobody has given a role, logged in.
-async fn person_without_a_role(client: &Client) -> String {
+async fn user_without_a_role(client: &Client) -> String {
     let invitation = "an invitation of more than 32 characters";
-    let invite = InvitePerson {
+    let invite = InviteUser {
         name: "ada".parse().unwrap(),
         hash: Digest::of(invitation.as_bytes()),
         ttl: Span::seconds(60),
@@ -178,7 +178,7 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
         suggested_services: Vec::new(),
     };
     let started = client.deploy(&request, name).await.unwrap();
-    finished(client, started.job).await;
+    wait_for_job(client, started.job).await;
     started.application
 }
 
@@ -195,7 +195,7 @@ async fn what_exists_is_answered_like_what_does_not_without_a_role_for_it() {
     };
     client.create_workspace(&workspace, "vault").await.unwrap();
     let hidden = deploy(&client, "vault", "ledger").await;
-    let own = deploy(&client, "default", "shop").await;
+    let visible = deploy(&client, "default", "shop").await;
     let offer = json!({"plugin": "paasmaker.service.postgres", "hostname": "db1", "username": "admin", "workspaces": ["vault"]});
     let offering = pacemaker.request(Method::PUT, "/v1/offers/small");
     assert!(
@@ -208,7 +208,7 @@ async fn what_exists_is_answered_like_what_does_not_without_a_role_for_it() {
             .is_success()
     );
     let secrets = [
-        person_without_a_role(&client).await,
+        user_without_a_role(&client).await,
         token(
             &client,
             "a neighbour with a long name as the secret",
@@ -217,7 +217,7 @@ async fn what_exists_is_answered_like_what_does_not_without_a_role_for_it() {
         )
         .await,
     ];
-    let [existing, made_up] = [
+    let [existing, nonexistent] = [
         Names {
             workspace: "vault",
             application: "ledger",
@@ -232,11 +232,11 @@ async fn what_exists_is_answered_like_what_does_not_without_a_role_for_it() {
         },
     ];
 
-    let mut wrong = Vec::new();
-    let mut compare = async |secret: &str, method: &str, path: &str, own: &str| {
+    let mut mismatches = Vec::new();
+    let mut compare = async |secret: &str, method: &str, path: &str, visible: &str| {
         let mut answers = Vec::new();
-        for names in [&existing, &made_up] {
-            let filled = names.in_path(&path.replacen("{own}", own, 1));
+        for names in [&existing, &nonexistent] {
+            let filled = names.in_path(&path.replacen("{own}", visible, 1));
             let query = [
                 ("wait", "false"),
                 ("application", names.number.as_str()),
@@ -253,21 +253,21 @@ async fn what_exists_is_answered_like_what_does_not_without_a_role_for_it() {
                 Some(body) => request.json(&body),
                 None => request,
             };
-            answers.push(names.answer(request).await);
+            answers.push(names.masked_response(request).await);
         }
         let reveals = ["ledger", "vault"]
             .iter()
             .any(|name| answers[1].contains(name));
         if answers[0] != answers[1] || reveals {
-            wrong.push(format!("{method} {path}: {answers:#?}"));
+            mismatches.push(format!("{method} {path}: {answers:#?}"));
         }
     };
     for secret in &secrets {
         // The document is the same for everybody, and whoever logs out is asked nothing more.
-        let apart = [("get", cluster::DOCUMENT.path), ("delete", LOG_OUT.path)];
-        let others = RIGHTS
+        let excluded = [("get", cluster::DOCUMENT.path), ("delete", LOG_OUT.path)];
+        let others = PERMISSIONS
             .iter()
-            .filter(|(method, path, _)| !apart.contains(&(*method, *path)));
+            .filter(|(method, path, _)| !excluded.contains(&(*method, *path)));
         for (method, path, _) in others {
             compare(secret, method, path, "").await;
         }
@@ -279,7 +279,7 @@ async fn what_exists_is_answered_like_what_does_not_without_a_role_for_it() {
         ("put", domains::ADD.path),
     ] {
         let path = path.replace("{application}", "{own}");
-        compare(&secrets[1], method, &path, &own.to_string()).await;
+        compare(&secrets[1], method, &path, &visible.to_string()).await;
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

@@ -21,11 +21,11 @@ use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 use crate::harness::{ADMINISTRATOR, NODE};
-use crate::secure::{CLUSTER, Secure, TTL, subject};
+use crate::secure::{CLUSTER, SecureCluster, TTL, subject};
 
 /// Who may use an endpoint.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Right {
+pub(super) enum Permission {
     Everyone,
     Pacemakers,
     /// Nodes, also with a certificate that has ended.
@@ -60,19 +60,19 @@ enum Caller {
     NodeToken,
 }
 
-use Right::{Anywhere, Everyone, Known, Nodes, Pacemakers, Renewal, Roles, RolesAnd, User};
+use Permission::{Anywhere, Everyone, Known, Nodes, Pacemakers, Renewal, Roles, RolesAnd, User};
 use UserRole::{Admin, Developer, Operator, Viewer};
 
-const HEART: Right = Roles(&[Role::Heart]);
-const ROUTER: Right = Roles(&[Role::Router]);
-const PACEMAKER: Right = Roles(&[Role::Pacemaker]);
-const HEART_OR_PACEMAKER: Right = Roles(&[Role::Heart, Role::Pacemaker]);
+const HEART: Permission = Roles(&[Role::Heart]);
+const ROUTER: Permission = Roles(&[Role::Router]);
+const PACEMAKER: Permission = Roles(&[Role::Pacemaker]);
+const HEART_OR_PACEMAKER: Permission = Roles(&[Role::Heart, Role::Pacemaker]);
 
 /// Who asks for a token gets one that allows no more than he may himself.
-const PERSON_OR_PACEMAKER: Right = RolesAnd(&[Role::Pacemaker], Viewer);
-const SENDERS: Right = RolesAnd(&[Role::Heart, Role::Pacemaker], Developer);
+const USER_OR_PACEMAKER: Permission = RolesAnd(&[Role::Pacemaker], Viewer);
+const SENDERS: Permission = RolesAnd(&[Role::Heart, Role::Pacemaker], Developer);
 
-pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
+pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", "/readyz", Everyone),
     ("get", cluster::DOCUMENT.path, Everyone),
     ("post", nodes::JOIN.path, Everyone),
@@ -93,7 +93,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("put", offers::PUT.path, User(Admin)),
     ("delete", offers::REMOVE.path, User(Admin)),
     ("post", offers::CHECK.path, User(Admin)),
-    ("get", certificates::OF_ROUTERS.path, ROUTER),
+    ("get", certificates::FOR_ROUTERS.path, ROUTER),
     ("get", certificates::LIST.path, User(Viewer)),
     ("post", certificates::ADD.path, User(Admin)),
     ("delete", certificates::REMOVE.path, User(Admin)),
@@ -104,8 +104,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("post", domains::CHECK.path, User(Developer)),
     ("get", rules::VIEW.path, User(Viewer)),
     ("post", rules::CHANGE.path, User(Developer)),
-    ("post", rules::WEIGH.path, User(Developer)),
-    ("post", rules::ENTER.path, Anywhere(Viewer)),
+    ("post", rules::SET_WEIGHT.path, User(Developer)),
+    ("post", rules::CREATE_TICKET.path, Anywhere(Viewer)),
     ("get", log_drains::LIST.path, User(Viewer)),
     ("post", log_drains::ADD.path, User(Developer)),
     ("delete", log_drains::REMOVE.path, User(Developer)),
@@ -151,7 +151,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("post", services::DETACH.path, User(Developer)),
     ("delete", services::REMOVE.path, User(Developer)),
     ("get", buckets::BUCKET.path, User(Admin)),
-    ("put", buckets::KEEP.path, User(Admin)),
+    ("put", buckets::SET_BUCKET.path, User(Admin)),
     ("get", buckets::UNKNOWN.path, User(Admin)),
     ("post", buckets::ADOPT.path, User(Admin)),
     ("post", repositories::CONNECT.path, Anywhere(Developer)),
@@ -212,7 +212,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("post", runs::RUN.path, User(Developer)),
     ("post", runs::START.path, User(Developer)),
     ("get", settings::LIST.path, User(Developer)),
-    ("get", settings::OF_MANIFEST.path, User(Developer)),
+    ("get", settings::LIST_MANIFEST.path, User(Developer)),
     ("post", settings::CHANGE.path, Anywhere(Developer)),
     ("get", jobs::LIST.path, Anywhere(Viewer)),
     ("get", jobs::VIEW.path, User(Viewer)),
@@ -230,7 +230,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", crons::RUN.path, User(Viewer)),
     ("get", crons::RUN_LOG.path, User(Viewer)),
     ("get", tokens::LIST.path, Anywhere(Viewer)),
-    ("post", tokens::CREATE.path, PERSON_OR_PACEMAKER),
+    ("post", tokens::CREATE.path, USER_OR_PACEMAKER),
     ("delete", tokens::REVOKE.path, Anywhere(Viewer)),
     ("get", users::LIST.path, User(Admin)),
     ("post", users::INVITE.path, User(Admin)),
@@ -240,7 +240,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", users::PROVIDER.path, Everyone),
     ("put", users::SET_PROVIDER.path, User(Admin)),
     ("post", sessions::LOG_IN.path, Everyone),
-    ("get", sessions::WHO.path, Known),
+    ("get", sessions::WHOAMI.path, Known),
     ("delete", sessions::LOG_OUT.path, Known),
     ("post", sessions::OPEN_CONSOLE.path, Anywhere(Viewer)),
     ("get", dns::LIST.path, User(Viewer)),
@@ -250,7 +250,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("delete", cluster::FORGET_HOSTNAME.path, User(Admin)),
     ("get", cluster_backups::DOWNLOAD.path, User(Admin)),
     ("get", cluster_backups::LIST.path, User(Admin)),
-    ("post", cluster_backups::ORDER.path, User(Admin)),
+    ("post", cluster_backups::CREATE.path, User(Admin)),
     ("delete", cluster_backups::END_SCHEDULE.path, User(Admin)),
     ("get", ssh_keys::LIST.path, Known),
     ("post", ssh_keys::ADD.path, Known),
@@ -270,7 +270,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
 
 /// What an answer shows of the gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Seen {
+enum Outcome {
     /// The endpoint itself answers, whatever it says.
     Answered,
     Unauthenticated,
@@ -281,35 +281,35 @@ enum Seen {
     NoConnection,
 }
 
-fn expected(path: &str, right: Right, caller: Caller) -> Seen {
+fn expected(path: &str, permission: Permission, caller: Caller) -> Outcome {
     let allowed = |is_allowed| match is_allowed {
-        true => Seen::Answered,
-        false => Seen::Forbidden,
+        true => Outcome::Answered,
+        false => Outcome::Forbidden,
     };
-    match (caller, right) {
-        (Caller::Stranger, _) => Seen::NoConnection,
+    match (caller, permission) {
+        (Caller::Stranger, _) => Outcome::NoConnection,
         (_, Everyone)
         | (Caller::Expired, Renewal)
         | (Caller::Certificate(_), Renewal | Nodes | Known)
-        | (Caller::Certificate(Role::Pacemaker), Pacemakers) => Seen::Answered,
+        | (Caller::Certificate(Role::Pacemaker), Pacemakers) => Outcome::Answered,
         (Caller::Certificate(role), Roles(roles) | RolesAnd(roles, _)) => {
             allowed(roles.contains(&role))
         }
-        (Caller::Certificate(_), Pacemakers | User(_) | Anywhere(_)) => Seen::Forbidden,
+        (Caller::Certificate(_), Pacemakers | User(_) | Anywhere(_)) => Outcome::Forbidden,
         // Tokens are not looked at between pacemakers.
         (Caller::Administrator | Caller::Token(_) | Caller::Elsewhere(_), Pacemakers)
-        | (Caller::Nobody | Caller::Expired | Caller::NodeToken, _) => Seen::Unauthenticated,
+        | (Caller::Nobody | Caller::Expired | Caller::NodeToken, _) => Outcome::Unauthenticated,
         (Caller::Administrator | Caller::Token(_) | Caller::Elsewhere(_), Renewal) => {
-            Seen::Forbidden
+            Outcome::Forbidden
         }
-        (Caller::Administrator, _) => Seen::Answered,
-        (Caller::Token(_) | Caller::Elsewhere(_), Known) => Seen::Answered,
+        (Caller::Administrator, _) => Outcome::Answered,
+        (Caller::Token(_) | Caller::Elsewhere(_), Known) => Outcome::Answered,
         (Caller::Token(has), Nodes | Roles(_)) => allowed(has == Admin),
         (Caller::Token(has), User(role)) => allowed(has >= role),
         (Caller::Token(has) | Caller::Elsewhere(has), Anywhere(role) | RolesAnd(_, role)) => {
             allowed(has >= role)
         }
-        (Caller::Elsewhere(_), Nodes | Roles(_)) => Seen::Forbidden,
+        (Caller::Elsewhere(_), Nodes | Roles(_)) => Outcome::Forbidden,
         (Caller::Elsewhere(_), User(_)) => {
             let names = [
                 "{application}",
@@ -319,15 +319,15 @@ fn expected(path: &str, right: Right, caller: Caller) -> Seen {
                 "{workspace}",
             ];
             match names.iter().any(|name| path.contains(name)) {
-                true => Seen::Hidden,
-                false => Seen::Forbidden,
+                true => Outcome::Hidden,
+                false => Outcome::Forbidden,
             }
         }
     }
 }
 
 /// Makes a token of this name, with itself as the secret.
-async fn make_token(cluster: &Secure, name: &str, role: UserRole, workspace: Option<&str>) {
+async fn make_token(cluster: &SecureCluster, name: &str, role: UserRole, workspace: Option<&str>) {
     let request = CreateToken {
         name: name.to_owned(),
         hash: Digest::of(name.as_bytes()),
@@ -337,14 +337,14 @@ async fn make_token(cluster: &Secure, name: &str, role: UserRole, workspace: Opt
         ttl: None,
     };
     let administrator = cluster.administrator();
-    let made = administrator.change(&tokens::CREATE, (), &request, None);
-    made.await.unwrap();
+    let created = administrator.change(&tokens::CREATE, (), &request, None);
+    created.await.unwrap();
 }
 
 fn check_table(document: &Value) {
-    let known: BTreeMap<(&str, &str), Right> = RIGHTS
+    let known: BTreeMap<(&str, &str), Permission> = PERMISSIONS
         .iter()
-        .map(|(method, path, right)| ((*method, *path), *right))
+        .map(|(method, path, permission)| ((*method, *path), *permission))
         .collect();
     let mut served = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
@@ -357,7 +357,11 @@ fn check_table(document: &Value) {
             assert!(is_known, "say who may {method} {path}");
         }
     }
-    assert_eq!(served, RIGHTS.len(), "an endpoint of this list is gone");
+    assert_eq!(
+        served,
+        PERMISSIONS.len(),
+        "an endpoint of this list is gone"
+    );
 }
 
 struct Sender {
@@ -375,30 +379,30 @@ impl Sender {
         }
     }
 
-    fn with_token(caller: Caller, cluster: &Secure, token: Option<&'static str>) -> Self {
+    fn with_token(caller: Caller, cluster: &SecureCluster, token: Option<&'static str>) -> Self {
         Self {
             caller,
-            client: trusting(cluster).build().unwrap(),
+            client: client_builder(cluster).build().unwrap(),
             token,
         }
     }
 
     /// With a certificate that names this cluster and its first node, of an authority that is not
     /// ours. It believes our servers: it wants to be let in.
-    fn stranger(cluster: &Secure) -> Self {
+    fn outsider(cluster: &SecureCluster) -> Self {
         let other = Authority::create(CLUSTER, wall_clock()).unwrap();
         let identity = other.issue(&subject(NodeId(1), Role::Pacemaker), wall_clock(), TTL);
         let identity = identity.unwrap();
-        let shown = format!("{}{}", identity.certificate, identity.key);
-        let shown = reqwest::Identity::from_pem(shown.as_bytes()).unwrap();
+        let presented = format!("{}{}", identity.certificate, identity.key);
+        let presented = reqwest::Identity::from_pem(presented.as_bytes()).unwrap();
         Self {
             caller: Caller::Stranger,
-            client: trusting(cluster).identity(shown).build().unwrap(),
+            client: client_builder(cluster).identity(presented).build().unwrap(),
             token: None,
         }
     }
 
-    async fn send(&self, url: &str, method: &str) -> Seen {
+    async fn send(&self, url: &str, method: &str) -> Outcome {
         let method = Method::from_bytes(method.to_uppercase().as_bytes()).unwrap();
         let mut request = self.client.request(method, url);
         if let Some(token) = self.token {
@@ -417,16 +421,16 @@ impl Sender {
             _ => false,
         };
         match status {
-            Err(_) => Seen::NoConnection,
-            Ok(StatusCode::UNAUTHORIZED) => Seen::Unauthenticated,
-            Ok(StatusCode::FORBIDDEN) => Seen::Forbidden,
-            Ok(StatusCode::NOT_FOUND) if is_hidden => Seen::Hidden,
-            Ok(_) => Seen::Answered,
+            Err(_) => Outcome::NoConnection,
+            Ok(StatusCode::UNAUTHORIZED) => Outcome::Unauthenticated,
+            Ok(StatusCode::FORBIDDEN) => Outcome::Forbidden,
+            Ok(StatusCode::NOT_FOUND) if is_hidden => Outcome::Hidden,
+            Ok(_) => Outcome::Answered,
         }
     }
 }
 
-fn trusting(cluster: &Secure) -> reqwest::ClientBuilder {
+fn client_builder(cluster: &SecureCluster) -> reqwest::ClientBuilder {
     let pem = cluster.authority.certificate().as_bytes();
     reqwest::Client::builder()
         .no_proxy()
@@ -451,7 +455,7 @@ const NUMBERED: [&str; 11] = [
 
 #[tokio::test]
 async fn s2_every_endpoint_is_for_those_it_is_for() {
-    let cluster = Secure::start().await;
+    let cluster = SecureCluster::start().await;
     let heart = cluster.join("machine-2", Role::Heart).await;
     let router = cluster.join("machine-3", Role::Router).await;
     let pacemaker = cluster.join("machine-4", Role::Pacemaker).await;
@@ -478,15 +482,15 @@ async fn s2_every_endpoint_is_for_those_it_is_for() {
         Sender::with_certificate(Caller::Certificate(Role::Router), &router),
         Sender::with_certificate(Caller::Certificate(Role::Pacemaker), &pacemaker),
         Sender::with_certificate(Caller::Expired, &expired),
-        Sender::stranger(&cluster),
+        Sender::outsider(&cluster),
     ];
     let document = senders[0]
         .client
         .get(format!("{}{}", cluster.url, cluster::DOCUMENT.path));
     check_table(&document.send().await.unwrap().json().await.unwrap());
 
-    let mut wrong = Vec::new();
-    for (method, path, right) in RIGHTS {
+    let mut mismatches = Vec::new();
+    for (method, path, permission) in PERMISSIONS {
         // What exists may be looked at; what is changed does not exist.
         let node = if *path == nodes::ASSIGNMENT.path {
             "2"
@@ -503,14 +507,14 @@ async fn s2_every_endpoint_is_for_those_it_is_for() {
         let url = format!("{}{filled}?wait=false", cluster.url);
         for sender in &senders {
             let seen = sender.send(&url, method).await;
-            let expected = expected(path, *right, sender.caller);
+            let expected = expected(path, *permission, sender.caller);
             if seen != expected {
-                wrong.push(format!(
+                mismatches.push(format!(
                     "{method} {path} by {:?}: {seen:?}, not {expected:?}",
                     sender.caller
                 ));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

@@ -35,13 +35,13 @@ fn check(keyring: &Keyring, name: &str, expected: Option<&Certificate>) {
 
 #[test]
 fn a_names_own_certificate_comes_before_the_wildcard_one_label_up() {
-    let (own, wildcard) = (
+    let (exact, wildcard) = (
         certificate(&["a.test"], 2090),
         certificate(&["*.test"], 2099),
     );
-    let keyring = keyring(&[&wildcard, &own]);
+    let keyring = keyring(&[&wildcard, &exact]);
 
-    check(&keyring, "a.test", Some(&own));
+    check(&keyring, "a.test", Some(&exact));
     check(&keyring, "b.test", Some(&wildcard));
     for uncovered in ["test", "a.b.test", "other", ""] {
         check(&keyring, uncovered, None);
@@ -70,20 +70,20 @@ fn a_certificate_that_cannot_be_used_is_left_out() {
         certificate(&["good.test"], 2099),
         certificate(&["other.test"], 2099),
     );
-    let with = |chain: &str, key: &str| Certificate {
+    let build = |chain: &str, key: &str| Certificate {
         names: ["bad.test".to_owned()].into(),
         chain: chain.to_owned(),
         key: Secret::new(key.to_owned()),
     };
     let bad = [
-        with("", good.key.reveal()),
-        with(
+        build("", good.key.reveal()),
+        build(
             "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
             good.key.reveal(),
         ),
-        with(&good.chain, ""),
-        with(&good.chain, &good.chain),
-        with(&good.chain, other.key.reveal()),
+        build(&good.chain, ""),
+        build(&good.chain, &good.chain),
+        build(&good.chain, other.key.reveal()),
     ];
 
     let mut certificates: Vec<&Certificate> = bad.iter().collect();

@@ -13,14 +13,14 @@ const V4: &[u8] = &[192, 0, 2, 7, 192, 0, 2, 1, 0xc8, 0x22, 1, 0xbb];
 
 /// Checks that the header is understood, also with data after it, and that every part of it is recognized as a start.
 fn check(header: &[u8], client: Option<&str>) {
-    let whole = ParseOutcome::Whole {
+    let expected = ParseOutcome::Whole {
         length: header.len(),
         client: client.map(|client| client.parse().unwrap()),
     };
-    assert_eq!(look(header), whole);
-    assert_eq!(look(&[header, b"GET / HTTP/1.1\r\n"].concat()), whole);
+    assert_eq!(parse(header), expected);
+    assert_eq!(parse(&[header, b"GET / HTTP/1.1\r\n"].concat()), expected);
     for length in 0..header.len() {
-        assert_eq!(look(&header[..length]), ParseOutcome::Partial, "{length}");
+        assert_eq!(parse(&header[..length]), ParseOutcome::Partial, "{length}");
     }
 }
 
@@ -35,8 +35,8 @@ fn both_versions_name_the_client() {
         Some("[2001:db8::7]:51234"),
     );
     check(&binary(0x21, 0x11, V4), Some("192.0.2.7:51234"));
-    let with_more = [V4, &[0x04, 0, 3, 1, 2, 3]].concat();
-    check(&binary(0x21, 0x11, &with_more), Some("192.0.2.7:51234"));
+    let with_tlv = [V4, &[0x04, 0, 3, 1, 2, 3]].concat();
+    check(&binary(0x21, 0x11, &with_tlv), Some("192.0.2.7:51234"));
     let mut v6 = [0; 36];
     v6[..4].copy_from_slice(&[0x20, 1, 0x0d, 0xb8]);
     v6[15] = 7;
@@ -62,7 +62,7 @@ fn other_connections_begin_otherwise() {
         b"\x16\x03\x01",
         b"\r\nG",
     ] {
-        assert_eq!(look(other), ParseOutcome::Absent);
+        assert_eq!(parse(other), ParseOutcome::Absent);
     }
 }
 
@@ -83,7 +83,7 @@ fn malformed_headers_are_refused() {
         &format!("UNKNOWN {}\r\n", "x".repeat(100)),
     ] {
         let line = format!("PROXY {bad}");
-        assert_eq!(look(line.as_bytes()), ParseOutcome::Malformed, "{line}");
+        assert_eq!(parse(line.as_bytes()), ParseOutcome::Malformed, "{line}");
     }
     for bad in [
         binary(0x11, 0x11, V4),
@@ -94,7 +94,7 @@ fn malformed_headers_are_refused() {
         binary(0x21, 0x21, V4),
         binary(0x21, 0x11, &[0; HEADER_MAX_BYTES]),
     ] {
-        assert_eq!(look(&bad), ParseOutcome::Malformed, "{bad:?}");
+        assert_eq!(parse(&bad), ParseOutcome::Malformed, "{bad:?}");
     }
 }
 
@@ -102,7 +102,7 @@ proptest! {
     #[test]
     fn a_header_never_ends_behind_what_has_come(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
         for header in [[TEXT, &bytes].concat(), [BINARY, &bytes].concat(), bytes] {
-            if let ParseOutcome::Whole { length, .. } = look(&header) {
+            if let ParseOutcome::Whole { length, .. } = parse(&header) {
                 prop_assert!(length <= header.len());
             }
         }

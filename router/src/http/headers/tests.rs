@@ -97,13 +97,13 @@ fn a_strangers_own_forwarding_fields_are_replaced() {
             ),
         ],
     );
-    for gone in [
+    for stripped in [
         "x-forwarded-prefix",
         "x_forwarded_for",
         "x-real-ip",
         "forwarded",
     ] {
-        assert!(!headers.contains_key(gone), "{gone}");
+        assert!(!headers.contains_key(stripped), "{stripped}");
     }
 }
 
@@ -168,7 +168,7 @@ fn hop_by_hop_fields_end_at_the_router() {
             ("x-forwarded-for", "192.0.2.7"),
         ],
     );
-    for gone in [
+    for stripped in [
         "connection",
         "x-secret",
         "keep-alive",
@@ -180,7 +180,7 @@ fn hop_by_hop_fields_end_at_the_router() {
         "upgrade",
         "expect",
     ] {
-        assert!(!headers.contains_key(gone), "{gone}");
+        assert!(!headers.contains_key(stripped), "{stripped}");
     }
 }
 

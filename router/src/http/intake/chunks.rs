@@ -27,32 +27,32 @@ pub(super) enum Chunks {
 }
 
 impl Chunks {
-    pub(super) const BEGUN: Self = Self::Size(0);
+    pub(super) const START: Self = Self::Size(0);
     /// The line end after a chunk's data.
     const LINE_END_BYTES: u64 = 2;
 
     /// Returns how many of `bytes` belong to the body.
-    pub(super) fn pass(&mut self, bytes: &[u8]) -> usize {
-        let mut passed = 0;
+    pub(super) fn advance(&mut self, bytes: &[u8]) -> usize {
+        let mut consumed = 0;
         while *self != Self::Ended {
             if let Self::Data(left) = *self {
-                let here = bytes.len() - passed;
-                let skipped = usize::try_from(left).map_or(here, |left| left.min(here));
-                passed += skipped;
+                let available = bytes.len() - consumed;
+                let skipped = usize::try_from(left).map_or(available, |left| left.min(available));
+                consumed += skipped;
                 let left = left - u64::try_from(skipped).unwrap_or(left);
                 if left > 0 {
                     *self = Self::Data(left);
-                    return passed;
+                    return consumed;
                 }
-                *self = Self::BEGUN;
+                *self = Self::START;
             }
-            let Some(byte) = bytes.get(passed) else {
-                return passed;
+            let Some(byte) = bytes.get(consumed) else {
+                return consumed;
             };
-            passed += 1;
+            consumed += 1;
             *self = self.after(*byte);
         }
-        passed
+        consumed
     }
 
     fn after(self, byte: u8) -> Self {
@@ -83,10 +83,10 @@ mod tests {
     fn check(body: &str) {
         let stream = format!("{body}GET / HTTP/1.1\r\n");
         for split in 0..=body.len() {
-            let mut chunks = Chunks::BEGUN;
+            let mut chunks = Chunks::START;
             let (first, rest) = stream.as_bytes().split_at(split);
-            assert_eq!(chunks.pass(first), first.len(), "{body:?}");
-            assert_eq!(chunks.pass(rest), body.len() - split, "{body:?}");
+            assert_eq!(chunks.advance(first), first.len(), "{body:?}");
+            assert_eq!(chunks.advance(rest), body.len() - split, "{body:?}");
             assert_eq!(chunks, Chunks::Ended, "{body:?}");
         }
     }
@@ -102,9 +102,9 @@ mod tests {
 
     #[test]
     fn a_size_beyond_all_bounds_never_ends() {
-        let mut chunks = Chunks::BEGUN;
+        let mut chunks = Chunks::START;
         let body = b"ffffffffffffffffffff\r\n0\r\n\r\nGET / HTTP/1.1\r\n\r\n";
-        assert_eq!(chunks.pass(body), body.len());
+        assert_eq!(chunks.advance(body), body.len());
         assert_ne!(chunks, Chunks::Ended);
     }
 
@@ -122,8 +122,8 @@ mod tests {
             body.extend_from_slice(b"0\r\n\r\n");
             let length = body.len();
             body.extend_from_slice(b"0\r\n\r\n");
-            let mut chunks = Chunks::BEGUN;
-            prop_assert_eq!(chunks.pass(&body), length);
+            let mut chunks = Chunks::START;
+            prop_assert_eq!(chunks.advance(&body), length);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Checks the head of an HTTP/1 request before hyper reads it. Pure.
 //!
 //! hyper is strict, and answers a request that it rejects with a bare status, which is not counted, logged or
-//! explained. A head that hyper accepts passes unchanged. Any other head is replaced by a [`StandIn`], which hyper
+//! explained. A head that hyper accepts passes unchanged. Any other head is replaced by a [`SubstituteHead`], which hyper
 //! accepts, and the request handler gets the original: the path as the client wrote it, or the reason for the refusal.
 //!
 //! **Invariant:** the fields that frame a body pass unchanged, and each of them only in the one form that all parsers
@@ -22,7 +22,7 @@ pub(crate) const HEAD_MAX_BYTES: usize = 64 * 1024;
 /// of the router's processor time.
 pub(crate) const LINES_MAX: usize = 256;
 /// Nearly every head has fewer lines than this, and they fit on the stack.
-const LINES_USUAL: usize = 100;
+const TYPICAL_LINES: usize = 100;
 /// The `http` crate stores lengths in 16 bits.
 const TARGET_MAX_BYTES: usize = 65_534;
 /// How much of a refused request's target is logged.
@@ -38,21 +38,21 @@ pub(super) enum ParseOutcome {
     /// hyper accepts the head, which has this length.
     Plain(usize),
     /// hyper would reject the head.
-    Other(StandIn),
+    Other(SubstituteHead),
 }
 
 /// The replacement for a head that hyper would reject.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct StandIn {
+pub(super) struct SubstituteHead {
     /// The length of the original head.
     pub(super) length: usize,
     pub(super) head: Vec<u8>,
-    pub(super) meaning: Option<OriginalHead>,
+    pub(super) original: Option<OriginalHead>,
 }
 
 /// Parses a stream that starts with a head.
-pub(super) fn look(bytes: &[u8]) -> ParseOutcome {
-    let mut lines = [const { MaybeUninit::uninit() }; LINES_USUAL];
+pub(super) fn parse(bytes: &[u8]) -> ParseOutcome {
+    let mut lines = [const { MaybeUninit::uninit() }; TYPICAL_LINES];
     let mut request = Request::new(&mut []);
     match request.parse_with_uninit_headers(bytes, &mut lines) {
         Ok(Status::Complete(length))
@@ -63,7 +63,7 @@ pub(super) fn look(bytes: &[u8]) -> ParseOutcome {
             ParseOutcome::Plain(length)
         }
         Ok(Status::Partial) if bytes.len() < HEAD_MAX_BYTES => ParseOutcome::Partial,
-        Ok(_) | Err(_) => look_closer(bytes),
+        Ok(_) | Err(_) => parse_slow(bytes),
     }
 }
 
@@ -118,8 +118,8 @@ fn check_framing(request: &Request<'_, '_>) -> Result<(), Refusal> {
 }
 
 #[cold]
-fn look_closer(bytes: &[u8]) -> ParseOutcome {
-    match stand_in(bytes) {
+fn parse_slow(bytes: &[u8]) -> ParseOutcome {
+    match substitute(bytes) {
         Ok(None) if bytes.len() < HEAD_MAX_BYTES => ParseOutcome::Partial,
         Ok(None) => refuse(bytes, Refusal::HeadTooLarge),
         Ok(Some(stand_in)) => ParseOutcome::Other(stand_in),
@@ -128,7 +128,7 @@ fn look_closer(bytes: &[u8]) -> ParseOutcome {
 }
 
 /// Turns a head that hyper would reject into one that it accepts; `None` if the head is incomplete.
-fn stand_in(bytes: &[u8]) -> Result<Option<StandIn>, Refusal> {
+fn substitute(bytes: &[u8]) -> Result<Option<SubstituteHead>, Refusal> {
     let mut rest = bytes;
     while let Some(after) = rest
         .strip_prefix(b"\r\n")
@@ -137,7 +137,7 @@ fn stand_in(bytes: &[u8]) -> Result<Option<StandIn>, Refusal> {
         rest = after;
     }
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
-        return match is_beginning(rest) {
+        return match is_valid_prefix(rest) {
             true if rest.len() < HEAD_MAX_BYTES => Ok(None),
             true => Err(Refusal::TargetTooLong),
             false => Err(Refusal::BadRequest),
@@ -145,7 +145,7 @@ fn stand_in(bytes: &[u8]) -> Result<Option<StandIn>, Refusal> {
     };
     let (line, lines) = rest.split_at(end + 1);
     let line = RequestLine::read(line)?;
-    let (target, meaning) = line.readable_target()?;
+    let (target, original) = line.readable_target()?;
     let version: &[u8] = match line.minor_version {
         0 => b" HTTP/1.0\r\n",
         _ => b" HTTP/1.1\r\n",
@@ -154,8 +154,8 @@ fn stand_in(bytes: &[u8]) -> Result<Option<StandIn>, Refusal> {
     let before_lines = head.len();
     head.extend_from_slice(lines);
 
-    let mut room = vec![EMPTY_HEADER; LINES_MAX];
-    let mut request = Request::new(&mut room);
+    let mut slots = vec![EMPTY_HEADER; LINES_MAX];
+    let mut request = Request::new(&mut slots);
     let length = match request.parse(&head) {
         Ok(Status::Partial) => return Ok(None),
         Ok(Status::Complete(length)) if length <= HEAD_MAX_BYTES => length,
@@ -164,24 +164,24 @@ fn stand_in(bytes: &[u8]) -> Result<Option<StandIn>, Refusal> {
     };
     check_framing(&request)?;
     head.truncate(length);
-    Ok(Some(StandIn {
+    Ok(Some(SubstituteHead {
         length: bytes.len() - lines.len() + length - before_lines,
         head,
-        meaning: meaning.map(OriginalHead::Target),
+        original: original.map(OriginalHead::Target),
     }))
 }
 
 /// True if `bytes` may be the start of a request line.
-fn is_beginning(bytes: &[u8]) -> bool {
+fn is_valid_prefix(bytes: &[u8]) -> bool {
     let method = bytes.split(|byte| *byte == b' ').next().unwrap_or_default();
-    let is_alone = method.len() == bytes.len();
+    let is_method_only = method.len() == bytes.len();
     let method = method.strip_suffix(b"\r").unwrap_or(method);
-    (is_alone && method.is_empty()) || is_method(method)
+    (is_method_only && method.is_empty()) || is_method(method)
 }
 
-fn is_method(word: &[u8]) -> bool {
+fn is_method(token: &[u8]) -> bool {
     let is_token = |byte: &u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte);
-    (1..=METHOD_MAX_BYTES).contains(&word.len()) && word.iter().all(is_token)
+    (1..=METHOD_MAX_BYTES).contains(&token.len()) && token.iter().all(is_token)
 }
 
 /// The first line of a request.
@@ -196,14 +196,14 @@ impl<'line> RequestLine<'line> {
     fn read(line: &'line [u8]) -> Result<Self, Refusal> {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        let mut words = line.split(|byte| *byte == b' ');
-        let method = words.next().filter(|word| is_method(word));
-        let (Some(method), Some(target)) = (method, words.next()) else {
+        let mut parts = line.split(|byte| *byte == b' ');
+        let method = parts.next().filter(|token| is_method(token));
+        let (Some(method), Some(target)) = (method, parts.next()) else {
             return Err(Refusal::BadRequest);
         };
-        let version = words.next().ok_or(Refusal::BadVersion)?;
+        let version = parts.next().ok_or(Refusal::BadVersion)?;
         let is_visible = |byte: &u8| *byte > b' ' && *byte != 0x7f;
-        if words.next().is_some() || target.is_empty() || !target.iter().all(is_visible) {
+        if parts.next().is_some() || target.is_empty() || !target.iter().all(is_visible) {
             return Err(Refusal::BadTarget);
         }
         Ok(Self {
@@ -253,8 +253,8 @@ impl<'line> RequestLine<'line> {
 }
 
 /// The minor version of HTTP/1; later ones are treated as 1.1 (RFC 9110, section 2.5).
-fn minor_version(word: &[u8]) -> Result<u8, Refusal> {
-    let version = word.strip_prefix(b"HTTP/").ok_or(Refusal::BadRequest)?;
+fn minor_version(token: &[u8]) -> Result<u8, Refusal> {
+    let version = token.strip_prefix(b"HTTP/").ok_or(Refusal::BadRequest)?;
     let dot = version.iter().position(|byte| *byte == b'.');
     let (major, minor) = version.split_at(dot.unwrap_or(version.len()));
     let is_number = |digits: &[u8]| !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
@@ -285,9 +285,9 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
         .split(|byte| *byte == b'\n')
         .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
         .skip_while(|line| line.is_empty());
-    let mut words = lines.next().unwrap_or_default().split(|byte| *byte == b' ');
-    let method = words.next().filter(|word| is_method(word));
-    let target = words
+    let mut parts = lines.next().unwrap_or_default().split(|byte| *byte == b' ');
+    let method = parts.next().filter(|token| is_method(token));
+    let target = parts
         .next()
         .map(|target| encoded(target.get(..TARGET_LOGGED_BYTES).unwrap_or(target)));
     let (method, target) = match (method, target) {
@@ -313,10 +313,10 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
         b"\r\n\r\n",
     ]
     .concat();
-    ParseOutcome::Other(StandIn {
+    ParseOutcome::Other(SubstituteHead {
         length: bytes.len(),
         head,
-        meaning: Some(OriginalHead::Refused(refusal)),
+        original: Some(OriginalHead::Refused(refusal)),
     })
 }
 

@@ -6,49 +6,49 @@ use super::*;
 use crate::http::refusal::Refusal;
 
 /// A stream, and what the handler reports after each of its heads.
-struct Talk {
+struct Exchange {
     bytes: Vec<u8>,
-    follows: Vec<BodyFraming>,
+    framings: Vec<BodyFraming>,
 }
 
 /// What hyper and the handler receive when the stream arrives in pieces of these lengths.
-fn drive(talk: &Talk, pieces: &[usize]) -> (Vec<u8>, Vec<Option<OriginalHead>>) {
+fn drive(exchange: &Exchange, chunk_sizes: &[usize]) -> (Vec<u8>, Vec<Option<OriginalHead>>) {
     let bypass = Bypass::default();
     let mut intake = Intake::http_1(Vec::new());
-    let (mut given, mut meanings) = (Vec::new(), Vec::new());
-    let mut follows = talk.follows.iter();
-    let mut rest = &talk.bytes[..];
-    let mut pieces = pieces.iter().cycle();
+    let (mut output, mut originals) = (Vec::new(), Vec::new());
+    let mut framings = exchange.framings.iter();
+    let mut rest = &exchange.bytes[..];
+    let mut chunk_sizes = chunk_sizes.iter().cycle();
     loop {
-        let mut room = [0; 24];
-        let mut buffer = ReadBuf::new(&mut room);
-        if !intake.give(&mut buffer, &bypass).unwrap() {
-            if rest.is_empty() || intake.is_over() {
-                return (given, meanings);
+        let mut space = [0; 24];
+        let mut buffer = ReadBuf::new(&mut space);
+        if !intake.drain_into(&mut buffer, &bypass).unwrap() {
+            if rest.is_empty() || intake.is_finished() {
+                return (output, originals);
             }
-            let (piece, after) = rest.split_at((*pieces.next().unwrap()).min(rest.len()));
+            let (chunk, after) = rest.split_at((*chunk_sizes.next().unwrap()).min(rest.len()));
             rest = after;
-            intake.hold(piece);
+            intake.buffer(chunk);
             continue;
         }
-        given.extend_from_slice(buffer.filled());
+        output.extend_from_slice(buffer.filled());
         // The handler is called as soon as hyper has a head.
-        if intake.place == StreamPosition::Behind && intake.released == 0 {
-            meanings.push(bypass.take_meaning());
-            bypass.set_follows(*follows.next().unwrap());
+        if intake.position == StreamPosition::Behind && intake.released == 0 {
+            originals.push(bypass.take_original());
+            bypass.set_framing(*framings.next().unwrap());
         }
     }
 }
 
-fn talk() -> Talk {
+fn exchange() -> Exchange {
     let bytes = b"GET /1 HTTP/1.1\r\nhost: a\r\n\r\n\
         POST /\"2\" HTTP/1.1\r\ncontent-length: 22\r\n\r\nGET /\"no\" HTTP/1.1\r\n\r\n\
         POST /3 HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n\
         16\r\nGET /\"no\" HTTP/1.1\r\n\r\n\r\n0\r\nx: \"\r\n\r\n\
         GET /<4> HTTP/1.1\r\n\r\n";
-    Talk {
+    Exchange {
         bytes: bytes.to_vec(),
-        follows: vec![
+        framings: vec![
             BodyFraming::Length(0),
             BodyFraming::Length(22),
             BodyFraming::Chunks,
@@ -58,28 +58,28 @@ fn talk() -> Talk {
 }
 
 fn expected() -> (Vec<u8>, Vec<Option<OriginalHead>>) {
-    let text = String::from_utf8(talk().bytes).unwrap();
+    let text = String::from_utf8(exchange().bytes).unwrap();
     let text = text
         .replace("/\"2\"", "/%222%22")
         .replace("/<4>", "/%3C4%3E");
     let target = |text: &'static str| Some(OriginalHead::Target(text.into()));
-    let meanings = vec![None, target("/\"2\""), None, target("/<4>")];
-    (text.into_bytes(), meanings)
+    let originals = vec![None, target("/\"2\""), None, target("/<4>")];
+    (text.into_bytes(), originals)
 }
 
 proptest! {
     #[test]
     fn heads_are_found_however_the_stream_is_cut(
-        pieces in proptest::collection::vec(1_usize..60, 1..20)
+        chunk_sizes in proptest::collection::vec(1_usize..60, 1..20)
     ) {
-        prop_assert_eq!(drive(&talk(), &pieces), expected());
+        prop_assert_eq!(drive(&exchange(), &chunk_sizes), expected());
     }
 }
 
 #[test]
 fn a_body_is_never_taken_for_a_head() {
-    let (given, _) = drive(&talk(), &[usize::MAX]);
-    assert_eq!(given, expected().0);
+    let (output, _) = drive(&exchange(), &[usize::MAX]);
+    assert_eq!(output, expected().0);
 }
 
 #[test]
@@ -88,13 +88,13 @@ fn nothing_is_looked_at_while_an_upgrade_may_come() {
     let mut intake = Intake::http_1(Vec::new());
     let head = b"GET / HTTP/1.1\r\nupgrade: x\r\n\r\n";
     assert_eq!(intake.pass(head, &bypass).unwrap(), head.len());
-    bypass.set_follows(BodyFraming::Length(0));
+    bypass.set_framing(BodyFraming::Length(0));
     bypass.set_may_be_tunnel(true);
 
     for bytes in [&b"GET /\" HTTP/1.1\r\n\r\n"[..], b"\0\n\n"] {
         assert_eq!(intake.pass(bytes, &bypass).unwrap(), bytes.len());
     }
-    assert!(!intake.is_owed_more(&bypass));
+    assert!(!intake.has_unread_input(&bypass));
 }
 
 #[test]
@@ -102,20 +102,24 @@ fn a_bad_first_line_in_two_packets_is_refused() {
     let bypass = Bypass::default();
     let mut intake = Intake::http_1(Vec::new());
     assert_eq!(intake.pass(b"GET /", &bypass).unwrap(), 0);
-    intake.hold(b"\r\n");
+    intake.buffer(b"\r\n");
 
-    let mut room = [0; 64];
-    assert!(intake.give(&mut ReadBuf::new(&mut room), &bypass).unwrap());
+    let mut buffer = [0; 64];
+    assert!(
+        intake
+            .drain_into(&mut ReadBuf::new(&mut buffer), &bypass)
+            .unwrap()
+    );
     let refused = OriginalHead::Refused(Refusal::BadVersion);
-    assert_eq!(bypass.take_meaning(), Some(refused));
+    assert_eq!(bypass.take_original(), Some(refused));
 }
 
 #[test]
 fn http_2_is_known_by_its_preface() {
-    assert_eq!(begins_http_2(b""), None);
-    assert_eq!(begins_http_2(&PREFACE[..20]), None);
-    assert_eq!(begins_http_2(b"PRIZE"), Some(false));
-    assert_eq!(begins_http_2(&[PREFACE, b"\0"].concat()), Some(true));
+    assert_eq!(is_http2_preface(b""), None);
+    assert_eq!(is_http2_preface(&PREFACE[..20]), None);
+    assert_eq!(is_http2_preface(b"PRIZE"), Some(false));
+    assert_eq!(is_http2_preface(&[PREFACE, b"\0"].concat()), Some(true));
 }
 
 #[test]
@@ -123,9 +127,9 @@ fn http_2_passes_untouched() {
     let bypass = Bypass::default();
     let bytes = [PREFACE, &b"\0\0\0"[..]].concat();
     let mut intake = Intake::http_2(bytes.clone());
-    let mut room = [0; 64];
-    let mut buffer = ReadBuf::new(&mut room);
-    assert!(intake.give(&mut buffer, &bypass).unwrap());
+    let mut space = [0; 64];
+    let mut buffer = ReadBuf::new(&mut space);
+    assert!(intake.drain_into(&mut buffer, &bypass).unwrap());
     assert_eq!(buffer.filled(), bytes);
     assert_eq!(intake.pass(b"\n\n", &bypass).unwrap(), 2);
 }
@@ -136,10 +140,10 @@ fn a_client_is_owed_an_ear_while_it_sends_a_body() {
     let mut intake = Intake::http_1(Vec::new());
     let head = b"POST / HTTP/1.1\r\ncontent-length: 3\r\n\r\n";
     assert_eq!(intake.pass(head, &bypass).unwrap(), head.len());
-    bypass.set_follows(BodyFraming::Length(3));
-    assert!(intake.is_owed_more(&bypass));
+    bypass.set_framing(BodyFraming::Length(3));
+    assert!(intake.has_unread_input(&bypass));
     assert_eq!(intake.pass(b"abc", &bypass).unwrap(), 3);
-    assert!(!intake.is_owed_more(&bypass));
+    assert!(!intake.has_unread_input(&bypass));
 }
 
 #[test]

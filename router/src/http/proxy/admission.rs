@@ -48,7 +48,7 @@ pub(super) async fn admit(
     prepared: &mut PreparedRequest,
 ) -> Option<Box<Response<ResponseBody>>> {
     let mut visit = Box::new(Visit::begin(worker, prepared));
-    let mut response = match wait_for_turn(worker, record, prepared, &mut visit).await {
+    let mut response = match wait_for_slot(worker, record, prepared, &mut visit).await {
         Ok(()) => {
             prepared.visit = Some(visit);
             return None;
@@ -66,7 +66,7 @@ pub(super) async fn admit(
     Some(Box::new(response))
 }
 
-async fn wait_for_turn(
+async fn wait_for_slot(
     worker: &Worker,
     record: &mut Record,
     prepared: &mut PreparedRequest,
@@ -74,29 +74,29 @@ async fn wait_for_turn(
 ) -> Result<(), Diversion> {
     loop {
         let changed = worker.table_changed.notified();
-        let Some((of_host, rules)) = find_rules(worker, record, prepared, visit) else {
+        let Some((host_rules, rules)) = find_rules(worker, record, prepared, visit) else {
             return Ok(());
         };
         let checked = check(
             worker,
             ApplicableRules {
-                of_host: &of_host,
+                host_rules: &host_rules,
                 rules: &rules,
             },
             prepared,
             visit,
         );
-        let held = &worker.statistics().held;
+        let held_count = &worker.statistics().requests_held;
         // The other half is for applications that switch versions.
         if matches!(checked, Err(Diversion::Refused(Refusal::Maintenance)))
-            && held.load(Ordering::Relaxed) < HELD_MAX / 2
+            && held_count.load(Ordering::Relaxed) < HELD_MAX / 2
             && let Some(until) = maintenance::hold_until(
                 &rules.spec.restrictions,
                 prepared.address,
                 record.started(),
             )
         {
-            let _held = HeldRequest::begin(held);
+            let _held = HeldRequest::begin(held_count);
             if timeout_at(until.into(), changed).await.is_ok() {
                 continue;
             }
@@ -104,13 +104,13 @@ async fn wait_for_turn(
         checked?;
         let client = record.client();
         let length = u32::try_from(prepared.outgoing.declared_length()).unwrap_or(u32::MAX);
-        let room = client
-            .queue_room
+        let space = client
+            .queue_space
             .try_acquire_many(length.min(STREAM_WINDOW_BYTES));
-        let patience = room
+        let timeout = space
             .as_ref()
             .map_or(Duration::ZERO, |_| worker.shared.limits.hold);
-        record.turn = rules.limiter.take_turn(patience).await?;
+        record.permit = rules.limiter.acquire_slot(timeout).await?;
         return Ok(());
     }
 }
@@ -133,19 +133,19 @@ fn find_rules(
 /// The rules of the hostname, and those of the route that serves the path.
 #[derive(Clone, Copy)]
 struct ApplicableRules<'a> {
-    of_host: &'a CompiledRules,
+    host_rules: &'a CompiledRules,
     rules: &'a CompiledRules,
 }
 
 fn check(
     worker: &Worker,
-    ApplicableRules { of_host, rules }: ApplicableRules<'_>,
+    ApplicableRules { host_rules, rules }: ApplicableRules<'_>,
     prepared: &mut PreparedRequest,
     visit: &mut Visit,
 ) -> Result<(), Diversion> {
     let uri = prepared.outgoing.uri.clone();
     // The target may be covered by the wildcard that redirects to it.
-    if let Some(target) = of_host
+    if let Some(target) = host_rules
         .spec
         .redirect_to
         .as_ref()
@@ -170,10 +170,10 @@ fn check(
     if !rules.spec.restrictions.guards.is_empty() {
         authenticate(worker, rules, prepared, visit)?;
     }
-    if let Some((status, target)) = redirects::find(&of_host.redirects, &uri) {
+    if let Some((status, target)) = redirects::find(&host_rules.redirects, &uri) {
         return Err(Diversion::to(status, target));
     }
-    if rules.spec.strip.is_some() && paths::climbs(uri.path()) {
+    if rules.spec.strip.is_some() && paths::has_traversal(uri.path()) {
         return Err(Refusal::BadPath.into());
     }
     if let Some(limit) = rules.spec.forwarding.limits.body {

@@ -20,7 +20,7 @@ use crate::table::routes::CompiledTable;
 use crate::upstream::backend::Backend;
 use crate::upstream::exchange::BackendConnection;
 use crate::upstream::in_flight::InFlight;
-use crate::upstream::reach::{ANSWERS_WITHIN, is_ours, is_refusal};
+use crate::upstream::reach::{PROBE_TIMEOUT, is_local_error, is_refusal};
 use crate::upstream::select::{self, Candidate};
 use crate::worker::Worker;
 
@@ -49,7 +49,7 @@ pub(super) struct FailedAttempts {
     pub(super) needs_fresh: bool,
     /// The backend of that connection. It may be healthy and have closed an idle connection, or be shutting down while
     /// its port still accepts connections. So another backend is preferred, if there is one.
-    pub(super) doubtful: Option<u64>,
+    pub(super) suspect: Option<u64>,
     /// The number of earlier attempts.
     pub(super) attempts: u32,
     /// The request was sent to a backend that did not respond. That may happen only once, so that a request that
@@ -64,8 +64,8 @@ impl FailedAttempts {
         }
     }
 
-    fn doubts(&self, backend: &Backend) -> bool {
-        self.doubtful == Some(backend.number)
+    fn suspects(&self, backend: &Backend) -> bool {
+        self.suspect == Some(backend.number)
     }
 
     fn excludes(&self, backend: &Backend) -> bool {
@@ -108,7 +108,7 @@ pub(super) async fn choose(
     request: &PreparedRequest,
     failed: &FailedAttempts,
 ) -> Result<ChosenBackend, Refusal> {
-    match look(worker, record, request, failed) {
+    match try_choose(worker, record, request, failed) {
         Selection::Chosen(backend, in_flight) => {
             let at = match failed.attempts {
                 // With rules, the request may have waited, which must not shorten its timeout.
@@ -129,15 +129,15 @@ async fn hold(
     request: &PreparedRequest,
     failed: &FailedAttempts,
 ) -> Result<ChosenBackend, Refusal> {
-    let held = &worker.statistics().held;
-    if held.load(Ordering::Relaxed) >= HELD_MAX {
+    let held_count = &worker.statistics().requests_held;
+    if held_count.load(Ordering::Relaxed) >= HELD_MAX {
         return Err(Refusal::NoBackend);
     }
-    let _held = HeldRequest::begin(held);
+    let _held = HeldRequest::begin(held_count);
     let deadline = tokio::time::Instant::now() + worker.shared.limits.hold;
     loop {
         let changed = worker.table_changed.notified();
-        match look(worker, record, request, failed) {
+        match try_choose(worker, record, request, failed) {
             Selection::Chosen(backend, in_flight) => {
                 return Ok(ChosenBackend::new(
                     record,
@@ -159,9 +159,9 @@ async fn hold(
 pub(super) struct HeldRequest<'worker>(&'worker AtomicU64);
 
 impl<'worker> HeldRequest<'worker> {
-    pub(super) fn begin(held: &'worker AtomicU64) -> Self {
-        held.fetch_add(1, Ordering::Relaxed);
-        Self(held)
+    pub(super) fn begin(held_count: &'worker AtomicU64) -> Self {
+        held_count.fetch_add(1, Ordering::Relaxed);
+        Self(held_count)
     }
 }
 
@@ -171,7 +171,7 @@ impl Drop for HeldRequest<'_> {
     }
 }
 
-fn look(
+fn try_choose(
     worker: &Worker,
     record: &mut Record,
     request: &PreparedRequest,
@@ -195,7 +195,7 @@ fn find(
         });
     };
     let visit = request.visit.as_deref();
-    let route = visit.map_or(route, |visit| route.for_draw(visit.draw));
+    let route = visit.map_or(route, |visit| route.for_bucket(visit.bucket));
     let route = route.for_path(|| request.outgoing.uri.path());
     let sticky = match visit::recheck(visit, route) {
         Ok(sticky) => sticky,
@@ -205,7 +205,7 @@ fn find(
         let backend = &route.backends[index];
         if failed.excludes(backend) {
             Candidate::Excluded
-        } else if failed.doubts(backend) || is_doubted(worker, backend) {
+        } else if failed.suspects(backend) || is_suspect(worker, backend) {
             Candidate::Ejected
         } else {
             Candidate::Usable(backend.in_flight())
@@ -222,7 +222,7 @@ fn find(
         None if route.hold && route.backends.is_empty() => Selection::Hold,
         None => {
             record.set_statistics(&route.statistics);
-            Selection::None(match route.lacks_data {
+            Selection::None(match route.is_data_missing {
                 true => Refusal::DataMissing,
                 false => Refusal::NoBackend,
             })
@@ -231,7 +231,7 @@ fn find(
 }
 
 /// True if this or another worker could not connect to the backend.
-pub(super) fn is_doubted(worker: &Worker, backend: &Backend) -> bool {
+pub(super) fn is_suspect(worker: &Worker, backend: &Backend) -> bool {
     backend.reach.is_failing() || worker.pool.is_ejected(backend)
 }
 
@@ -243,19 +243,19 @@ pub(super) async fn connect(
 ) -> Result<BackendConnection, Refusal> {
     worker.statistics().backend_connections.add(1);
     let limit = worker.shared.limits.connect;
-    let begun = Instant::now();
+    let started = Instant::now();
     let stream = match timeout(limit, TcpStream::connect(backend.address)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
             tracing::debug!(instance = backend.instance.0, address = %backend.address, %error, "could not connect to a backend");
-            if !is_ours(&error) {
-                backend.reach.fail(begun, is_refusal(&error));
+            if !is_local_error(&error) {
+                backend.reach.record_failure(started, is_refusal(&error));
                 eject(worker, backend);
             }
             return Err(Refusal::BackendRefused);
         }
         Err(_elapsed) => {
-            backend.reach.fail(begun, false);
+            backend.reach.record_failure(started, false);
             eject(worker, backend);
             return Err(if backend.is_overloaded() {
                 Refusal::BackendOverloaded
@@ -269,9 +269,9 @@ pub(super) async fn connect(
         tracing::debug!(%error, "could not set TCP_NODELAY on a backend connection");
     }
     let opened = match purpose {
-        Purpose::Request => BackendConnection::over(stream).await,
-        Purpose::Upgrade => BackendConnection::over_for_upgrade(stream).await,
-        Purpose::Http2 => BackendConnection::over_http2(stream).await,
+        Purpose::Request => BackendConnection::http1(stream).await,
+        Purpose::Upgrade => BackendConnection::for_upgrade(stream).await,
+        Purpose::Http2 => BackendConnection::http2(stream).await,
     };
     opened.map_err(|_| Refusal::BackendClosed)
 }
@@ -280,26 +280,26 @@ pub(super) async fn connect(
 /// respond is ejected in any case. One that only refuses connections still exists: it may answer the requests that it
 /// has started, and if not, its kernel closes the connection. One that is silent for the first time may just be
 /// overloaded.
-pub(super) async fn has_vanished(worker: &Rc<Worker>, backend: &Arc<Backend>) -> bool {
+pub(super) async fn is_unreachable(worker: &Rc<Worker>, backend: &Arc<Backend>) -> bool {
     use rustix::io::Errno;
     if backend.is_overloaded() {
         return false;
     }
-    let gone = [Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
-    let begun = Instant::now();
-    let was_doubted = backend.is_leaving() || worker.pool.is_ejected(backend);
-    let has_vanished = match timeout(ANSWERS_WITHIN, TcpStream::connect(backend.address)).await {
+    let fatal_errors = [Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
+    let started = Instant::now();
+    let was_suspect = backend.is_draining() || worker.pool.is_ejected(backend);
+    let is_unreachable = match timeout(PROBE_TIMEOUT, TcpStream::connect(backend.address)).await {
         Ok(Ok(_stream)) => false,
-        Ok(Err(error)) => gone
+        Ok(Err(error)) => fatal_errors
             .iter()
             .any(|errno| error.raw_os_error() == Some(errno.raw_os_error())),
         Err(_elapsed) => true,
     };
-    if has_vanished {
-        backend.reach.fail(begun, false);
+    if is_unreachable {
+        backend.reach.record_failure(started, false);
         eject(worker, backend);
     }
-    has_vanished && !backend.is_overloaded() && (was_doubted || backend.reach.is_out())
+    is_unreachable && !backend.is_overloaded() && (was_suspect || backend.reach.is_unreachable())
 }
 
 fn eject(worker: &Rc<Worker>, backend: &Arc<Backend>) {
@@ -317,21 +317,22 @@ fn eject(worker: &Rc<Worker>, backend: &Arc<Backend>) {
 async fn probe(worker: Rc<Worker>, backend: Arc<Backend>) {
     let mut backoff = PROBE_BACKOFF;
     loop {
-        let ending = worker.ending.cancelled();
-        if timeout(backoff.next_wait(), ending).await.is_ok() || !worker.pool.is_ejected(&backend) {
+        let shutdown = worker.force_close.cancelled();
+        if timeout(backoff.next_wait(), shutdown).await.is_ok() || !worker.pool.is_ejected(&backend)
+        {
             // After this, nothing here would notice its recovery.
             backend.reach.clear();
             return;
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         let connect = TcpStream::connect(backend.address);
         match timeout(worker.shared.limits.connect, connect).await {
             Ok(Ok(_stream)) => break,
             // It may be asleep, and only a request would wake it.
             Ok(Err(error)) if backend.lease.is_some() && is_refusal(&error) => break,
-            Ok(Err(error)) if is_ours(&error) => {}
-            Ok(Err(error)) => backend.reach.fail(begun, is_refusal(&error)),
-            Err(_elapsed) => backend.reach.fail(begun, false),
+            Ok(Err(error)) if is_local_error(&error) => {}
+            Ok(Err(error)) => backend.reach.record_failure(started, is_refusal(&error)),
+            Err(_elapsed) => backend.reach.record_failure(started, false),
         }
     }
     backend.reach.clear();

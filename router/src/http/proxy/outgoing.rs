@@ -23,7 +23,7 @@ use crate::http::upload::{RequestBody, Upload};
 use crate::rules::paths;
 
 /// A request that may have to be sent again.
-pub(super) struct Outgoing {
+pub(super) struct OutgoingRequest {
     pub(super) method: Method,
     pub(super) uri: Uri,
     /// The path as the client wrote it, if `uri` cannot represent it.
@@ -42,7 +42,7 @@ pub(super) struct Outgoing {
     pub(super) is_replayable: bool,
 }
 
-impl Outgoing {
+impl OutgoingRequest {
     pub(super) fn new(
         mut parts: Parts,
         body: Incoming,
@@ -194,7 +194,7 @@ impl Outgoing {
     }
 
     /// Takes back a request that was not sent; true if it can be sent again.
-    pub(super) fn give_back(&mut self, unsent: Option<Request<RequestBody>>) -> bool {
+    pub(super) fn restore(&mut self, unsent: Option<Request<RequestBody>>) -> bool {
         let Some(request) = unsent else {
             return self.is_replayable;
         };
@@ -213,7 +213,7 @@ impl Outgoing {
 }
 
 /// What follows the head of a request.
-pub(super) fn follows(body: &Incoming) -> BodyFraming {
+pub(super) fn body_framing(body: &Incoming) -> BodyFraming {
     match body.size_hint().exact() {
         Some(length) => BodyFraming::Length(length),
         None => BodyFraming::Chunks,
@@ -224,8 +224,8 @@ pub(super) fn follows(body: &Incoming) -> BodyFraming {
 ///
 /// Few applications read the body of a `GET`. If the connection were reused, they would take it for the next request.
 fn frame(parts: &mut Parts, body: &Incoming) {
-    let expects_none = matches!(parts.method, Method::GET | Method::HEAD);
-    if !expects_none || body.is_end_stream() {
+    let expects_no_body = matches!(parts.method, Method::GET | Method::HEAD);
+    if !expects_no_body || body.is_end_stream() {
         return;
     }
     if body.size_hint().exact().is_none() {

@@ -19,7 +19,7 @@ const CHALLENGE: &str = "/.well-known/acme-challenge/";
 const TOKEN_MAX_BYTES: usize = 256;
 
 /// Answers a request that should not reach an application. Boxed, because each connection reserves room for it.
-pub(super) fn answer(
+pub(super) fn respond(
     worker: &Worker,
     client: &Client,
     record: &mut Record,
@@ -115,7 +115,7 @@ pub(super) fn location(origin: String, prepared: &PreparedRequest) -> Option<Hea
 pub(super) fn text(status: StatusCode, text: String) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::text(text));
     *response.status_mut() = status;
-    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, plain);
+    let text_plain = HeaderValue::from_static("text/plain; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, text_plain);
     response
 }

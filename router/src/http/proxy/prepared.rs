@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 
 use super::backends::Purpose;
-use super::outgoing::{Outgoing, follows};
+use super::outgoing::{OutgoingRequest, body_framing};
 use super::visit::Visit;
 use crate::connections::client::{Client, Scheme};
 use crate::http::bypass::OriginalHead;
@@ -22,7 +22,7 @@ use crate::worker::Worker;
 /// A request that may be forwarded, with the name of its route.
 pub(super) struct PreparedRequest {
     pub(super) name: HostName,
-    pub(super) outgoing: Outgoing,
+    pub(super) outgoing: OutgoingRequest,
     /// The client's half of a future tunnel.
     pub(super) upgrade: Option<OnUpgrade>,
     /// The client used HTTPS, to this router or to a trusted proxy in front of it.
@@ -44,18 +44,18 @@ impl PreparedRequest {
             .filter(|_| request.version() == Version::HTTP_11)
             .map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
         let bypass = &client.activity.bypass;
-        bypass.set_follows(follows(request.body()));
+        bypass.set_framing(body_framing(request.body()));
         bypass.set_may_be_tunnel(upgrade.is_some());
-        let target = match bypass.take_meaning() {
+        let target = match bypass.take_original() {
             _ if client.scheme == Scheme::Astray => return Err(Refusal::NeedsTls),
             None => None,
             Some(OriginalHead::Target(target)) => Some(target),
             Some(OriginalHead::Refused(refusal)) => return Err(refusal),
         };
         let (mut parts, body) = request.into_parts();
-        let host = target::settle(&mut parts)?;
+        let host = target::resolve_host(&mut parts)?;
         let name = HostName::parse(host.as_bytes())?;
-        record.take_place()?;
+        record.acquire_slot()?;
         let origin = Origin {
             client: &client.address,
             host: &host,
@@ -74,13 +74,13 @@ impl PreparedRequest {
             record.set_visitor(visitor);
             address = visitor;
         }
-        let is_secure =
-            client.scheme == Scheme::Https || (client.is_trusted && headers::says_https(headers));
+        let is_secure = client.scheme == Scheme::Https
+            || (client.is_trusted && headers::is_forwarded_https(headers));
         let upgrade = upgrade.map(|(protocol, client_side)| {
-            headers::ask_for_upgrade(headers, protocol);
+            headers::request_upgrade(headers, protocol);
             client_side
         });
-        let mut outgoing = Outgoing::new(parts, body, client, record);
+        let mut outgoing = OutgoingRequest::new(parts, body, client, record);
         outgoing.target = target;
         Ok(Self {
             name,

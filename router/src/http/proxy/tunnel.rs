@@ -40,7 +40,7 @@ pub(super) fn accept(
     let backend_side = hyper::upgrade::on(&mut response);
     let (mut parts, _no_body) = response.into_parts();
     headers::forward_response(&mut parts.headers);
-    headers::ask_for_upgrade(&mut parts.headers, protocol);
+    headers::request_upgrade(&mut parts.headers, protocol);
     parts.version = Version::HTTP_11;
     let tunnel = Tunnel {
         client_side,
@@ -57,7 +57,7 @@ impl Tunnel {
 
     async fn run(self, worker: Rc<Worker>, client: Rc<Client>, mut record: Record) {
         // A few WebSockets would use up the limit on concurrent requests.
-        record.turn = None;
+        record.permit = None;
         let _registration = worker.connections.register_tunnel(&worker);
         worker.statistics().tunnels_opened.add(1);
         let both = async {
@@ -67,7 +67,7 @@ impl Tunnel {
         };
         match both.await {
             Ok((client_side, backend_side)) => {
-                carry(&worker, &client, &mut record, client_side, backend_side).await;
+                relay(&worker, &client, &mut record, client_side, backend_side).await;
             }
             Err(error) => tracing::debug!(%error, "could not open a tunnel"),
         }
@@ -75,7 +75,7 @@ impl Tunnel {
     }
 }
 
-async fn carry(
+async fn relay(
     worker: &Worker,
     client: &Client,
     record: &mut Record,
@@ -94,12 +94,12 @@ async fn carry(
     tokio::select! {
         copied = copy => match copied {
             Ok((from_client, from_backend)) => {
-                record.carried(from_client, from_backend);
-                record.is_whole();
+                record.on_tunnel_end(from_client, from_backend);
+                record.mark_complete();
             }
             Err(error) => tracing::debug!(%error, "a tunnel failed"),
         },
         () = idle => tracing::debug!(remote = %client.remote, "closed an idle tunnel"),
-        () = worker.ending.cancelled() => {}
+        () = worker.force_close.cancelled() => {}
     }
 }

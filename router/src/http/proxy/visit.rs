@@ -24,7 +24,7 @@ pub(super) struct Visit {
     /// The route whose rules were applied.
     pub(super) route: Option<Arc<CompiledRoute>>,
     /// The visitor's number for weights; above all of them until it is drawn.
-    pub(super) draw: u64,
+    pub(super) bucket: u64,
     /// More headers for the response.
     pub(super) headers: HeaderMap,
     random: u64,
@@ -47,7 +47,7 @@ impl Visit {
                 && compression::is_wanted(&outgoing.headers),
             visitor: Visitor::take_from(&mut outgoing.headers, arrival),
             route: None,
-            draw: u64::MAX,
+            bucket: u64::MAX,
             headers: HeaderMap::new(),
             random: worker.random.next(),
         }
@@ -58,10 +58,10 @@ impl Visit {
         &mut self,
         host: &'a Arc<CompiledRoute>,
     ) -> &'a Arc<CompiledRoute> {
-        if let Some(weighted) = host.weighted.as_ref().filter(|_| self.draw == u64::MAX) {
-            self.draw = weights::draw(weighted.version, &mut self.visitor, self.random);
+        if let Some(weighted) = host.weighted.as_ref().filter(|_| self.bucket == u64::MAX) {
+            self.bucket = weights::bucket(weighted.version, &mut self.visitor, self.random);
         }
-        host.for_draw(self.draw)
+        host.for_bucket(self.bucket)
     }
 
     /// Completes a response of the application or of the router.
@@ -81,10 +81,10 @@ impl Visit {
             self.explain(refusal, rules, response);
         } else if let Some(chosen) = record.in_flight() {
             if let Some(cookie) = &rules.sticky_cookie {
-                sticky::stay_with(chosen.backend().instance, cookie, &mut self.visitor);
+                sticky::pin_to(chosen.backend().instance, cookie, &mut self.visitor);
             }
             if rules.spec.forwarding.compress
-                && compression::suits(response.status(), response.headers())
+                && compression::should_compress(response.status(), response.headers())
             {
                 compression::vary(response.headers_mut());
                 if self.wants_gzip {
@@ -131,14 +131,14 @@ impl Visit {
         };
         self.headers
             .extend(wait.map(|wait| (RETRY_AFTER, HeaderValue::from(wait.as_secs()))));
-        let of_status = rules
+        let status_page = rules
             .spec
             .pages
             .iter()
             .find(|one| refusal.status() == one.status);
         let digest = maintenance
             .and_then(|one| one.page.as_ref())
-            .or_else(|| Some(&of_status?.page));
+            .or_else(|| Some(&status_page?.page));
         if let Some(page) = digest.and_then(|digest| rules.pages.get(digest)) {
             *response.body_mut() = ResponseBody::text(page.clone());
             self.headers.insert(

@@ -35,27 +35,27 @@ impl LogFile {
     pub(super) fn append(&mut self, lines: &[u8]) {
         let result = self.file.write_all(lines);
         self.length += u64::try_from(lines.len()).unwrap_or(0);
-        self.note(result);
+        self.record_result(result);
         if self.length >= FILE_MAX_BYTES {
             let result = self.rotate();
-            self.note(result);
+            self.record_result(result);
         }
     }
 
     fn rotate(&mut self) -> std::io::Result<()> {
-        let aside = |number: u32| rotated(&self.path, number);
+        let rotated_path = |number: u32| rotated(&self.path, number);
         for number in (1..FILES_KEPT).rev() {
-            match std::fs::rename(aside(number), aside(number + 1)) {
+            match std::fs::rename(rotated_path(number), rotated_path(number + 1)) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
                 Ok(()) | Err(_) => {}
             }
         }
-        std::fs::rename(&self.path, aside(1))?;
+        std::fs::rename(&self.path, rotated_path(1))?;
         *self = Self::open(self.path.clone())?;
         Ok(())
     }
 
-    fn note(&mut self, result: std::io::Result<()>) {
+    fn record_result(&mut self, result: std::io::Result<()>) {
         match result {
             Ok(()) => {}
             Err(error) if !self.has_failed => {

@@ -35,7 +35,7 @@ pub(crate) struct Line<'request> {
     pub(crate) upstream: Option<Duration>,
     pub(crate) retries: u32,
     pub(crate) refusal: Option<Refusal>,
-    pub(crate) is_whole: bool,
+    pub(crate) is_complete: bool,
 }
 
 /// The serialized form of a line, without absent fields.
@@ -107,9 +107,9 @@ impl Clock {
             self.length = self.text.len();
         }
         self.text.truncate(self.length);
-        let thousandths = since.subsec_millis();
-        if thousandths > 0 {
-            let digits = [thousandths / 100, thousandths / 10 % 10, thousandths % 10];
+        let millis = since.subsec_millis();
+        if millis > 0 {
+            let digits = [millis / 100, millis / 10 % 10, millis % 10];
             let last = digits.iter().rposition(|digit| *digit > 0).unwrap_or(0);
             self.text.push('.');
             let digits = digits.iter().take(last + 1);
@@ -159,7 +159,7 @@ impl Line<'_> {
             upstream_us: self.upstream.map(us),
             retries: self.retries,
             error: self.refusal.map(Refusal::code),
-            whole: self.is_whole,
+            whole: self.is_complete,
         }
     }
 }
@@ -191,7 +191,7 @@ mod tests {
             upstream: None,
             retries: 0,
             refusal: Some(Refusal::NoRoute),
-            is_whole: true,
+            is_complete: true,
         };
         let mut lines = Vec::new();
         line.write(&mut Clock::default(), &mut lines);

@@ -21,7 +21,7 @@ use super::{FILE_NAME, file};
 /// The size of a window: about 3,000 requests.
 const WINDOW_BYTES: u64 = 1 << 20;
 /// The most that a line is out of order: workers hold lines for a second, and the writer's queue for another.
-const DISORDER: Span = Span::seconds(3);
+const REORDER_MAX: Span = Span::seconds(3);
 
 /// A line of the access log, as far as searches need it.
 #[derive(Deserialize)]
@@ -41,19 +41,23 @@ struct Window {
 }
 
 /// The requests in the log in `directory` that match.
-pub(crate) fn search(directory: &Path, asked: NodeLogSearch) -> io::Result<FoundLines> {
-    let search = asked.search;
+pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<FoundLines> {
+    let search = request.search;
     let mut windows = windows(directory)?;
     if let Some(until) = search.until {
-        let count = windows.partition_point(|window| window.begins_before(until.after(DISORDER)));
+        let count =
+            windows.partition_point(|window| window.begins_before(until.after(REORDER_MAX)));
         windows.truncate(count);
     }
-    let since = search.since.unwrap_or_default().before(DISORDER);
-    let early = windows.partition_point(|window| window.begins_before(since));
-    windows.drain(..early.saturating_sub(1));
+    let since = search.since.unwrap_or_default().before(REORDER_MAX);
+    let too_old = windows.partition_point(|window| window.begins_before(since));
+    windows.drain(..too_old.saturating_sub(1));
     let filter = RequestFilter {
         // Quotes in paths and hostnames are escaped, so clients cannot forge this.
-        application: Pattern::new(Some(&format!("\"application_id\":{},", asked.application)))?,
+        application: Pattern::new(Some(&format!(
+            "\"application_id\":{},",
+            request.application
+        )))?,
         text: Pattern::new(search.grep.as_deref())?,
         search,
     };
@@ -74,7 +78,7 @@ pub(crate) fn search(directory: &Path, asked: NodeLogSearch) -> io::Result<Found
         }
         if window
             .time()
-            .is_some_and(|time| !last.wants(time.after(DISORDER)))
+            .is_some_and(|time| !last.wants(time.after(REORDER_MAX)))
         {
             windows.clear();
         }
@@ -116,8 +120,8 @@ impl Window {
             skipped = reader.skip_until(b'\n')?.saturating_sub(1) as u64;
         }
         let mut bytes = Vec::new();
-        let mut inside = reader.by_ref().take(length.saturating_sub(skipped));
-        inside.read_to_end(&mut bytes)?;
+        let mut limited = reader.by_ref().take(length.saturating_sub(skipped));
+        limited.read_to_end(&mut bytes)?;
         if bytes.last().is_some_and(|last| *last != b'\n') {
             reader.read_until(b'\n', &mut bytes)?;
         }
@@ -126,8 +130,8 @@ impl Window {
 
     /// The time of its first line. None only widens a search, which then reports the failure.
     fn time(&self) -> Option<Timestamp> {
-        const ENOUGH_FOR_A_LINE: u64 = 64 << 10;
-        let bytes = self.read(ENOUGH_FOR_A_LINE).ok()?;
+        const LINE_MAX_BYTES: u64 = 64 << 10;
+        let bytes = self.read(LINE_MAX_BYTES).ok()?;
         let mut lines = bytes.split(|byte| *byte == b'\n');
         lines.find_map(parse).map(|line| line.time)
     }
@@ -138,8 +142,8 @@ impl Window {
             file: Arc::clone(&self.file),
             start: self.start.saturating_sub(WINDOW_BYTES),
         };
-        let begin = self.time().or_else(|| earlier().time());
-        begin.is_none_or(|begin| begin < time)
+        let start_time = self.time().or_else(|| earlier().time());
+        start_time.is_none_or(|start_time| start_time < time)
     }
 }
 
@@ -153,8 +157,8 @@ struct RequestFilter {
 impl RequestFilter {
     fn apply(&self, window: &Window) -> io::Result<Vec<LogLine>> {
         let bytes = window.read(WINDOW_BYTES)?;
-        let own = self.application.lines_in(&bytes);
-        let mut lines: Vec<_> = own.filter_map(|range| parse(&bytes[range])).collect();
+        let matching = self.application.lines_in(&bytes);
+        let mut lines: Vec<_> = matching.filter_map(|range| parse(&bytes[range])).collect();
         lines.retain(|line| {
             self.search.covers(line.time)
                 && self
@@ -172,7 +176,7 @@ fn parse(bytes: &[u8]) -> Option<LogLine> {
     let stored: StoredLine = serde_json::from_slice(bytes).ok()?;
     Some(LogLine {
         time: Timestamp::parse(&stored.time)?,
-        line: sentence(&stored),
+        line: format_line(&stored),
         instance: stored.instance,
         instance_type: stored.instance_type,
         version: stored.version,
@@ -182,7 +186,7 @@ fn parse(bytes: &[u8]) -> Option<LogLine> {
 }
 
 /// The request as one line for people and `grep`.
-fn sentence(stored: &StoredLine) -> String {
+fn format_line(stored: &StoredLine) -> String {
     let request = &stored.request;
     let instance = stored.instance_type.as_ref().zip(stored.instance);
     let instance = instance.map(|(name, instance)| format!(" instance={name}.{instance}"));
@@ -231,12 +235,12 @@ mod tests {
     }
 
     fn found(log: &tempfile::TempDir, wanted: LogSearch) -> Vec<u64> {
-        let asked = NodeLogSearch {
+        let request = NodeLogSearch {
             application: ApplicationId(1),
             search: wanted,
             except: [].into(),
         };
-        let lines = search(log.path(), asked).unwrap();
+        let lines = search(log.path(), request).unwrap();
         lines
             .filter_map(Result::unwrap)
             .map(|line| line.time.0 / 10)

@@ -22,7 +22,7 @@ use crate::upstream::backend::Backend;
 use crate::upstream::sleep::AwakeLease;
 
 /// The timeout for the API. It checks everything that is pushed before it starts to respond.
-const API_ANSWERS_WITHIN: Span = Span::seconds(600);
+const API_TIMEOUT: Span = Span::seconds(600);
 
 fn hsts(span: Span) -> HeaderValue {
     let text = format!("max-age={}", span.duration().as_secs());
@@ -49,7 +49,7 @@ fn to_api(api_proxy: SocketAddr) -> Route {
         hold: false,
         lacks_data: false,
         timeouts: TimeoutsSpec {
-            answer: Some(API_ANSWERS_WITHIN),
+            answer: Some(API_TIMEOUT),
             idle: None,
         },
         https: HttpsSpec::default(),
@@ -62,10 +62,10 @@ pub(crate) struct Registry {
     workers: usize,
     report: Arc<Notify>,
     /// Receives request counts for the node's statistics.
-    told: TallySender,
+    tally_sender: TallySender,
     backends: HashMap<(InstanceId, SocketAddr), KnownBackend>,
     statistics: HashMap<(ApplicationId, InstanceTypeName), Arc<RouteStatistics>>,
-    former: RetiredCounters,
+    retired: RetiredCounters,
     rules: RuleCompiler,
     free_slots: Vec<usize>,
     slots: usize,
@@ -80,18 +80,18 @@ pub(crate) struct Registry {
 struct KnownBackend {
     backend: Arc<Backend>,
     /// The first table that does not name it; `None` while the newest one does.
-    left: Option<Generation>,
+    removed_in: Option<Generation>,
 }
 
 impl Registry {
-    pub(crate) fn new(workers: usize, report: Arc<Notify>, told: TallySender) -> Self {
+    pub(crate) fn new(workers: usize, report: Arc<Notify>, tally_sender: TallySender) -> Self {
         Self {
             workers,
             report,
-            told,
+            tally_sender,
             backends: HashMap::new(),
             statistics: HashMap::new(),
-            former: RetiredCounters::default(),
+            retired: RetiredCounters::default(),
             rules: RuleCompiler::default(),
             free_slots: Vec::new(),
             slots: 0,
@@ -110,7 +110,7 @@ impl Registry {
     pub(crate) fn compile(&mut self, table: &RoutingTable) -> CompiledTable {
         let generation = table.generation;
         for known in self.backends.values_mut() {
-            known.left.get_or_insert(generation);
+            known.removed_in.get_or_insert(generation);
         }
         let mut compiled = CompiledTable {
             cluster: table.cluster.as_str().into(),
@@ -119,7 +119,7 @@ impl Registry {
             wildcards: HashMap::new(),
             backends: Box::default(),
             api: table.api.clone(),
-            former_apis: table.former_apis.clone(),
+            previous_apis: table.former_apis.clone(),
             redirects: table.routes.values().any(|route| route.https.redirect),
             has_rules: table.has_rules,
             ports: BTreeMap::new(),
@@ -143,17 +143,17 @@ impl Registry {
             compiled.exact.insert(host.as_str().into(), Arc::new(route));
         }
         let before = std::mem::replace(&mut self.statistics, statistics);
-        let left = before
+        let removed = before
             .into_iter()
             .filter(|(key, _)| !self.statistics.contains_key(key));
-        self.former.take(left.map(|(_, counters)| counters));
+        self.retired.retire(removed.map(|(_, counters)| counters));
         for known in self.backends.values() {
-            known.backend.set_leaving(known.left.is_some());
+            known.backend.set_draining(known.removed_in.is_some());
         }
         compiled.backends = self
             .backends
             .values()
-            .filter(|known| known.left.is_none())
+            .filter(|known| known.removed_in.is_none())
             .map(|known| Arc::clone(&known.backend))
             .collect();
         compiled
@@ -187,15 +187,15 @@ impl Registry {
         let key = (route.application, route.instance_type.clone());
         let counters = statistics.entry(key).or_insert_with_key(|key| {
             self.statistics.get(key).cloned().unwrap_or_else(|| {
-                let unplaced = self.tallies(route, None);
+                let no_backend = self.tallies(route, None);
                 let labels = RouteLabels::of(route);
-                Arc::new(RouteStatistics::new(labels, unplaced, self.workers))
+                Arc::new(RouteStatistics::new(labels, no_backend, self.workers))
             })
         });
         CompiledRoute {
             backends,
             hold: route.hold,
-            lacks_data: route.lacks_data,
+            is_data_missing: route.lacks_data,
             timeouts: route.timeouts,
             statistics: Arc::clone(counters),
             redirects: route.https.redirect,
@@ -216,13 +216,13 @@ impl Registry {
             version: backend.map(|backend| backend.version),
             instance: backend.map(|backend| backend.instance),
         };
-        Tallies::new(subject, self.workers, self.told.clone())
+        Tallies::new(subject, self.workers, self.tally_sender.clone())
     }
 
     fn backend(&mut self, route: &Route, source: &common::routing_table::Backend) -> Arc<Backend> {
         let key = (source.instance, source.address);
         if let Some(known) = self.backends.get_mut(&key) {
-            known.left = None;
+            known.removed_in = None;
             known.backend.update(source);
             return Arc::clone(&known.backend);
         }
@@ -246,7 +246,7 @@ impl Registry {
             key,
             KnownBackend {
                 backend: Arc::clone(&backend),
-                left: None,
+                removed_in: None,
             },
         );
         backend
@@ -259,19 +259,25 @@ impl Registry {
         let mut counts = BTreeMap::new();
         let free_slots = &mut self.free_slots;
         self.backends.retain(|_, known| {
-            let Some(left) = known.left else { return true };
+            let Some(removed) = known.removed_in else {
+                return true;
+            };
             let in_flight = known.backend.in_flight();
             if in_flight > 0 {
                 *counts.entry(known.backend.instance).or_insert(0) += in_flight;
                 return true;
             }
-            if left > applied {
+            if removed > applied {
                 return true;
             }
             free_slots.push(known.backend.slot);
             false
         });
-        for known in self.backends.values().filter(|known| known.left.is_none()) {
+        for known in self
+            .backends
+            .values()
+            .filter(|known| known.removed_in.is_none())
+        {
             counts.remove(&known.backend.instance);
         }
         counts
@@ -287,11 +293,11 @@ impl Registry {
     /// The counters of all instance types since the router started, including those that have left the table.
     pub(crate) fn statistics_of_all_time(&self) -> Vec<Arc<RouteStatistics>> {
         let present = self.statistics.values();
-        present.chain(self.former.iter()).cloned().collect()
+        present.chain(self.retired.iter()).cloned().collect()
     }
 
     /// The backends that might fall asleep although they have requests in flight.
-    pub(crate) fn busy_sleepers(&self) -> Vec<Arc<Backend>> {
+    pub(crate) fn to_keep_awake(&self) -> Vec<Arc<Backend>> {
         let all = self.backends.values().map(|known| &known.backend);
         all.filter(|backend| backend.in_flight() > 0 && backend.may_sleep())
             .cloned()
@@ -446,7 +452,7 @@ mod tests {
         };
         let count = |table: &CompiledTable, host: &str| {
             let statistics = &table.lookup(host).unwrap().statistics;
-            statistics.of_worker(0).aborted.add(1);
+            statistics.for_worker(0).aborted.add(1);
         };
         let sum = |registry: &Registry| -> u64 {
             let all = registry.statistics_of_all_time();

@@ -87,7 +87,7 @@ impl Application {
     }
 
     /// Stops listening; the address refuses when this returns.
-    pub(crate) async fn stop(self) -> Gone {
+    pub(crate) async fn stop(self) -> StoppedApp {
         let address = self.address;
         self.server.abort();
         super::eventually("the listener is gone", || {
@@ -95,19 +95,19 @@ impl Application {
         })
         .await;
         let reserved = self.reserved.try_clone().unwrap();
-        Gone { address, reserved }
+        StoppedApp { address, reserved }
     }
 }
 
 /// An application that has ended. Its port stays its own: a test beside this one gets another.
-pub(crate) struct Gone {
+pub(crate) struct StoppedApp {
     pub(crate) address: SocketAddr,
     reserved: Socket,
 }
 
-impl Gone {
+impl StoppedApp {
     /// Starts an application at the same address.
-    pub(crate) async fn revive(self, name: &'static str) -> Application {
+    pub(crate) async fn restart(self, name: &'static str) -> Application {
         Application::start_at(name, self.reserved).await
     }
 }
@@ -165,25 +165,25 @@ impl Script {
         answer: impl Fn(&[u8]) -> Option<&'static [u8]> + Clone + Send + Sync + 'static,
     ) -> (Self, Arc<Mutex<Vec<Vec<u8>>>>) {
         let received: Arc<Mutex<Vec<Vec<u8>>>> = Arc::default();
-        let kept = Arc::clone(&received);
+        let recorded = Arc::clone(&received);
         let script = Self::start(move |mut stream, _| {
-            let (kept, answer) = (Arc::clone(&kept), answer.clone());
+            let (recorded, answer) = (Arc::clone(&recorded), answer.clone());
             async move {
                 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
                 let index = {
-                    let mut kept = kept.lock().unwrap();
-                    kept.push(Vec::new());
-                    kept.len() - 1
+                    let mut recorded = recorded.lock().unwrap();
+                    recorded.push(Vec::new());
+                    recorded.len() - 1
                 };
                 let mut buffer = [0; 4096];
                 let mut answered = 0;
                 while let Ok(read @ 1..) = stream.read(&mut buffer).await {
                     let reply = {
-                        let mut kept = kept.lock().unwrap();
-                        kept[index].extend_from_slice(&buffer[..read]);
-                        let reply = answer(&kept[index][answered..]);
+                        let mut recorded = recorded.lock().unwrap();
+                        recorded[index].extend_from_slice(&buffer[..read]);
+                        let reply = answer(&recorded[index][answered..]);
                         if reply.is_some() {
-                            answered = kept[index].len();
+                            answered = recorded[index].len();
                         }
                         reply
                     };

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use common::api::DRAINING;
-use common::api::certificates::OF_ROUTERS;
+use common::api::certificates::FOR_ROUTERS;
 use common::assignment::{Report, RouterReport};
 use common::certificate::{Certificate, Certificates};
 use common::id::{Generation, InstanceId};
@@ -69,7 +69,7 @@ impl Pacemaker {
     }
 
     /// Another pacemaker of the same cluster, with an address and troubles of its own.
-    pub(crate) async fn another(&self) -> Self {
+    pub(crate) async fn start_peer(&self) -> Self {
         Self::serve(self.shared.clone()).await
     }
 
@@ -81,8 +81,8 @@ impl Pacemaker {
         let hanging: Arc<watch::Sender<bool>> = Arc::default();
         let routes = Router::new()
             .route("/v1/routes", get(watch_routes))
-            .route(OF_ROUTERS.path, get(watch_certificates))
-            .route("/v1/reports", post(take_report))
+            .route(FOR_ROUTERS.path, get(watch_certificates))
+            .route("/v1/reports", post(receive_report))
             .layer(from_fn_with_state(Arc::clone(&hanging), wait_while_hanging))
             .with_state(shared.clone());
         let server = tokio::spawn(async move {
@@ -117,7 +117,7 @@ impl Pacemaker {
     }
 
     /// How often a table has been given.
-    pub(crate) fn tables_given(&self) -> usize {
+    pub(crate) fn tables_served(&self) -> usize {
         self.shared.tables.load(Ordering::SeqCst)
     }
 
@@ -134,7 +134,7 @@ impl Pacemaker {
     }
 
     /// Publishes these certificates; the rest of what comes with them stays.
-    pub(crate) fn certify(&self, certificates: &[&Certificate]) -> Generation {
+    pub(crate) fn publish_certs(&self, certificates: &[&Certificate]) -> Generation {
         self.change_certificates(|all| {
             all.certificates = certificates.iter().copied().cloned().collect();
         })
@@ -198,7 +198,7 @@ async fn watch_routes(State(shared): State<Shared>, Query(query): Query<After>) 
     let mut table = shared.table.subscribe();
     let mut removed = shared.removed.subscribe();
     let newer = table.wait_for(|table| table.generation > query.after);
-    let patience = match query.wait {
+    let timeout = match query.wait {
         Some(false) => Duration::ZERO,
         _ => WATCH,
     };
@@ -207,7 +207,7 @@ async fn watch_routes(State(shared): State<Shared>, Query(query): Query<After>) 
         _ = removed.wait_for(|is_removed| *is_removed) => {
             return node_removed();
         }
-        answer = tokio::time::timeout(patience, newer) => answer,
+        answer = tokio::time::timeout(timeout, newer) => answer,
     };
     match answer {
         Ok(Ok(table)) => {
@@ -244,7 +244,7 @@ async fn watch_certificates(State(shared): State<Shared>, Query(query): Query<Af
     }
 }
 
-async fn take_report(State(shared): State<Shared>, Json(report): Json<Report>) -> Response {
+async fn receive_report(State(shared): State<Shared>, Json(report): Json<Report>) -> Response {
     *shared.cluster.lock().unwrap() = report.cluster;
     shared.reports.lock().unwrap().extend(report.router);
     if shared.draining.load(Ordering::SeqCst) {

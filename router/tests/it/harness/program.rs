@@ -35,14 +35,14 @@ pub(crate) struct Program {
     pub(crate) address: SocketAddr,
     process: Child,
     _port: Port,
-    _place: TempDir,
+    _directory: TempDir,
 }
 
 impl Program {
-    /// Starts `command` in `place` and waits until it listens at `port`.
-    pub(crate) async fn start(command: &mut Command, port: Port, place: TempDir) -> Self {
+    /// Starts `command` in `directory` and waits until it listens at `port`.
+    pub(crate) async fn start(command: &mut Command, port: Port, directory: TempDir) -> Self {
         let process = command
-            .current_dir(place.path())
+            .current_dir(directory.path())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .process_group(0)
@@ -52,7 +52,7 @@ impl Program {
             address: port.address,
             process,
             _port: port,
-            _place: place,
+            _directory: directory,
         };
         eventually("the server listens", || {
             std::net::TcpStream::connect(program.address).is_ok()
@@ -72,9 +72,9 @@ impl Drop for Program {
 }
 
 /// A directory that servers can read which give up their rights.
-pub(crate) fn place() -> TempDir {
-    let place = tempfile::tempdir().unwrap();
+pub(crate) fn server_dir() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
     let all_read = std::fs::Permissions::from_mode(0o755);
-    std::fs::set_permissions(place.path(), all_read).unwrap();
-    place
+    std::fs::set_permissions(directory.path(), all_read).unwrap();
+    directory
 }

@@ -17,8 +17,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::in_time;
 use super::wire::Wire;
+use super::with_timeout;
 
 /// A connection below TLS.
 pub(crate) type TlsWire = Wire<TlsStream<TcpStream>>;
@@ -65,24 +65,30 @@ impl TlsClient {
 
     pub(crate) async fn connect(&self, address: SocketAddr, name: &str) -> TlsWire {
         let stream = TcpStream::connect(address).await.unwrap();
-        self.over(stream, name).await.unwrap()
+        self.handshake(stream, name).await.unwrap()
     }
 
-    pub(crate) async fn over(&self, stream: TcpStream, name: &str) -> std::io::Result<TlsWire> {
+    pub(crate) async fn handshake(
+        &self,
+        stream: TcpStream,
+        name: &str,
+    ) -> std::io::Result<TlsWire> {
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let connecting = TlsConnector::from(Arc::clone(&self.0)).connect(name, stream);
-        in_time("the handshake", connecting).await.map(Wire::over)
+        with_timeout("the handshake", connecting)
+            .await
+            .map(Wire::new)
     }
 }
 
 impl TlsWire {
     /// True when this certificate was shown.
-    pub(crate) fn was_shown(&self, certificate: &Certificate) -> bool {
+    pub(crate) fn was_presented(&self, certificate: &Certificate) -> bool {
         let expected = CertificateDer::from_pem_slice(certificate.chain.as_bytes()).unwrap();
-        self.shown() == expected
+        self.peer_cert() == expected
     }
 
-    pub(crate) fn shown(&self) -> CertificateDer<'static> {
+    pub(crate) fn peer_cert(&self) -> CertificateDer<'static> {
         let (_, session) = self.stream.get_ref();
         session.peer_certificates().unwrap()[0].clone()
     }

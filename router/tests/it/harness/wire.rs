@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::in_time;
+use super::with_timeout;
 
 /// The longest answer that a test reads.
 const ANSWER_MAX_BYTES: usize = 1024 * 1024;
@@ -34,12 +34,12 @@ impl WireResponse {
 
 impl Wire {
     pub(crate) async fn connect(address: SocketAddr) -> Self {
-        Self::over(TcpStream::connect(address).await.unwrap())
+        Self::new(TcpStream::connect(address).await.unwrap())
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
-    pub(crate) fn over(stream: S) -> Self {
+    pub(crate) fn new(stream: S) -> Self {
         Self {
             stream,
             buffer: Vec::new(),
@@ -98,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             self.buffer.len() < ANSWER_MAX_BYTES,
             "the answer is too long"
         );
-        let read = in_time(
+        let read = with_timeout(
             "bytes from the peer",
             self.stream.read_buf(&mut self.buffer),
         )

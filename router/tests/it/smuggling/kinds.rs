@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use testing::{Need, need};
 use tokio::process::Command;
 
-use crate::harness::program::{Port, Program, place};
+use crate::harness::program::{Port, Program, server_dir};
 
 /// For servers that start a program for each request.
 const CGI: &str = r#"#!/bin/sh
@@ -132,18 +132,18 @@ impl ServerKind {
     /// Starts the server on a free port.
     pub(super) async fn start(&self) -> Program {
         let program = self.program.path();
-        let (place, port) = (place(), Port::reserve());
-        let path = place.path().to_str().unwrap().to_owned();
+        let (directory, port) = (server_dir(), Port::reserve());
+        let path = directory.path().to_str().unwrap().to_owned();
         let number = port.address.port().to_string();
         let fill = |text: &str| text.replace("PLACE", &path).replace("PORT", &number);
         let (name, text) = self.configuration;
-        std::fs::write(place.path().join(name), fill(text)).unwrap();
-        let script = place.path().join("seen");
+        std::fs::write(directory.path().join(name), fill(text)).unwrap();
+        let script = directory.path().join("seen");
         std::fs::write(&script, CGI).unwrap();
         std::fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
 
         let mut command = Command::new(program);
         command.args(fill(self.arguments).split(' '));
-        Program::start(&mut command, port, place).await
+        Program::start(&mut command, port, directory).await
     }
 }

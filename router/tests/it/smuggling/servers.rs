@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::corpus::{CORPUS, Fate, MARK};
+use super::corpus::{CORPUS, MARKER, Verdict};
 use super::kinds::{APACHE, GUNICORN, LIGHTTPD, NGINX, NODE, ServerKind};
 use super::requests;
 use crate::harness::backend::Script;
@@ -19,12 +19,12 @@ use crate::harness::{World, route};
 
 /// What went over one connection to the server.
 #[derive(Default)]
-struct Talk {
-    asked: Vec<u8>,
-    answered: Vec<u8>,
+struct Transcript {
+    sent: Vec<u8>,
+    received: Vec<u8>,
 }
 
-type Talks = Arc<Mutex<Vec<Talk>>>;
+type Transcripts = Arc<Mutex<Vec<Transcript>>>;
 
 #[tokio::test]
 async fn nginx_reads_requests_as_the_router_does() {
@@ -53,40 +53,43 @@ async fn gunicorn_reads_requests_as_the_router_does() {
 
 async fn check(kind: &ServerKind) {
     let server = kind.start().await;
-    let (listener, talks) = listen_in(server.address).await;
+    let (listener, transcripts) = recording_proxy(server.address).await;
     let world = World::start_with(|config| config.workers = 1).await;
     let route = route(&[(1, listener.address)]);
     world
         .publish(&[("one.test", route.clone()), ("two.test", route)])
         .await;
 
-    for (name, bytes, fate) in CORPUS {
-        let expected = ask(&world, name, bytes, *fate).await;
+    for (name, bytes, verdict) in CORPUS {
+        let expected = send_case(&world, name, bytes, *verdict).await;
         // By now the server has answered everything before it on a connection that is used again.
         let mut wire = Wire::connect(world.address()).await;
         wire.send("GET /last HTTP/1.1\r\nhost: one.test\r\n\r\n")
             .await;
         assert_eq!(wire.read_answer().await.expect(name).status, 200, "{name}");
 
-        let talks: Vec<Talk> = talks.lock().unwrap().iter_mut().map(take).collect();
-        let answered = talks.iter().filter(|talk| !talk.answered.is_empty());
-        let seen: usize = answered.map(|talk| talk.compare(name)).sum();
+        let transcripts: Vec<Transcript> =
+            transcripts.lock().unwrap().iter_mut().map(take).collect();
+        let received = transcripts
+            .iter()
+            .filter(|transcript| !transcript.received.is_empty());
+        let seen: usize = received.map(|transcript| transcript.compare(name)).sum();
         assert_eq!(seen, expected + 1, "{name}: requests that the server saw");
     }
 }
 
 /// Sends one entry of the corpus and a plain request behind it; returns how many the server gets.
-async fn ask(world: &World, name: &str, bytes: &[u8], fate: Fate) -> usize {
+async fn send_case(world: &World, name: &str, bytes: &[u8], verdict: Verdict) -> usize {
     let mut wire = Wire::connect(world.address()).await;
     wire.send(bytes).await;
     let mut answer = wire.read_answer().await.expect(name);
-    let mut seen = match fate {
-        Fate::Refused => {
+    let mut seen = match verdict {
+        Verdict::Refused => {
             assert!(answer.header("x-pm-router-error").is_some(), "{name}");
             0
         }
-        Fate::One(_) => 1,
-        Fate::Two => {
+        Verdict::One(_) => 1,
+        Verdict::Two => {
             answer = wire.read_answer().await.expect(name);
             2
         }
@@ -101,14 +104,14 @@ async fn ask(world: &World, name: &str, bytes: &[u8], fate: Fate) -> usize {
     seen
 }
 
-impl Talk {
+impl Transcript {
     /// Panics unless the server read exactly the requests that were sent; returns how many.
     fn compare(&self, name: &str) -> usize {
-        assert_eq!(find(&self.asked, MARK), None, "{name}");
-        let answered = String::from_utf8_lossy(&self.answered);
-        let answers: Vec<&str> = answered.split("HTTP/1.1 ").skip(1).collect();
-        let sent = requests(&self.asked);
-        assert_eq!(answers.len(), sent.len(), "{name}: {answered}");
+        assert_eq!(find(&self.sent, MARKER), None, "{name}");
+        let received = String::from_utf8_lossy(&self.received);
+        let answers: Vec<&str> = received.split("HTTP/1.1 ").skip(1).collect();
+        let sent = requests(&self.sent);
+        assert_eq!(answers.len(), sent.len(), "{name}: {received}");
         for ((head, body), answer) in sent.iter().zip(answers) {
             let line = head.split(" HTTP/1.1").next().unwrap();
             let expected = format!("\nseen {line} {} 127.0.0.1\n", body.len());
@@ -124,41 +127,41 @@ impl Talk {
 }
 
 /// Passes connections on to `server` and keeps what is said on them.
-async fn listen_in(server: SocketAddr) -> (Script, Talks) {
-    let talks = Talks::default();
-    let kept = Arc::clone(&talks);
+async fn recording_proxy(server: SocketAddr) -> (Script, Transcripts) {
+    let transcripts = Transcripts::default();
+    let recorded = Arc::clone(&transcripts);
     let listener = Script::start(move |router: TcpStream, _| {
-        let talks = Arc::clone(&kept);
+        let transcripts = Arc::clone(&recorded);
         async move {
             let server = TcpStream::connect(server).await.unwrap();
             let number = {
-                let mut talks = talks.lock().unwrap();
-                talks.push(Talk::default());
-                talks.len() - 1
+                let mut transcripts = transcripts.lock().unwrap();
+                transcripts.push(Transcript::default());
+                transcripts.len() - 1
             };
             let (from_router, to_router) = router.into_split();
             let (from_server, to_server) = server.into_split();
-            let keep = |bytes: &[u8], keep: fn(&mut Talk) -> &mut Vec<u8>| {
-                keep(&mut talks.lock().unwrap()[number]).extend_from_slice(bytes);
+            let record = |bytes: &[u8], record: fn(&mut Transcript) -> &mut Vec<u8>| {
+                record(&mut transcripts.lock().unwrap()[number]).extend_from_slice(bytes);
             };
             tokio::select! {
-                () = pass(from_router, to_server, |bytes| keep(bytes, |talk| &mut talk.asked)) => {}
-                () = pass(from_server, to_router, |bytes| keep(bytes, |talk| &mut talk.answered)) => {}
+                () = relay(from_router, to_server, |bytes| record(bytes, |transcript| &mut transcript.sent)) => {}
+                () = relay(from_server, to_router, |bytes| record(bytes, |transcript| &mut transcript.received)) => {}
             }
         }
     })
     .await;
-    (listener, talks)
+    (listener, transcripts)
 }
 
-async fn pass(
+async fn relay(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    keep: impl Fn(&[u8]),
+    record: impl Fn(&[u8]),
 ) {
     let mut buffer = [0; 4096];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
-        keep(&buffer[..read]);
+        record(&buffer[..read]);
         if to.write_all(&buffer[..read]).await.is_err() {
             return;
         }

@@ -11,7 +11,7 @@ use rustix::fs::{
 };
 
 use super::{Block, Entry};
-use crate::directory::archive::check_room;
+use crate::directory::archive::check_space;
 
 /// An incomplete copy.
 pub(super) struct Assembly {
@@ -34,7 +34,7 @@ impl Assembly {
 
     pub(super) fn write(&self, block: Block, bytes: &[u8]) -> io::Result<()> {
         let file = self.open(block.file)?;
-        check_room(&file).map_err(|error| io::Error::other(error.reason))?;
+        check_space(&file).map_err(|error| io::Error::other(error.reason))?;
         file.write_all_at(bytes, block.offset)
     }
 

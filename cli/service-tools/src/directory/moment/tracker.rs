@@ -19,7 +19,7 @@ use crate::directory::archive::Part;
 use crate::directory::kept::sync;
 
 /// The file systems that are known to set the time in this way: ext4, XFS and Btrfs. On others, each pass reads all.
-const EXACT_TIMES: [i128; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
+const RELIABLE_FILE_SYSTEMS: [i128; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 /// The coarsest change times of these, in seconds.
 const TIME_RESOLUTION: i64 = 1;
 /// A pass that is short enough for a freeze.
@@ -63,13 +63,13 @@ impl Tracker {
         let mut previous = Duration::MAX;
         loop {
             self.flush()?;
-            let began = Instant::now();
+            let started = Instant::now();
             self.pass(write)?;
-            let took = began.elapsed();
-            if took < SHORT_PASS || took > previous / 2 {
+            let elapsed = started.elapsed();
+            if elapsed < SHORT_PASS || elapsed > previous / 2 {
                 return Ok(());
             }
-            previous = took;
+            previous = elapsed;
         }
     }
 
@@ -77,7 +77,7 @@ impl Tracker {
     fn flush(&mut self) -> io::Result<()> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let root = self.parts.first().map(Part::path).unwrap_or_default();
-        if EXACT_TIMES.contains(&statfs(&root)?.f_type.into()) {
+        if RELIABLE_FILE_SYSTEMS.contains(&statfs(&root)?.f_type.into()) {
             sync(&root)?;
             self.flushed = now.cast_signed() - TIME_RESOLUTION;
         }

@@ -9,7 +9,7 @@ use common::api::backups::SetRequest;
 use common::manifest::service::PARAMETERS;
 use futures_util::{StreamExt as _, stream};
 
-use super::{BackupArguments, DOING};
+use super::{ACTION, BackupArguments};
 use crate::commands::service::make_set;
 use crate::connection::Connection;
 use crate::error::CommandError;
@@ -17,7 +17,7 @@ use crate::terminal::output::{ago, local};
 use crate::terminal::suggestion::typed_application;
 
 /// The applications that are followed at once. The cluster decides how many backups run.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 /// The longest wait for one application, because a stuck backup must not prevent the cluster's.
 const TIMEOUT: Duration = Duration::from_secs(3_600);
 
@@ -36,7 +36,7 @@ pub(super) async fn prepare(
                 .iter()
                 .any(|service| !service.copies.is_empty())
     });
-    let sets = stream::iter(due).for_each_concurrent(AT_ONCE, async |application| {
+    let sets = stream::iter(due).for_each_concurrent(CONCURRENCY, async |application| {
         let set = make_set(
             connection,
             application,
@@ -46,7 +46,7 @@ pub(super) async fn prepare(
         );
         progress.line(&match tokio::time::timeout(TIMEOUT, set).await {
             Ok(Ok(_)) => format!("backed up the services of `{}`", application.name),
-            Ok(Err(error)) => format!("notice: could not {}: {}", error.doing, error.why),
+            Ok(Err(error)) => format!("notice: could not {}: {}", error.action, error.reason),
             Err(_) => format!(
                 "notice: the backup of `{}` takes more than an hour: continuing without it",
                 application.name
@@ -54,7 +54,7 @@ pub(super) async fn prepare(
         });
     });
     sets.await;
-    let (after, mut lacks) = (applications(connection).await?, Vec::new());
+    let (after, mut omissions) = (applications(connection).await?, Vec::new());
     for application in &after {
         let earlier = before
             .iter()
@@ -66,15 +66,15 @@ pub(super) async fn prepare(
             .filter(|one| one.of.is_none() && one.plugin.as_str() != PARAMETERS)
         {
             let name = format!("`{}` of `{}`", service.name, typed_application(application));
-            lacks.extend(lack(
+            omissions.extend(describe_omission(
                 &name,
                 service,
                 earlier.clone().find(|one| one.name == service.name),
             ));
         }
     }
-    for lack in &lacks {
-        progress.line(&format!("notice: the cluster's backup lacks {lack}"));
+    for omission in &omissions {
+        progress.line(&format!("notice: the cluster's backup lacks {omission}"));
     }
     let mut sources = after
         .iter()
@@ -85,11 +85,15 @@ pub(super) async fn prepare(
             "notice: the data of the services stays in the bucket, so a restore needs that too",
         );
     }
-    Ok(lacks)
+    Ok(omissions)
 }
 
 /// Describes the data that is left out if a service has no newer copy than `before`.
-fn lack(name: &str, service: &ServiceView, before: Option<&ServiceView>) -> Option<String> {
+fn describe_omission(
+    name: &str,
+    service: &ServiceView,
+    before: Option<&ServiceView>,
+) -> Option<String> {
     // Clusters of protocol version 3 do not list copies.
     let newest = |one: &ServiceView| {
         one.sources().find_map(|copy| copy.at).or_else(|| {
@@ -116,7 +120,7 @@ async fn applications(connection: &Connection) -> Result<Vec<ApplicationView>, C
         .client
         .applications(None, None)
         .await
-        .map_err(connection.failed(DOING))?;
+        .map_err(connection.failed(ACTION))?;
     let servers = all.iter().flat_map(|one| {
         let names = one
             .services

@@ -10,7 +10,7 @@ use common::api::{ApplicationView, NoQuery};
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::DOING;
+use super::ACTION;
 use crate::commands::service::backup::ServiceRef;
 use crate::commands::service::restore::RestoreTarget;
 use crate::commands::service::{describe_restore, follow_order, order_restore};
@@ -21,7 +21,7 @@ use crate::terminal::suggestion::typed_application;
 /// How the name of an object begins that belongs to an archive, and is no backup by itself.
 const ARCHIVE_PART: &str = "0-";
 /// The restores that are followed at once. The cluster decides how many of them run.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// A service whose data was on a lost machine.
 struct LostService<'a> {
@@ -30,19 +30,19 @@ struct LostService<'a> {
     service: &'a ServiceView,
 }
 
-/// Restores every service whose data is missing, in a cluster whose backup was `made` then. Returns false if one could
+/// Restores every service whose data is missing, in a cluster whose backup was `backup_time` then. Returns false if one could
 /// not be restored.
 pub(super) async fn restore_missing(
     connection: &Connection,
-    made: Timestamp,
+    backup_time: Timestamp,
 ) -> Result<bool, CommandError> {
     let client = &connection.client;
     let found = tokio::try_join!(
         client.applications(None, None),
         client.get(&UNKNOWN, (), &NoQuery {})
     );
-    let (applications, mut newer) = found.map_err(connection.failed(DOING))?;
-    newer.unknown.retain(|backup| backup.at > made);
+    let (applications, mut newer) = found.map_err(connection.failed(ACTION))?;
+    newer.unknown.retain(|backup| backup.at > backup_time);
     for failure in &newer.failures {
         connection.progress.line(&format!("notice: {failure}"));
     }
@@ -68,7 +68,7 @@ pub(super) async fn restore_missing(
         });
         Ok::<_, CommandError>(restored.is_some())
     });
-    let outcomes: Vec<bool> = restores.buffer_unordered(AT_ONCE).try_collect().await?;
+    let outcomes: Vec<bool> = restores.buffer_unordered(CONCURRENCY).try_collect().await?;
     Ok(!outcomes.contains(&false))
 }
 
@@ -151,9 +151,10 @@ impl LostService<'_> {
     ) -> Result<Option<ServiceView>, CommandError> {
         match outcome {
             Err(error) if error.code != "interrupted" => {
-                self.connection
-                    .progress
-                    .line(&format!("notice: could not {}: {}", error.doing, error.why));
+                self.connection.progress.line(&format!(
+                    "notice: could not {}: {}",
+                    error.action, error.reason
+                ));
                 Ok(None)
             }
             outcome => outcome.map(Some),

@@ -10,7 +10,7 @@ use common::id::NodeId;
 use common::instance::InstanceState;
 use common::node::{Node, NodeState};
 
-use super::DOING;
+use super::ACTION;
 use crate::connection::Connection;
 use crate::error::CommandError;
 
@@ -35,7 +35,7 @@ impl ClusterHealth {
             client.nodes(),
             client.applications(None, None)
         );
-        let (status, nodes, applications) = read.map_err(connection.failed(DOING))?;
+        let (status, nodes, applications) = read.map_err(connection.failed(ACTION))?;
         Ok(Self {
             status,
             nodes,
@@ -48,7 +48,7 @@ impl ClusterHealth {
     }
 
     /// The first reason not to continue: any machine that is missing, or instances that were healthy `before`.
-    pub(super) fn doubt_since(&self, before: &HealthyInstances) -> Option<String> {
+    pub(super) fn regression_since(&self, before: &HealthyInstances) -> Option<String> {
         if self.status.leader.is_none() {
             return Some("the cluster has no leader".to_owned());
         }

@@ -30,12 +30,12 @@ async fn piece_whose_answer_was_lost_is_in_the_log_once() {
 
     fs::write(&output, "one\n").unwrap();
     assert_eq!(
-        forwarder.send_some().await,
+        forwarder.send_chunk().await,
         SendOutcome::Nothing,
         "the response is lost"
     );
     fs::write(&output, "one\ntwo\n").unwrap();
-    while forwarder.send_some().await != SendOutcome::Everything {}
+    while forwarder.send_chunk().await != SendOutcome::Everything {}
 
     assert_eq!(log.lock().unwrap().0, b"one\ntwo\n");
 }
@@ -43,7 +43,7 @@ async fn piece_whose_answer_was_lost_is_in_the_log_once() {
 async fn append(
     State(log): State<Log>,
     Query(query): Query<BTreeMap<String, u64>>,
-    piece: Bytes,
+    chunk: Bytes,
 ) -> Response {
     let mut log = log.lock().unwrap();
     let length = log.0.len() as u64;
@@ -51,7 +51,7 @@ async fn append(
         let header = [(LOG_OFFSET, length.to_string())];
         return (StatusCode::CONFLICT, header).into_response();
     }
-    log.0.extend_from_slice(&piece);
+    log.0.extend_from_slice(&chunk);
     if log.1 > 0 {
         log.1 -= 1;
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();

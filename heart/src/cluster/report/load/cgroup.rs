@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::machine::control_groups::{first_version, number, second_version, used_memory};
+use crate::machine::control_groups::{number, second_version, used_memory, v1_paths};
 
 /// Version 1 shows a number near this if there is no limit.
 const UNLIMITED: u64 = 1 << 62;
@@ -16,13 +16,13 @@ pub(super) struct Memory {
     /// The tightest limit, in bytes.
     pub(super) limit: Option<u64>,
     /// The smallest free part of a limit, in bytes.
-    pub(super) left: Option<u64>,
+    pub(super) available: Option<u64>,
 }
 
 impl Memory {
     /// Reads the groups of the process whose `/proc/self/cgroup` is `memberships`.
     pub(super) fn read(memberships: &str, root: &Path) -> Self {
-        let first = first_version(memberships, root).and_then(|mut groups| groups.remove("memory"));
+        let first = v1_paths(memberships, root).and_then(|mut groups| groups.remove("memory"));
         let (version, deepest) = match first {
             Some(group) => (1, group),
             None => (2, second_version(memberships, root)),
@@ -30,16 +30,20 @@ impl Memory {
         deepest
             .ancestors()
             .take_while(|level| level.starts_with(root))
-            .filter_map(|level| limit_and_left(level, version))
-            .fold(Self::default(), |tightest, (limit, left)| Self {
+            .filter_map(|level| limit_and_available(level, version))
+            .fold(Self::default(), |tightest, (limit, available)| Self {
                 limit: Some(tightest.limit.map_or(limit, |other| other.min(limit))),
-                left: Some(tightest.left.map_or(left, |other| other.min(left))),
+                available: Some(
+                    tightest
+                        .available
+                        .map_or(available, |other| other.min(available)),
+                ),
             })
     }
 }
 
 /// The limit and the free memory of a group, if it has a limit.
-fn limit_and_left(group: &Path, version: u32) -> Option<(u64, u64)> {
+fn limit_and_available(group: &Path, version: u32) -> Option<(u64, u64)> {
     let file = match version {
         2 => "memory.max",
         _ => "memory.limit_in_bytes",
@@ -83,7 +87,7 @@ mod tests {
 
         let expected = Memory {
             limit: Some(800),
-            left: Some(700),
+            available: Some(700),
         };
         assert_eq!(memory, expected);
     }
@@ -110,7 +114,7 @@ mod tests {
 
         let expected = Memory {
             limit: Some(1000),
-            left: Some(400),
+            available: Some(400),
         };
         assert_eq!(read("/app"), expected);
         assert_eq!(read("/"), Memory::default());

@@ -14,19 +14,19 @@ fn what_is_acknowledged_is_there_after_opening_again() {
     assert!(entries.is_empty());
 
     journal
-        .note(InstanceId(1), Some(&entry))
+        .record(InstanceId(1), Some(&entry))
         .blocking_recv()
         .unwrap();
     entry.port = Some(20_000);
     journal
-        .note(InstanceId(1), Some(&entry))
+        .record(InstanceId(1), Some(&entry))
         .blocking_recv()
         .unwrap();
     journal
-        .note(InstanceId(2), Some(&entry))
+        .record(InstanceId(2), Some(&entry))
         .blocking_recv()
         .unwrap();
-    journal.note(InstanceId(2), None).blocking_recv().unwrap();
+    journal.record(InstanceId(2), None).blocking_recv().unwrap();
     drop(journal);
 
     let (_journal, entries) = Journal::open(&path).unwrap();
@@ -40,11 +40,11 @@ fn an_entry_that_did_not_change_is_not_written_again() {
     let entry = Entry::new(&samples::instance(1), "boot");
     let (mut journal, _) = Journal::open(&path).unwrap();
     journal
-        .note(InstanceId(1), Some(&entry))
+        .record(InstanceId(1), Some(&entry))
         .blocking_recv()
         .unwrap();
 
-    let mut again = journal.note(InstanceId(1), Some(&entry));
+    let mut again = journal.record(InstanceId(1), Some(&entry));
 
     assert_eq!(again.try_recv(), Ok(()));
 }
@@ -56,7 +56,7 @@ fn an_entry_that_makes_no_sense_is_dropped_and_the_others_stay() {
     let entry = Entry::new(&samples::instance(1), "boot");
     let (mut journal, _) = Journal::open(&path).unwrap();
     journal
-        .note(InstanceId(1), Some(&entry))
+        .record(InstanceId(1), Some(&entry))
         .blocking_recv()
         .unwrap();
     drop(journal);
@@ -89,7 +89,7 @@ async fn a_change_is_written_once_a_full_disk_has_room_again() {
     // Much more than fits on the disk.
     entry.boot_id = "x".repeat(2 << 20);
 
-    let mut written = journal.note(InstanceId(1), Some(&entry));
+    let mut written = journal.record(InstanceId(1), Some(&entry));
     let too_early = tokio::time::timeout(RETRY_AFTER * 2, &mut written).await;
     assert!(too_early.is_err(), "there is no room for it");
     std::fs::remove_file(filler).unwrap();
@@ -104,6 +104,6 @@ async fn a_change_is_written_once_a_full_disk_has_room_again() {
 /// Fills the disk.
 fn fill(path: &Path) {
     let mut file = std::fs::File::create(path).unwrap();
-    let full = std::io::copy(&mut std::io::repeat(1), &mut file).unwrap_err();
-    assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
+    let error = std::io::copy(&mut std::io::repeat(1), &mut file).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
 }

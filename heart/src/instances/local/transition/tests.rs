@@ -10,12 +10,12 @@ use crate::samples;
 
 const ONE: InstanceId = InstanceId(1);
 
-const ALL_FREE: Proof = Proof {
+const ALL_FREE: PortCheck = PortCheck {
     is_free: |_| true,
     is_silent: |_| true,
 };
 
-const NONE_FREE: Proof = Proof {
+const NONE_FREE: PortCheck = PortCheck {
     is_free: |_| false,
     is_silent: |_| false,
 };
@@ -31,12 +31,12 @@ fn node() -> (Local, AssignedInstance) {
     (local, assigned)
 }
 
-fn held(local: &Local) -> &LocalInstance {
+fn local_instance(local: &Local) -> &LocalInstance {
     &local.instances[&ONE]
 }
 
 fn run(local: &Local) -> u64 {
-    held(local).entry.runs
+    local_instance(local).entry.runs
 }
 
 fn launch(local: &mut Local, assigned: &AssignedInstance, now: Moment) {
@@ -48,7 +48,7 @@ fn launch(local: &mut Local, assigned: &AssignedInstance, now: Moment) {
     local.apply(launched, now);
 }
 
-fn pass(local: &mut Local, now: Moment) {
+fn pass_check(local: &mut Local, now: Moment) {
     let run = run(local);
     let passed = Event::Passed {
         instance: ONE,
@@ -76,29 +76,29 @@ fn a_process_that_crashes_is_started_again_at_once_then_ever_later() {
     let mut now = Moment(0);
     for _ in 0..5 {
         launch(&mut local, &assigned, now);
-        pass(&mut local, now);
+        pass_check(&mut local, now);
         end(&mut local, FailureCode::Exited, now);
-        let retry_at = held(&local).retry_at.unwrap();
+        let retry_at = local_instance(&local).retry_at.unwrap();
         waits.push(retry_at.since(now).0);
         now = retry_at;
     }
 
     assert_eq!(waits, [0, 1000, 2000, 4000, 8000]);
-    assert_eq!(held(&local).entry.restarts, 4);
+    assert_eq!(local_instance(&local).entry.restarts, 4);
 }
 
 #[test]
 fn process_whose_shim_was_killed_is_started_again_without_counting_as_crashed() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
-    pass(&mut local, Moment(0));
+    pass_check(&mut local, Moment(0));
     end(&mut local, FailureCode::Exited, Moment(0));
 
     let mut waits = Vec::new();
     for has_passed in [true, false] {
         launch(&mut local, &assigned, Moment(1000));
         if has_passed {
-            pass(&mut local, Moment(1000));
+            pass_check(&mut local, Moment(1000));
         }
         let lost = Event::Ended {
             was_cut_off: false,
@@ -107,10 +107,10 @@ fn process_whose_shim_was_killed_is_started_again_without_counting_as_crashed() 
             failure: None,
         };
         local.apply(lost, Moment(1000));
-        waits.push(held(&local).retry_at.unwrap().since(Moment(1000)));
+        waits.push(local_instance(&local).retry_at.unwrap().since(Moment(1000)));
     }
 
-    assert_eq!(held(&local).entry.restarts, 1, "the crash before");
+    assert_eq!(local_instance(&local).entry.restarts, 1, "the crash before");
     assert_eq!(waits, [BACKOFF_FIRST; 2]);
 }
 
@@ -119,18 +119,18 @@ fn a_process_that_ran_well_begins_its_back_off_anew() {
     let (mut local, assigned) = node();
     for _ in 0..4 {
         launch(&mut local, &assigned, Moment(0));
-        pass(&mut local, Moment(0));
+        pass_check(&mut local, Moment(0));
         end(&mut local, FailureCode::Exited, Moment(0));
     }
     launch(&mut local, &assigned, Moment(0));
-    pass(&mut local, Moment(0));
+    pass_check(&mut local, Moment(0));
 
-    local.settle(Moment(299_999));
-    assert_eq!(held(&local).entry.restarts, 4);
-    local.settle(Moment(300_000));
-    assert_eq!(held(&local).entry.restarts, 0);
+    local.reset_restarts(Moment(299_999));
+    assert_eq!(local_instance(&local).entry.restarts, 4);
+    local.reset_restarts(Moment(300_000));
+    assert_eq!(local_instance(&local).entry.restarts, 0);
     end(&mut local, FailureCode::Exited, Moment(300_001));
-    assert_eq!(held(&local).retry_at, Some(Moment(300_001)));
+    assert_eq!(local_instance(&local).retry_at, Some(Moment(300_001)));
 }
 
 #[test]
@@ -138,31 +138,34 @@ fn a_failure_is_told_until_the_next_start_passes() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     end(&mut local, FailureCode::Exited, Moment(0));
-    assert_eq!(held(&local).retry_at, Some(Moment(BACKOFF_FIRST.0)));
-    assert!(held(&local).entry.failure.is_some());
+    assert_eq!(
+        local_instance(&local).retry_at,
+        Some(Moment(BACKOFF_FIRST.0))
+    );
+    assert!(local_instance(&local).entry.failure.is_some());
 
     launch(&mut local, &assigned, Moment(1000));
-    pass(&mut local, Moment(1001));
+    pass_check(&mut local, Moment(1001));
 
-    assert_eq!(held(&local).entry.failure, None);
-    assert_eq!(held(&local).entry.restarts, 1);
+    assert_eq!(local_instance(&local).entry.failure, None);
+    assert_eq!(local_instance(&local).entry.restarts, 1);
 }
 
 #[test]
 fn a_process_that_was_told_to_end_has_not_failed() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
-    pass(&mut local, Moment(0));
+    pass_check(&mut local, Moment(0));
     local.begin_stop(ONE, Moment(30_000).after(KILL_MARGIN));
 
     end(&mut local, FailureCode::Exited, Moment(10));
 
-    let held = held(&local);
-    assert_eq!(held.condition, Condition::Idle);
-    assert_eq!(held.entry.failure, None);
-    assert_eq!(held.retry_at, None);
-    assert!(held.entry.needs_startup);
-    assert_eq!(held.entry.port, Some(100));
+    let instance = local_instance(&local);
+    assert_eq!(instance.condition, Condition::Idle);
+    assert_eq!(instance.entry.failure, None);
+    assert_eq!(instance.retry_at, None);
+    assert!(instance.entry.needs_startup);
+    assert_eq!(instance.entry.port, Some(100));
 }
 
 #[test]
@@ -181,16 +184,16 @@ fn a_check_that_fails_is_the_reason_even_though_the_process_then_ends() {
     local.begin_stop(ONE, Moment(50_000));
     end(&mut local, FailureCode::Exited, Moment(20_010));
 
-    let found = held(&local).entry.failure.clone().unwrap();
+    let found = local_instance(&local).entry.failure.clone().unwrap();
     assert_eq!(found.code, FailureCode::NotListening);
-    assert_eq!(held(&local).retry_at, Some(Moment(21_010)));
+    assert_eq!(local_instance(&local).retry_at, Some(Moment(21_010)));
 }
 
 #[test]
 fn a_running_instance_that_falls_silent_is_started_again() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
-    pass(&mut local, Moment(10));
+    pass_check(&mut local, Moment(10));
     let silent = Event::CheckFailed {
         instance: ONE,
         run: run(&local),
@@ -205,9 +208,9 @@ fn a_running_instance_that_falls_silent_is_started_again() {
     assert_eq!(planned(&local, Moment(40_000)), [HeartAction::Stop(ONE)]);
     local.begin_stop(ONE, Moment(80_000));
     end(&mut local, FailureCode::Exited, Moment(40_010));
-    let found = held(&local).entry.failure.clone().unwrap();
+    let found = local_instance(&local).entry.failure.clone().unwrap();
     assert_eq!(found.code, FailureCode::NotListening);
-    let retry_at = held(&local).retry_at.unwrap();
+    let retry_at = local_instance(&local).retry_at.unwrap();
     assert_eq!(planned(&local, retry_at), [HeartAction::Launch(ONE)]);
 }
 
@@ -217,16 +220,16 @@ fn a_port_that_a_stranger_holds_is_changed_and_only_the_third_counts() {
     let mut ports = Vec::new();
     for _ in 0..PORT_TRIES {
         launch(&mut local, &assigned, Moment(0));
-        ports.push(held(&local).entry.port.unwrap());
-        assert_eq!(held(&local).entry.failure, None);
+        ports.push(local_instance(&local).entry.port.unwrap());
+        assert_eq!(local_instance(&local).entry.failure, None);
         end(&mut local, FailureCode::PortTaken, Moment(0));
-        assert_eq!(held(&local).entry.port, None);
+        assert_eq!(local_instance(&local).entry.port, None);
     }
 
     assert_eq!(ports, [100, 101, 102]);
-    let found = held(&local).entry.failure.clone().unwrap();
+    let found = local_instance(&local).entry.failure.clone().unwrap();
     assert_eq!(found.code, FailureCode::PortTaken);
-    assert_eq!(held(&local).retry_at, Some(Moment(1000)));
+    assert_eq!(local_instance(&local).retry_at, Some(Moment(1000)));
 }
 
 #[test]
@@ -236,11 +239,11 @@ fn a_range_without_a_free_port_is_a_failure() {
     let refused = local.begin_launch(&assigned, NONE_FREE, Moment(5));
 
     assert!(refused.is_err());
-    let held = held(&local);
-    let found = held.entry.failure.clone().unwrap();
+    let instance = local_instance(&local);
+    let found = instance.entry.failure.clone().unwrap();
     assert_eq!(found.code, FailureCode::NoPort);
-    assert_eq!(held.work, None);
-    assert_eq!(held.retry_at, Some(Moment(1005)));
+    assert_eq!(instance.work, None);
+    assert_eq!(instance.retry_at, Some(Moment(1005)));
 }
 
 #[test]
@@ -250,7 +253,7 @@ fn a_standalone_instance_gets_no_port() {
 
     launch(&mut local, &assigned, Moment(0));
 
-    assert_eq!(held(&local).entry.port, None);
+    assert_eq!(local_instance(&local).entry.port, None);
 }
 
 #[test]
@@ -300,8 +303,8 @@ fn a_removed_instance_gives_its_port_back() {
         },
         Moment(5),
     );
-    assert!(!held(&local).is_removable(Moment(6)));
-    assert!(held(&local).is_removable(Moment(1005)));
+    assert!(!local_instance(&local).is_removable(Moment(6)));
+    assert!(local_instance(&local).is_removable(Moment(1005)));
     local.begin_remove(ONE);
     local.apply(
         Event::Removed {
@@ -319,7 +322,7 @@ fn a_removed_instance_gives_its_port_back() {
 fn work_that_was_given_up_is_no_failure() {
     let (mut local, assigned) = node();
     local.begin_launch(&assigned, ALL_FREE, Moment(0)).unwrap();
-    local.begin_giving_up(ONE);
+    local.begin_cancel(ONE);
     local.apply(
         Event::Launched {
             instance: ONE,
@@ -328,8 +331,8 @@ fn work_that_was_given_up_is_no_failure() {
         Moment(1),
     );
 
-    assert_eq!(held(&local).entry.failure, None);
-    assert_eq!(held(&local).work, None);
+    assert_eq!(local_instance(&local).entry.failure, None);
+    assert_eq!(local_instance(&local).work, None);
 }
 
 #[test]
@@ -339,9 +342,9 @@ fn being_registered_forgives_failures() {
     end(&mut local, FailureCode::Exited, Moment(0));
     assigned.goal = InstanceGoal::Registered;
 
-    local.meet(&samples::assignment(vec![assigned]), "boot");
+    local.add_assigned(&samples::assignment(vec![assigned]), "boot");
 
-    assert_eq!(held(&local).entry.failure, None);
-    assert_eq!(held(&local).retry_at, None);
-    assert_eq!(held(&local).entry.restarts, 0);
+    assert_eq!(local_instance(&local).entry.failure, None);
+    assert_eq!(local_instance(&local).retry_at, None);
+    assert_eq!(local_instance(&local).entry.restarts, 0);
 }

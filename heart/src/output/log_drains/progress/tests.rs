@@ -45,21 +45,22 @@ impl Drain {
 
     /// Replaces an instance's log by one segment.
     fn write(&self, instance: u64, start: u64, text: &str) {
-        let live = self.directories.instance(InstanceId(instance)).log();
-        host::remove_if_present(&live).unwrap();
-        fs::create_dir_all(&live).unwrap();
-        fs::write(log::segment_path(&live, start), text).unwrap();
+        let live_log = self.directories.instance(InstanceId(instance)).log();
+        host::remove_if_present(&live_log).unwrap();
+        fs::create_dir_all(&live_log).unwrap();
+        fs::write(log::segment_path(&live_log, start), text).unwrap();
     }
 
     fn remove(&self, instance: u64) {
         let directory = self.directories.instance(InstanceId(instance));
-        let kept = self.directories.kept_logs();
-        kept.keep(
-            self.progress.application,
-            InstanceId(instance),
-            &directory.log(),
-        )
-        .unwrap();
+        let kept_logs = self.directories.kept_logs();
+        kept_logs
+            .keep(
+                self.progress.application,
+                InstanceId(instance),
+                &directory.log(),
+            )
+            .unwrap();
         fs::remove_dir_all(directory.root()).unwrap();
     }
 
@@ -135,11 +136,11 @@ fn a_node_that_hears_of_a_drain_late_sends_what_was_written_since() {
     let mut drain = Drain::new();
     drain.assigned.added = Timestamp(2000);
     drain.write(1, 0, "");
-    let live = drain.directories.instance(InstanceId(1)).log();
-    let mut times = logs::TimeWriter::open(&logs::Segment::at(&live, 0)).unwrap();
+    let live_log = drain.directories.instance(InstanceId(1)).log();
+    let mut times = logs::TimeWriter::open(&logs::Segment::at(&live_log, 0)).unwrap();
     times.record(0, Timestamp(1000)).unwrap();
     times.record(7, Timestamp(3000)).unwrap();
-    fs::write(log::segment_path(&live, 0), "before\nafter\n").unwrap();
+    fs::write(log::segment_path(&live_log, 0), "before\nafter\n").unwrap();
 
     drain.assign(&[1]);
 

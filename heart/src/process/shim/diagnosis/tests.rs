@@ -11,11 +11,11 @@ struct Fixture(tempfile::TempDir);
 
 impl Fixture {
     fn new() -> Self {
-        let place = tempfile::tempdir().unwrap();
+        let location = tempfile::tempdir().unwrap();
         for directory in ["code", "bin"] {
-            fs::create_dir(place.path().join(directory)).unwrap();
+            fs::create_dir(location.path().join(directory)).unwrap();
         }
-        Self(place)
+        Self(location)
     }
 
     fn path(&self) -> String {
@@ -41,31 +41,31 @@ impl Fixture {
 
 #[test]
 fn missing_program_is_named_with_the_path() {
-    let place = Fixture::new();
-    let path = place.path();
+    let fixture = Fixture::new();
+    let path = fixture.path();
 
     assert_eq!(
-        place.explain("python").unwrap(),
+        fixture.explain("python").unwrap(),
         format!("there is no `python` in the PATH of this node, {path}")
     );
-    place.file("bin/python3", "");
+    fixture.file("bin/python3", "");
     assert_eq!(
-        place.explain("python").unwrap(),
+        fixture.explain("python").unwrap(),
         format!("there is no `python` in the PATH of this node, {path}; there is a `python3`")
     );
-    place.file("code/run.sh", "");
-    assert!(place.explain("run.sh").unwrap().ends_with("`./run.sh`"));
+    fixture.file("code/run.sh", "");
+    assert!(fixture.explain("run.sh").unwrap().ends_with("`./run.sh`"));
     assert_eq!(
-        place.explain("bin/serve").unwrap(),
+        fixture.explain("bin/serve").unwrap(),
         "there is no file `bin/serve`"
     );
 }
 
 #[test]
 fn missing_interpreter_is_named() {
-    let place = Fixture::new();
-    let path = place.path();
-    place.file("bin/python3", "");
+    let fixture = Fixture::new();
+    let path = fixture.path();
+    fixture.file("bin/python3", "");
     for (first_line, reason) in [
         (
             "#!/usr/bin/python2 -u",
@@ -84,28 +84,28 @@ fn missing_interpreter_is_named() {
             "`env` reads `python3 -u` in the first line of `app.py` as a single name: write `#!/usr/bin/env -S python3 -u`".to_owned(),
         ),
     ] {
-        place.file("code/app.py", format!("{first_line}\nprint()\n"));
+        fixture.file("code/app.py", format!("{first_line}\nprint()\n"));
 
-        assert_eq!(place.explain("./app.py"), Some(reason), "{first_line}");
+        assert_eq!(fixture.explain("./app.py"), Some(reason), "{first_line}");
     }
-    place.file("code/app.py", "#!/usr/bin/env python3\n");
-    assert_eq!(place.explain("./app.py"), None);
+    fixture.file("code/app.py", "#!/usr/bin/env python3\n");
+    assert_eq!(fixture.explain("./app.py"), None);
 }
 
 #[test]
 fn script_that_windows_saved_is_told_from_a_missing_interpreter() {
-    let place = Fixture::new();
+    let fixture = Fixture::new();
     for first_line in ["#!/bin/sh\r\n", "#!/usr/bin/env sh\r\n"] {
-        place.file("code/start", first_line);
+        fixture.file("code/start", first_line);
 
-        let reason = place.explain("./start").unwrap();
+        let reason = fixture.explain("./start").unwrap();
 
         let expected = "the first line of `start` has a Windows line ending";
         assert!(reason.starts_with(expected), "{reason}");
     }
-    place.file("code/start", b"\xef\xbb\xbf#!/bin/sh\n");
+    fixture.file("code/start", b"\xef\xbb\xbf#!/bin/sh\n");
     assert!(
-        place
+        fixture
             .explain("./start")
             .unwrap()
             .contains("byte order mark")
@@ -114,16 +114,16 @@ fn script_that_windows_saved_is_told_from_a_missing_interpreter() {
 
 #[test]
 fn file_that_is_no_program_is_told_as_what_it_is() {
-    let place = Fixture::new();
-    fs::create_dir(place.0.path().join("code/bin")).unwrap();
-    fs::write(place.0.path().join("code/app.py"), "print()").unwrap();
+    let fixture = Fixture::new();
+    fs::create_dir(fixture.0.path().join("code/bin")).unwrap();
+    fs::write(fixture.0.path().join("code/app.py"), "print()").unwrap();
     symlink(
         "/opt/python/bin/python3.9",
-        place.0.path().join("code/python"),
+        fixture.0.path().join("code/python"),
     )
     .unwrap();
-    place.file("code/empty", "");
-    place.file("code/text", "echo hello\n");
+    fixture.file("code/empty", "");
+    fixture.file("code/text", "echo hello\n");
 
     for (program, reason) in [
         ("./bin", "`bin` is a directory"),
@@ -141,40 +141,43 @@ fn file_that_is_no_program_is_told_as_what_it_is() {
             "`text` does not name its interpreter: begin it with a line such as `#!/bin/sh`, or start the command with the interpreter",
         ),
     ] {
-        assert_eq!(place.explain(program).as_deref(), Some(reason));
+        assert_eq!(fixture.explain(program).as_deref(), Some(reason));
     }
 }
 
 #[test]
 fn binary_of_another_machine_or_system_is_told() {
-    let place = Fixture::new();
-    let own = fs::read("/bin/sh").unwrap();
-    place.file("code/own", &own);
-    assert_eq!(place.explain("./own"), None);
+    let fixture = Fixture::new();
+    let native = fs::read("/bin/sh").unwrap();
+    fixture.file("code/own", &native);
+    assert_eq!(fixture.explain("./own"), None);
 
     // The same program for a nonexistent processor, and with another loader.
-    let mut other = own.clone();
+    let mut other = native.clone();
     other[18..20].copy_from_slice(&[0xf3, 0x7f]);
-    place.file("code/other", other);
-    let reason = place.explain("./other").unwrap();
+    fixture.file("code/other", other);
+    let reason = fixture.explain("./other").unwrap();
     assert!(
         reason.starts_with("`other` was built for another processor"),
         "{reason}"
     );
 
-    let loader = own.windows(4).position(|bytes| bytes == b"/lib").unwrap();
-    let mut strange = own;
-    strange[loader..loader + 4].copy_from_slice(b"/bil");
-    place.file("code/strange", strange);
-    let reason = place.explain("./strange").unwrap();
+    let loader = native
+        .windows(4)
+        .position(|bytes| bytes == b"/lib")
+        .unwrap();
+    let mut foreign = native;
+    foreign[loader..loader + 4].copy_from_slice(b"/bil");
+    fixture.file("code/strange", foreign);
+    let reason = fixture.explain("./strange").unwrap();
     assert!(
         reason.starts_with("`strange` needs the loader /bil"),
         "{reason}"
     );
 
-    place.file("code/server.exe", "MZ…");
+    fixture.file("code/server.exe", "MZ…");
     assert_eq!(
-        place.explain("./server.exe").unwrap(),
+        fixture.explain("./server.exe").unwrap(),
         "`server.exe` was built for Windows: build it for Linux"
     );
 }

@@ -55,21 +55,21 @@ impl Decoding {
                 read: output.len(),
             };
         }
-        let mut reading = Self::default();
-        let mut stripping = StripBytes::new();
-        for printed in stripping.strip_next(output) {
+        let mut decoding = Self::default();
+        let mut stripper = StripBytes::new();
+        for printed in stripper.strip_next(output) {
             // Both pointers are in the same output.
             let start = printed.as_ptr().addr() - output.as_ptr().addr();
-            reading.bytes.extend_from_slice(printed);
-            reading.ends.extend(start + 1..=start + printed.len());
+            decoding.bytes.extend_from_slice(printed);
+            decoding.ends.extend(start + 1..=start + printed.len());
         }
         // If a control code is incomplete, the letter becomes part of it.
-        let is_whole = stripping.strip_next(b"x").next().is_some();
-        reading.read = match is_whole {
+        let is_complete = stripper.strip_next(b"x").next().is_some();
+        decoding.read = match is_complete {
             true => output.len(),
-            false => reading.start(reading.bytes.len()),
+            false => decoding.start(decoding.bytes.len()),
         };
-        reading
+        decoding
     }
 
     /// This reading with its escapes resolved, which begin with `marks`; none if there are none.
@@ -93,8 +93,8 @@ impl Decoding {
             next.ends.resize(next.bytes.len(), end);
             at += length;
         }
-        let has_some = next.read != self.read || next.bytes != self.bytes;
-        has_some.then_some(next)
+        let has_changed = next.read != self.read || next.bytes != self.bytes;
+        has_changed.then_some(next)
     }
 }
 
@@ -119,7 +119,7 @@ enum MissingDigits {
 }
 
 /// Resolves JSON: `\"`, `\/`, `\\`, and `\u00fc`, which occurs in pairs for characters such as emoji.
-fn unescape(text: &[u8], into: &mut Vec<u8>) -> Option<usize> {
+fn unescape(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
     let unit = |text: &[u8]| match text {
         [b'\\', b'u', digits @ ..] => hexadecimal(digits, 4),
         [] | [b'\\'] => Err(MissingDigits::NotArrived),
@@ -127,33 +127,33 @@ fn unescape(text: &[u8], into: &mut Vec<u8>) -> Option<usize> {
     };
     match (text, unit(text)) {
         (_, Ok(first)) => {
-            let is_half = (0xd800..0xdc00).contains(&first);
+            let is_surrogate = (0xd800..0xdc00).contains(&first);
             let second = match unit(&text[6..]) {
-                Err(MissingDigits::NotArrived) if is_half => return None,
-                Ok(second) if is_half && (0xdc00..0xe000).contains(&second) => Some(second),
+                Err(MissingDigits::NotArrived) if is_surrogate => return None,
+                Ok(second) if is_surrogate && (0xdc00..0xe000).contains(&second) => Some(second),
                 _ => None,
             };
             let code = second.map_or(first, |second| {
                 0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00)
             });
             let letter = char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER);
-            into.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+            output.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
             Some(if second.is_some() { 12 } else { 6 })
         }
         ([b'\\', ..], Err(MissingDigits::NotArrived)) => None,
         ([b'\\', sign, ..], _) if sign.is_ascii_punctuation() => {
-            into.push(*sign);
+            output.push(*sign);
             Some(2)
         }
         _ => {
-            into.extend(text.first());
+            output.extend(text.first());
             Some(1)
         }
     }
 }
 
 /// Resolves URLs and forms: `%2F` and `+`.
-pub(super) fn unquote(text: &[u8], into: &mut Vec<u8>) -> Option<usize> {
+pub(super) fn unquote(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
     let (byte, length) = match text {
         [b'%', digits @ ..] => match hexadecimal(digits, 2) {
             Ok(value) => (u8::try_from(value).unwrap_or_default(), 3),
@@ -164,7 +164,7 @@ pub(super) fn unquote(text: &[u8], into: &mut Vec<u8>) -> Option<usize> {
         [byte, ..] => (*byte, 1),
         [] => return None,
     };
-    into.push(byte);
+    output.push(byte);
     Some(length)
 }
 
@@ -172,22 +172,22 @@ pub(super) fn unquote(text: &[u8], into: &mut Vec<u8>) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn readings(output: &str) -> Vec<String> {
+    fn decodings(output: &str) -> Vec<String> {
         let all = Decoding::all_of(output.as_bytes());
-        let text = |reading: &Decoding| String::from_utf8_lossy(&reading.bytes).into_owned();
+        let text = |decoding: &Decoding| String::from_utf8_lossy(&decoding.bytes).into_owned();
         all.iter().map(text).collect()
     }
 
     #[test]
     fn escapes_are_read_in_each_way_that_differs() {
-        assert_eq!(readings("a b"), ["a b"]);
-        assert_eq!(readings("a\u{1b}[31mb"), ["ab"]);
-        assert_eq!(readings("%2fa%zz+"), ["%2fa%zz+", "/a%zz "]);
+        assert_eq!(decodings("a b"), ["a b"]);
+        assert_eq!(decodings("a\u{1b}[31mb"), ["ab"]);
+        assert_eq!(decodings("%2fa%zz+"), ["%2fa%zz+", "/a%zz "]);
         assert_eq!(
-            readings(r#"\"\u00FC\/\ud83d\udd11\n"#),
+            decodings(r#"\"\u00FC\/\ud83d\udd11\n"#),
             [r#"\"\u00FC\/\ud83d\udd11\n"#, "\"ü/🔑\\n"]
         );
-        assert_eq!(readings(r#"\\\""#), [r#"\\\""#, r#"\""#, "\""]);
+        assert_eq!(decodings(r#"\\\""#), [r#"\\\""#, r#"\""#, "\""]);
     }
 
     #[test]

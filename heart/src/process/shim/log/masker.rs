@@ -11,14 +11,14 @@ use super::masks::Masks;
 
 /// The most output to hold back: more than one piece of a secret needs, including escapes. This limits the wait for a
 /// program that prints color codes without end.
-const HELD_MAX_BYTES: usize = 16 << 10;
+const PENDING_MAX_BYTES: usize = 16 << 10;
 
 /// Masks secrets in a stream.
 #[derive(Debug)]
 pub(crate) struct Masker {
     masks: Arc<Masks>,
     /// Output that may be the beginning of a secret.
-    held: Vec<u8>,
+    pending: Vec<u8>,
     /// How much of it belongs to a secret that has already been masked.
     covered: usize,
     /// True if the output ends with a mask.
@@ -30,52 +30,52 @@ impl Masker {
     pub(crate) fn new(masks: Arc<Masks>) -> Self {
         Self {
             masks,
-            held: Vec::new(),
+            pending: Vec::new(),
             covered: 0,
             is_masked: false,
         }
     }
 
     /// Takes the next bytes of the stream, and appends to `output` what is certainly not the beginning of a secret.
-    pub(crate) fn pass(&mut self, bytes: &[u8], output: &mut Vec<u8>) {
-        self.held.extend_from_slice(bytes);
-        let readings = Decoding::all_of(&self.held);
-        let beginnings = readings.iter().map(|one| self.masks.beginning(one));
-        let first = beginnings.min().unwrap_or_default();
-        let end = first.max(self.held.len().saturating_sub(HELD_MAX_BYTES));
-        self.tell(&readings, end, output);
+    pub(crate) fn push(&mut self, bytes: &[u8], output: &mut Vec<u8>) {
+        self.pending.extend_from_slice(bytes);
+        let decodings = Decoding::all_of(&self.pending);
+        let starts = decodings.iter().map(|one| self.masks.partial_match_at(one));
+        let first = starts.min().unwrap_or_default();
+        let end = first.max(self.pending.len().saturating_sub(PENDING_MAX_BYTES));
+        self.emit(&decodings, end, output);
     }
 
     /// Appends the rest.
     pub(crate) fn finish(&mut self, output: &mut Vec<u8>) {
-        let readings = Decoding::all_of(&self.held);
-        self.tell(&readings, self.held.len(), output);
+        let decodings = Decoding::all_of(&self.pending);
+        self.emit(&decodings, self.pending.len(), output);
     }
 
     /// Appends the held output up to `end`, with secrets masked.
-    fn tell(&mut self, readings: &[Decoding], end: usize, output: &mut Vec<u8>) {
-        let found = readings.iter().flat_map(|one| self.masks.find(one));
+    fn emit(&mut self, decodings: &[Decoding], end: usize, output: &mut Vec<u8>) {
+        let found = decodings.iter().flat_map(|one| self.masks.find(one));
         let mut secrets: Vec<Range<usize>> = found.chain(once(0..self.covered)).collect();
         secrets.retain(|secret| secret.start < end);
         secrets.sort_unstable_by_key(|secret| secret.start);
-        let mut told = 0;
+        let mut emitted = 0;
         for Range { start, end: last } in secrets {
-            if start > told {
-                output.extend_from_slice(&self.held[told..start]);
+            if start > emitted {
+                output.extend_from_slice(&self.pending[emitted..start]);
                 self.is_masked = false;
             }
-            if last > told && !self.is_masked {
+            if last > emitted && !self.is_masked {
                 output.extend_from_slice(MASK.as_bytes());
                 self.is_masked = true;
             }
-            told = told.max(last);
+            emitted = emitted.max(last);
         }
-        if end > told {
-            output.extend_from_slice(&self.held[told..end]);
+        if end > emitted {
+            output.extend_from_slice(&self.pending[emitted..end]);
             self.is_masked = false;
         }
-        self.covered = told.max(self.covered).saturating_sub(end);
-        self.held.drain(..end);
+        self.covered = emitted.max(self.covered).saturating_sub(end);
+        self.pending.drain(..end);
     }
 }
 
@@ -92,7 +92,7 @@ mod tests {
         let mut masker = Masker::new(Arc::new(Masks::of(&secrets).unwrap()));
         let mut output = Vec::new();
         for part in parts {
-            masker.pass(part, &mut output);
+            masker.push(part, &mut output);
         }
         masker.finish(&mut output);
         String::from_utf8(output).unwrap()
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn secrets_are_masked_however_they_are_written() {
         let secret = "pä\"ss/w\\rd 4%1+🔑";
-        for (written, shown) in [
+        for (written, output) in [
             ("as it is: pä\"ss/w\\rd 4%1+🔑.", "as it is: •••."),
             (
                 "a colour: pä\"s\u{1b}[1;31ms/w\\rd 4%1+🔑\u{1b}[0m.",
@@ -135,9 +135,9 @@ mod tests {
                 "/?a=•••&b=1",
             ),
         ] {
-            assert_eq!(masked(&[secret], &[written.as_bytes()]), shown);
+            assert_eq!(masked(&[secret], &[written.as_bytes()]), output);
             let bytes: Vec<&[u8]> = written.as_bytes().chunks(1).collect();
-            assert_eq!(masked(&[secret], &bytes), shown, "byte by byte");
+            assert_eq!(masked(&[secret], &bytes), output, "byte by byte");
         }
     }
 
@@ -145,11 +145,11 @@ mod tests {
     fn passwords_are_masked_in_base64() {
         for user in ["a", "ab", "abc"] {
             let login = STANDARD.encode(format!("{user}:open-sesame"));
-            let shown = masked(&["open-sesame"], &[login.as_bytes()]);
+            let output = masked(&["open-sesame"], &[login.as_bytes()]);
 
-            let rest = shown.replace("•••", "");
-            assert!(login.starts_with(&rest[..2]), "{shown}");
-            assert!(shown.contains("•••") && rest.len() <= 10, "{shown}");
+            let rest = output.replace("•••", "");
+            assert!(login.starts_with(&rest[..2]), "{output}");
+            assert!(output.contains("•••") && rest.len() <= 10, "{output}");
         }
     }
 
@@ -157,10 +157,10 @@ mod tests {
     fn a_long_secret_is_one_mask_and_its_parts_are_masked_too() {
         let key: String = (0..200).map(|number| format!("{number:x}")).collect();
         let line = format!("<{key}> <{}>", &key[100..300]);
-        let shown = masked(&[&key], &line.as_bytes().chunks(7).collect::<Vec<_>>());
+        let output = masked(&[&key], &line.as_bytes().chunks(7).collect::<Vec<_>>());
 
-        assert!(shown.starts_with("<•••> <"), "{shown}");
-        assert!(shown.contains("•••") && shown.len() < 150, "{shown}");
+        assert!(output.starts_with("<•••> <"), "{output}");
+        assert!(output.contains("•••") && output.len() < 150, "{output}");
     }
 
     #[test]
@@ -169,13 +169,13 @@ mod tests {
         let mut masker = Masker::new(Arc::new(masks));
         let mut output = Vec::new();
 
-        masker.pass(b"\x1b[32mready\x1b[0m\r\n", &mut output);
+        masker.push(b"\x1b[32mready\x1b[0m\r\n", &mut output);
 
         assert_eq!(output, b"\x1b[32mready\x1b[0m\r\n");
-        masker.pass(&b"\x1b[0m".repeat(HELD_MAX_BYTES), &mut output);
-        masker.pass(b"s", &mut output);
-        masker.pass(&b"\x1b[0m".repeat(HELD_MAX_BYTES), &mut output);
-        assert!(masker.held.len() <= HELD_MAX_BYTES);
+        masker.push(&b"\x1b[0m".repeat(PENDING_MAX_BYTES), &mut output);
+        masker.push(b"s", &mut output);
+        masker.push(&b"\x1b[0m".repeat(PENDING_MAX_BYTES), &mut output);
+        assert!(masker.pending.len() <= PENDING_MAX_BYTES);
     }
 
     proptest! {
@@ -187,9 +187,9 @@ mod tests {
             cuts.extend([0, text.len()]);
             cuts.sort_unstable();
             let parts: Vec<&[u8]> = cuts.windows(2).map(|cut| &text.as_bytes()[cut[0]..cut[1]]).collect();
-            let whole = masked(&secrets, &[text.as_bytes()]);
-            prop_assert_eq!(&masked(&secrets, &parts), &whole);
-            prop_assert!(!whole.contains("aaaa"));
+            let unsplit = masked(&secrets, &[text.as_bytes()]);
+            prop_assert_eq!(&masked(&secrets, &parts), &unsplit);
+            prop_assert!(!unsplit.contains("aaaa"));
         }
     }
 }

@@ -14,7 +14,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use super::decodings::{Decoding, unquote};
 
 /// The longest piece. It limits how much output is held back until it is clear whether a secret has begun.
-const PIECE_MAX_BYTES: usize = 64;
+const CHUNK_MAX_BYTES: usize = 64;
 /// The lengths of secrets that are also searched in Base64. Shorter ones would be found in any picture. Longer ones
 /// are not passwords, which `Authorization: Basic` contains in this form.
 const IN_BASE64_BYTES: std::ops::RangeInclusive<usize> = 6..=1024;
@@ -23,7 +23,7 @@ const IN_BASE64_BYTES: std::ops::RangeInclusive<usize> = 6..=1024;
 pub(crate) struct Masks {
     finder: AhoCorasick,
     /// Sorted.
-    pieces: Vec<Vec<u8>>,
+    chunks: Vec<Vec<u8>>,
     longest: usize,
 }
 
@@ -37,29 +37,29 @@ impl fmt::Debug for Masks {
 impl Masks {
     /// The masks for these secrets; none if there are none. This takes a while for long ones.
     pub(crate) fn of<'a>(secrets: impl IntoIterator<Item = &'a String>) -> Option<Self> {
-        let mut pieces = BTreeSet::new();
+        let mut chunks = BTreeSet::new();
         for secret in secrets {
             for text in forms_of(secret.as_bytes()) {
-                pieces.extend(pieces_of(&text).map(<[u8]>::to_vec));
+                chunks.extend(chunks_of(&text).map(<[u8]>::to_vec));
             }
         }
-        let pieces = Vec::from_iter(pieces);
-        let longest = pieces.iter().map(Vec::len).max()?;
+        let chunks = Vec::from_iter(chunks);
+        let longest = chunks.iter().map(Vec::len).max()?;
         // The default kind needs quadratic time and memory.
         let mut builder = AhoCorasick::builder();
         let builder = builder.kind(Some(AhoCorasickKind::ContiguousNFA));
         Some(Self {
-            finder: builder.build(&pieces).ok()?,
-            pieces,
+            finder: builder.build(&chunks).ok()?,
+            chunks,
             longest,
         })
     }
 
     /// The ranges of the output that contain secrets.
-    pub(super) fn find(&self, reading: &Decoding) -> Vec<Range<usize>> {
+    pub(super) fn find(&self, decoding: &Decoding) -> Vec<Range<usize>> {
         let mut parts: Vec<Range<usize>> = Vec::new();
-        for found in self.finder.find_overlapping_iter(&reading.bytes) {
-            let part = reading.origin(found.range());
+        for found in self.finder.find_overlapping_iter(&decoding.bytes) {
+            let part = decoding.origin(found.range());
             match parts.last_mut() {
                 Some(last) if last.end >= part.start => {
                     *last = last.start.min(part.start)..part.end;
@@ -71,19 +71,19 @@ impl Masks {
     }
 
     /// Where in the output an incomplete secret may begin.
-    pub(super) fn beginning(&self, reading: &Decoding) -> usize {
-        let length = reading.bytes.len();
-        let mut places = (length + 1).saturating_sub(self.longest)..length;
-        let begins = |place: &usize| {
-            let rest = &reading.bytes[*place..];
+    pub(super) fn partial_match_at(&self, decoding: &Decoding) -> usize {
+        let length = decoding.bytes.len();
+        let mut offsets = (length + 1).saturating_sub(self.longest)..length;
+        let is_prefix = |offset: &usize| {
+            let rest = &decoding.bytes[*offset..];
             let next = self
-                .pieces
-                .partition_point(|piece| piece.as_slice() <= rest);
-            let next = self.pieces.get(next);
-            next.is_some_and(|piece| piece.starts_with(rest))
+                .chunks
+                .partition_point(|chunk| chunk.as_slice() <= rest);
+            let next = self.chunks.get(next);
+            next.is_some_and(|chunk| chunk.starts_with(rest))
         };
-        let place = places.find(begins);
-        place.map_or(reading.read, |place| reading.start(place))
+        let offset = offsets.find(is_prefix);
+        offset.map_or(decoding.read, |offset| decoding.start(offset))
     }
 }
 
@@ -113,8 +113,8 @@ fn forms_of(secret: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// Splits a text into pieces of equal length, which may overlap.
-fn pieces_of(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let count = text.len().div_ceil(PIECE_MAX_BYTES);
+fn chunks_of(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let count = text.len().div_ceil(CHUNK_MAX_BYTES);
     let length = text.len().div_ceil(count.max(1));
     (0..count).map(move |number| {
         let mut start = (number * length).min(text.len() - length);
@@ -135,7 +135,7 @@ mod tests {
     fn a_long_secret_costs_little_memory() {
         let equal = "x".repeat(100_000);
         let masks = Masks::of([&equal]).unwrap();
-        assert!(masks.pieces.len() < 4, "{}", masks.pieces.len());
+        assert!(masks.chunks.len() < 4, "{}", masks.chunks.len());
 
         let digest = |number: u32| common::digest::Digest::of(&number.to_le_bytes()).to_string();
         let random: String = (0..1_600).map(digest).collect();
@@ -150,11 +150,11 @@ mod tests {
             let text = "abcdefg".repeat(1_000).into_bytes();
             let text = &text[..length];
             let mut end = 0;
-            for piece in pieces_of(text) {
-                let start = piece.as_ptr().addr() - text.as_ptr().addr();
+            for chunk in chunks_of(text) {
+                let start = chunk.as_ptr().addr() - text.as_ptr().addr();
                 assert!(start <= end, "{length}: a gap at {end}");
-                assert!(piece.len() <= PIECE_MAX_BYTES && piece.len() * 3 > length.min(64));
-                end = start + piece.len();
+                assert!(chunk.len() <= CHUNK_MAX_BYTES && chunk.len() * 3 > length.min(64));
+                end = start + chunk.len();
             }
             assert_eq!(end, length);
         }

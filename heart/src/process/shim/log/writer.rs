@@ -28,7 +28,7 @@ const STEP_BYTES: u64 = 1 << 20;
 const MASKED_STEP_BYTES: usize = 64 << 10;
 
 /// The output that is kept even on a nearly full disk: a few minutes of a chatty application.
-const ALWAYS_KEPT_BYTES: u64 = 12 << 20;
+const RETAINED_MIN_BYTES: u64 = 12 << 20;
 
 /// Writes the log of an instance. There must be only one writer at a time.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub(crate) struct Writer {
 struct MaskingState {
     masker: Masker,
     /// Output that has not been written to disk yet.
-    waiting: Vec<u8>,
+    pending: Vec<u8>,
 }
 
 /// The result of one step.
@@ -103,7 +103,7 @@ impl Writer {
     pub(crate) fn masking<'a>(mut self, secrets: impl IntoIterator<Item = &'a String>) -> Self {
         self.masking = Masks::of(secrets).map(|masks| MaskingState {
             masker: Masker::new(Arc::new(masks)),
-            waiting: Vec::new(),
+            pending: Vec::new(),
         });
         self
     }
@@ -111,20 +111,20 @@ impl Writer {
     /// Moves output from `pipe`, at most one step.
     ///
     /// If the disk fails, this returns an error, and the output stays in the pipe.
-    pub(crate) fn take_from(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
+    pub(crate) fn read_from(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
         let segment_bytes = self.limits.segment_bytes.max(1);
         self.prepare()?;
         if self.masking.is_some() {
-            return self.take_masked(pipe);
+            return self.read_masked(pipe);
         }
-        let room = (segment_bytes - self.written).min(STEP_BYTES);
+        let space = (segment_bytes - self.written).min(STEP_BYTES);
         let mut position = self.written;
         let moved = splice(
             pipe,
             None,
             &self.file,
             Some(&mut position),
-            usize::try_from(room).unwrap_or(usize::MAX),
+            usize::try_from(space).unwrap_or(usize::MAX),
             SpliceFlags::NONBLOCK,
         );
         match moved {
@@ -141,9 +141,9 @@ impl Writer {
 
     /// Does the same through this process, with secrets masked. If the disk fails, the output waits here, and nothing
     /// more is read.
-    fn take_masked(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
-        self.write_waiting()?;
-        let Some(MaskingState { masker, waiting }) = &mut self.masking else {
+    fn read_masked(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
+        self.write_pending()?;
+        let Some(MaskingState { masker, pending }) = &mut self.masking else {
             return Ok(Step::Empty);
         };
         // This does not affect the application's end of the pipe.
@@ -151,29 +151,29 @@ impl Writer {
         let mut buffer = [0; MASKED_STEP_BYTES];
         let step = match rustix::io::read(pipe, &mut buffer) {
             Ok(0) => {
-                masker.finish(waiting);
+                masker.finish(pending);
                 Step::Ended
             }
             Ok(count) => {
-                masker.pass(&buffer[..count], waiting);
+                masker.push(&buffer[..count], pending);
                 Step::Moved
             }
             Err(Errno::AGAIN) => Step::Empty,
             Err(Errno::INTR) => Step::Moved,
             Err(errno) => return Err(errno.into()),
         };
-        self.write_waiting()?;
+        self.write_pending()?;
         Ok(step)
     }
 
-    fn write_waiting(&mut self) -> io::Result<()> {
-        let Some(MaskingState { waiting, .. }) = &mut self.masking else {
+    fn write_pending(&mut self) -> io::Result<()> {
+        let Some(MaskingState { pending, .. }) = &mut self.masking else {
             return Ok(());
         };
-        while !waiting.is_empty() {
-            let count = self.file.write_at(waiting, self.written)?;
+        while !pending.is_empty() {
+            let count = self.file.write_at(pending, self.written)?;
             self.written += count as u64;
-            waiting.drain(..count);
+            pending.drain(..count);
         }
         Ok(())
     }
@@ -200,14 +200,14 @@ impl Writer {
     /// Counts bytes, because the segments of a quiet instance end early.
     fn remove_old(&self) -> io::Result<()> {
         let closed = u64::from(self.limits.segments.saturating_sub(1));
-        let mut kept = closed.saturating_mul(self.limits.segment_bytes);
+        let mut kept_bytes = closed.saturating_mul(self.limits.segment_bytes);
         let all = segments(&self.directory)?;
-        if let Some(second) = all.get(1).filter(|_| logs::is_disk_tight(&self.directory)) {
+        if let Some(second) = all.get(1).filter(|_| logs::is_disk_low(&self.directory)) {
             // The oldest segment makes room for the new one.
-            kept = kept.min((self.start - second.start).max(ALWAYS_KEPT_BYTES));
+            kept_bytes = kept_bytes.min((self.start - second.start).max(RETAINED_MIN_BYTES));
         }
         for (segment, next) in all.iter().zip(all.iter().skip(1)) {
-            if self.start - next.start >= kept {
+            if self.start - next.start >= kept_bytes {
                 segment.remove()?;
             }
         }

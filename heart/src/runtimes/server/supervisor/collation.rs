@@ -11,7 +11,7 @@ use tokio_postgres::Client;
 use super::member::{Member, log};
 use super::standby::blocking;
 use crate::runtimes::server::conversion::{REINDEX, SESSION};
-use crate::runtimes::server::postgres::{major_of_data, of_version};
+use crate::runtimes::server::postgres::{major_of_data, program_for};
 use crate::runtimes::server::{input, run};
 
 /// A query for the databases whose collation has changed. PostgreSQL records that from version 15 on.
@@ -20,7 +20,7 @@ const OUTDATED: &str = "SELECT datname FROM pg_database \
 
 /// Rebuilds what is outdated. After a failure, the server is used anyway, because its owner must repair the data.
 pub(super) async fn rebuild_outdated_indexes(member: &Member, client: &Client) {
-    if major_of_data(&member.live()).is_ok_and(|major| major < 15) {
+    if major_of_data(&member.live_dir()).is_ok_and(|major| major < 15) {
         return;
     }
     let rows = client.query(OUTDATED, &[]).await.unwrap_or_else(|error| {
@@ -43,7 +43,8 @@ pub(super) async fn rebuild_outdated_indexes(member: &Member, client: &Client) {
 }
 
 async fn rebuild(member: &Member, database: &str) -> io::Result<()> {
-    let mut psql = Command::new(of_version(major_of_data(&member.live())?)?.with_file_name("psql"));
+    let mut psql =
+        Command::new(program_for(major_of_data(&member.live_dir())?)?.with_file_name("psql"));
     psql.args([
         "--no-psqlrc",
         "--quiet",

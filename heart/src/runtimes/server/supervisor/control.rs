@@ -8,7 +8,7 @@ use common::time::Span;
 use pacemaker_client::supervisor::SignedConnection;
 use tokio::net::TcpStream;
 
-use super::member::{Member, end_of_grant, query_failed};
+use super::member::{Member, grant_expiry, query_failed};
 use crate::machine::clock::BootTime;
 
 /// A query for the fields of a [`Lineage`]. The first timeline has no history file.
@@ -17,7 +17,7 @@ const LINEAGE: &str = "SELECT system_identifier::text, \
     (SELECT sum(pg_database_size(oid))::bigint FROM pg_database) FROM pg_control_system()";
 
 /// Answers one request.
-pub(super) async fn answer(stream: TcpStream, member: &Member) -> io::Result<()> {
+pub(super) async fn handle(stream: TcpStream, member: &Member) -> io::Result<()> {
     let mut connection = SignedConnection::accept(stream, &member.settings.password).await?;
     match connection.receive().await? {
         SupervisorRequest::Instruct {
@@ -26,19 +26,19 @@ pub(super) async fn answer(stream: TcpStream, member: &Member) -> io::Result<()>
         } => {
             let status = role.map_or_else(
                 || member.status(),
-                |role| instruct(member, &role, predecessor_has_stopped),
+                |role| assign_role(member, &role, predecessor_has_stopped),
             );
             connection.send(&status).await
         }
         SupervisorRequest::Renew { primary, lease } => {
-            connection.send(&grant(member, primary, lease)).await
+            connection.send(&grant_lease(member, primary, lease)).await
         }
         SupervisorRequest::Describe => connection.send(&describe(member).await?).await,
     }
 }
 
 /// Takes a role unless it is outdated. Within an epoch, only the partner's address can change.
-fn instruct(member: &Member, role: &ServerRole, predecessor_has_stopped: bool) -> ServerStatus {
+fn assign_role(member: &Member, role: &ServerRole, predecessor_has_stopped: bool) -> ServerStatus {
     let current = member.role();
     if role.epoch < current.epoch {
         return member.status();
@@ -47,10 +47,13 @@ fn instruct(member: &Member, role: &ServerRole, predecessor_has_stopped: bool) -
         && let Err(error) = member.take_role(role.clone())
     {
         let status = member.status();
-        let trouble = status
+        let problem = status
             .trouble
             .or_else(|| Some(format!("could not store its role: {error}")));
-        return ServerStatus { trouble, ..status };
+        return ServerStatus {
+            trouble: problem,
+            ..status
+        };
     }
     if matches!(role.duty, ServerDuty::Alone(_)) && !member.is_forced() {
         member.set_lease(BootTime::now().after(role.lease));
@@ -64,11 +67,11 @@ fn instruct(member: &Member, role: &ServerRole, predecessor_has_stopped: bool) -
 }
 
 /// Promises not to take over during a lease, if this is the standby of that primary.
-fn grant(member: &Member, primary: NodeId, lease: Span) -> bool {
+fn grant_lease(member: &Member, primary: NodeId, lease: Span) -> bool {
     let is_its_standby =
         matches!(member.duty(), Some(ServerDuty::Standby(partner)) if partner.node == primary);
     if is_its_standby {
-        let until = end_of_grant(lease);
+        let until = grant_expiry(lease);
         member
             .condition
             .send_modify(|condition| condition.granted_until = condition.granted_until.max(until));

@@ -38,7 +38,7 @@ pub(super) async fn replace_data(
     primary: Partner,
     lineage: &Lineage,
 ) -> io::Result<()> {
-    let (data, live) = (&member.settings.data, member.live());
+    let (data, live) = (&member.settings.data, member.live_dir());
     remove_partial(member).await?;
     let needed = lineage.bytes.saturating_add(2 * FREE_MIN_BYTES);
     if free_bytes(data).is_some_and(|free| free < needed) {
@@ -97,8 +97,8 @@ pub(super) async fn replace_data(
 
 /// Deletes the data. It is renamed first, so that no remains are ever taken for complete data.
 pub(super) async fn delete_data(member: &Member) -> io::Result<()> {
-    if member.live().exists() {
-        fs::rename(member.live(), partial_name(member))?;
+    if member.live_dir().exists() {
+        fs::rename(member.live_dir(), partial_name(member))?;
         sync_directory(&member.settings.data)?;
     }
     remove_partial(member).await

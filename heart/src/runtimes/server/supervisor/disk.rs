@@ -10,12 +10,12 @@ use common::replication::ServerDuty;
 use host::free_bytes;
 use tokio::time::timeout;
 
-use super::member::{Member, pause};
+use super::member::{Member, sleep};
 use super::standby::blocking;
 
 /// The free space below which a disk counts as full: three segments of the log.
 pub(super) const FREE_MIN_BYTES: u64 = 48 << 20;
-const CHECK_PAUSE: Duration = Duration::from_secs(1);
+const CHECK_DELAY: Duration = Duration::from_secs(1);
 /// The time limit for writing one block. A busy disk needs far less.
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
 
@@ -24,7 +24,7 @@ pub(super) async fn watch(member: Arc<Member>) {
     let report = |trouble| {
         member
             .condition
-            .send_modify(|condition| condition.disk_trouble = trouble);
+            .send_modify(|condition| condition.disk_error = trouble);
     };
     let mut roles = member.role.subscribe();
     while roles
@@ -45,7 +45,7 @@ pub(super) async fn watch(member: Arc<Member>) {
             }
         };
         report(outcome.err().map(|error| error.to_string()));
-        pause(CHECK_PAUSE).await;
+        sleep(CHECK_DELAY).await;
     }
 }
 

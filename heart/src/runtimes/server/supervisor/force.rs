@@ -39,11 +39,11 @@ impl LeasedPrimary {
             .into_iter()
             .filter(|run| is_managed_server(run));
         Ok(servers
-            .filter_map(|run| Self::of_run(heart, &run))
+            .filter_map(|run| Self::from_run(heart, &run))
             .collect())
     }
 
-    fn of_run(heart: &Path, run: &Path) -> Option<Self> {
+    fn from_run(heart: &Path, run: &Path) -> Option<Self> {
         let environment = StoredSpecification::read(run)
             .ok()?
             .specification

@@ -11,7 +11,7 @@ use host::{remove_if_present, sync_directory};
 
 use super::member::{FORCED, Member, log, standby_signal};
 use super::standby::blocking;
-use crate::runtimes::server::postgres::{LIVE, major_of_data, of_version};
+use crate::runtimes::server::postgres::{LIVE, major_of_data, program_for};
 
 /// The line of the control file that identifies a database and all its copies.
 const SYSTEM: &str = "Database system identifier:";
@@ -35,7 +35,7 @@ enum Divergence {
 /// Makes the data of a former primary that of a standby. Returns false if it must be replaced instead. Data of a forced
 /// server, or of another database than the primary's, is set aside for good.
 pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<bool> {
-    let (data, live) = (&member.settings.data, member.live());
+    let (data, live) = (&member.settings.data, member.live_dir());
     let is_foreign = control_field(&live, SYSTEM).is_some_and(|system| system != successor.system);
     if live.exists() && (is_foreign || member.is_forced()) {
         let name = format!("{LIVE}.kept-{}", member.role().epoch);
@@ -80,7 +80,7 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
 
 /// One of the programs of the data's version.
 fn tool(data: &Path, name: &str) -> io::Result<Command> {
-    let mut command = Command::new(of_version(major_of_data(data)?)?.with_file_name(name));
+    let mut command = Command::new(program_for(major_of_data(data)?)?.with_file_name(name));
     command.env_clear().stderr(Stdio::null());
     Ok(command)
 }

@@ -19,19 +19,19 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::control;
-use super::member::{Member, pause};
+use super::member::{Member, sleep};
 
 /// The longest wait of a client for a lease: longer than a failover.
-const HOLD_LIMIT: Duration = Duration::from_secs(10);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for a client's first message, and for a whole request to the supervisor.
-const GREETING_LIMIT: Duration = Duration::from_secs(60);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most connections at once: several times as many as PostgreSQL accepts.
 const CONNECTIONS_MAX: usize = 2_000;
 /// The longest first message that PostgreSQL accepts.
 const STARTUP_MAX_BYTES: usize = 10_000;
 const BUFFER_BYTES: usize = 32 << 10;
 /// The pause after a failure to accept, which usually means that no file descriptors are left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 /// The parameter in the first message of a standby. PostgreSQL then checks that the account may replicate.
 const REPLICATION: &[u8] = b"\0replication\0true\0";
 
@@ -73,7 +73,7 @@ async fn accept(listener: TcpListener, member: Arc<Member>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((client, _)) = listener.accept().await else {
-            pause(ACCEPT_PAUSE).await;
+            sleep(ACCEPT_DELAY).await;
             continue;
         };
         let member = Arc::clone(&member);
@@ -86,16 +86,16 @@ async fn accept(listener: TcpListener, member: Arc<Member>) {
 }
 
 async fn handle(mut client: TcpStream, member: &Member) -> io::Result<()> {
-    let first = timeout(GREETING_LIMIT, read_first(&mut client)).await??;
+    let first = timeout(GREETING_TIMEOUT, read_first(&mut client)).await??;
     if first == MAGIC {
-        return timeout(GREETING_LIMIT, control::answer(client, member)).await?;
+        return timeout(GREETING_TIMEOUT, control::handle(client, member)).await?;
     }
     let is_standby = first
         .windows(REPLICATION.len())
         .any(|part| part == REPLICATION);
     let needs_lease = (!is_standby || !member.access.borrow().is_primary).then_some(member);
     if let Err(refusal) = admit(needs_lease).await {
-        return timeout(GREETING_LIMIT, refuse(client, first, &refusal)).await?;
+        return timeout(GREETING_TIMEOUT, refuse(client, first, &refusal)).await?;
     }
     let mut server = TcpStream::connect(member.local).await?;
     client.set_nodelay(true)?;
@@ -137,7 +137,7 @@ async fn admit(needs_lease: Option<&Member>) -> io::Result<()> {
     let mut changes = member.access.subscribe();
     let decided = changes.wait_for(|access| access.is_open() || !access.is_primary);
     // The state says whether the wait was successful.
-    drop(timeout(HOLD_LIMIT, decided).await);
+    drop(timeout(HOLD_TIMEOUT, decided).await);
     let access = *member.access.borrow();
     Err(io::Error::other(match access {
         _ if access.is_open() => return Ok(()),
@@ -167,13 +167,13 @@ async fn copy(
 }
 
 /// Responds with PostgreSQL's error `cannot_connect_now`.
-async fn refuse(mut client: TcpStream, mut message: Vec<u8>, why: &io::Error) -> io::Result<()> {
+async fn refuse(mut client: TcpStream, mut message: Vec<u8>, reason: &io::Error) -> io::Result<()> {
     // Short messages ask for encryption. Clients do not show errors that arrive in response to them.
     while message.len() == MAGIC.len() {
         client.write_all(b"N").await?;
         message = read_first(&mut client).await?;
     }
-    let fields = format!("SFATAL\0VFATAL\0C57P03\0M{why}\0\0");
+    let fields = format!("SFATAL\0VFATAL\0C57P03\0M{reason}\0\0");
     let length = u32::try_from(fields.len() + size_of::<u32>()).map_err(io::Error::other)?;
     client
         .write_all(&[b"E", &length.to_be_bytes()[..], fields.as_bytes()].concat())

@@ -55,7 +55,7 @@ pub(super) struct Condition {
     pub(super) stage: ServerStage,
     /// Why the last attempt to take or carry out the role failed.
     pub(super) failure: Option<String>,
-    pub(super) disk_trouble: Option<String>,
+    pub(super) disk_error: Option<String>,
     /// The end of the last lease that this server has granted as a standby.
     pub(super) granted_until: BootTime,
 }
@@ -85,7 +85,7 @@ impl Member {
             text => serde_json::from_slice(&text?)?,
         };
         // The last supervisor may have granted a lease a moment ago.
-        let granted_until = end_of_grant(stored.lease);
+        let granted_until = grant_expiry(stored.lease);
         let role = Some(stored).filter(|role| !joins || role.duty != ServerDuty::Single);
         Ok(Self {
             local: local_address(settings.port)?,
@@ -148,11 +148,11 @@ impl Member {
     }
 
     /// Records a failure, and logs it unless it is a repetition.
-    pub(super) fn fail(&self, why: String) {
-        if self.condition.borrow().failure.as_ref() != Some(&why) {
-            log(&why);
+    pub(super) fn fail(&self, reason: String) {
+        if self.condition.borrow().failure.as_ref() != Some(&reason) {
+            log(&reason);
             self.condition
-                .send_modify(|condition| condition.failure = Some(why));
+                .send_modify(|condition| condition.failure = Some(reason));
         }
     }
 
@@ -162,14 +162,14 @@ impl Member {
             epoch: self.role().epoch,
             is_primary: self.access.borrow().is_primary,
             stage: condition.stage,
-            major: major_of_data(&self.live()).ok(),
+            major: major_of_data(&self.live_dir()).ok(),
             has_granted_lease: BootTime::now() < condition.granted_until,
-            trouble: condition.disk_trouble.or(condition.failure),
+            trouble: condition.disk_error.or(condition.failure),
         }
     }
 
     /// PostgreSQL's data directory.
-    pub(super) fn live(&self) -> PathBuf {
+    pub(super) fn live_dir(&self) -> PathBuf {
         self.settings.data.join(LIVE)
     }
 
@@ -192,7 +192,7 @@ impl Member {
 
 /// The time until which a standby that grants a lease now must not take over. The margin is for clocks that run at
 /// different speeds.
-pub(super) fn end_of_grant(lease: Span) -> BootTime {
+pub(super) fn grant_expiry(lease: Span) -> BootTime {
     BootTime::now().after(lease).after(Span(lease.0 / 20))
 }
 
@@ -225,6 +225,6 @@ pub(super) fn query_failed(error: tokio_postgres::Error) -> io::Error {
 }
 
 /// Waits between two rounds of a loop.
-pub(super) async fn pause(time: Duration) {
+pub(super) async fn sleep(time: Duration) {
     tokio::time::sleep_until(tokio::time::Instant::now() + time).await;
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::replication::{Partner, ServerDuty, ServerStage, SupervisorRequest};
 use futures_util::FutureExt as _;
-use pacemaker_client::supervisor::ask;
+use pacemaker_client::supervisor::call;
 use rustix::process::Pid;
 use tokio::time::timeout;
 use tokio_postgres::Client;
@@ -15,18 +15,18 @@ use tokio_postgres::error::SqlState;
 
 use super::collation::rebuild_outdated_indexes;
 use super::gate::NO_LEASE;
-use super::member::{FOREVER, Member, log, pause, query_failed, standby_signal};
+use super::member::{FOREVER, Member, log, query_failed, sleep, standby_signal};
 use super::process::{Mode, Postgres, reconfigure, standby_name};
 use crate::machine::clock::BootTime;
 
 /// The time between two probes, which is a small part of the shortest lease.
-const PROBE_PAUSE: Duration = Duration::from_millis(200);
+const PROBE_DELAY: Duration = Duration::from_millis(200);
 /// The same while clients are waiting for the end of a start or for the first lease.
-const SHORT_PAUSE: Duration = Duration::from_millis(20);
+const SHORT_DELAY: Duration = Duration::from_millis(20);
 /// The time after which PostgreSQL counts as not responding.
 const QUERY_LIMIT: Duration = Duration::from_secs(3);
 /// The time limit for a renewal. Several fit into a lease.
-const RENEWAL_LIMIT: Duration = Duration::from_secs(1);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A query for the end of the log on this disk and on the standby's, and whether commits wait for the standby.
 const PROBE: &str = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint, (max(flush_lsn) - '0/0')::bigint, \
@@ -50,7 +50,7 @@ pub(super) async fn serve(
         loop {
             if let Err(error) = watch(member, process, duty).await {
                 member.fail(format!("could not check PostgreSQL: {error}"));
-                pause(PROBE_PAUSE).await;
+                sleep(PROBE_DELAY).await;
             }
         }
     };
@@ -70,17 +70,17 @@ fn mode(duty: ServerDuty, is_forced: bool) -> Mode {
 
 /// Waits until PostgreSQL accepts writes and its indexes are usable. A standby is promoted.
 async fn take_over(member: &Member) {
-    let is_standby = || standby_signal(&member.live()).exists();
+    let is_standby = || standby_signal(&member.live_dir()).exists();
     if is_standby() {
         while BootTime::now() < member.condition.borrow().granted_until {
-            pause(SHORT_PAUSE).await;
+            sleep(SHORT_DELAY).await;
         }
         log("taking over as the primary");
     }
     // PostgreSQL logs each connection that comes too early.
     let is_starting = || {
         let lines =
-            std::fs::read_to_string(member.live().join("postmaster.pid")).unwrap_or_default();
+            std::fs::read_to_string(member.live_dir().join("postmaster.pid")).unwrap_or_default();
         !lines
             .lines()
             .any(|line| matches!(line.trim(), "ready" | "standby"))
@@ -98,7 +98,7 @@ async fn take_over(member: &Member) {
                 Err(error) => member.fail(format!("could not take over: {}", query_failed(error))),
             }
         }
-        pause(SHORT_PAUSE).await;
+        sleep(SHORT_DELAY).await;
     }
 }
 
@@ -113,7 +113,7 @@ async fn promote(member: &Member) -> Result<Client, tokio_postgres::Error> {
         .await?
         .get(0)
     {
-        pause(SHORT_PAUSE).await;
+        sleep(SHORT_DELAY).await;
     }
     Ok(client)
 }
@@ -140,24 +140,25 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
             return std::future::pending().await;
         }
     };
-    let client = in_time(member.connect()).await?;
-    let (lease, began) = (member.role().lease, BootTime::now());
+    let client = with_timeout(member.connect()).await?;
+    let (lease, started) = (member.role().lease, BootTime::now());
     let mut progress = Progress::new(probe(&client, standby).await?);
     let (mut settling, mut settled_at, mut was_stopped) = (None, None, false);
     while !member.is_forced() {
-        let asked = BootTime::now();
-        let seen = probe(&client, standby).await?;
-        let (keeps_up, has_caught_up) = progress.note(seen);
+        let probed_at = BootTime::now();
+        let observed = probe(&client, standby).await?;
+        let (keeps_up, has_caught_up) = progress.record(observed);
         let is_granted = keeps_up && renew(member, standby).await;
         if is_paired && is_granted {
-            member.set_lease(asked.after(lease));
+            member.set_lease(probed_at.after(lease));
         }
-        if is_paired && seen.is_synchronous && settled_at.is_none() {
-            let task = settling.get_or_insert_with(|| tokio::spawn(settle(Arc::clone(member))));
+        if is_paired && observed.is_synchronous && settled_at.is_none() {
+            let task =
+                settling.get_or_insert_with(|| tokio::spawn(sync_barrier(Arc::clone(member))));
             settled_at = task.now_or_never().transpose()?.transpose()?;
         }
         let is_open = member.access.borrow().is_open();
-        let is_stopped = !is_open && BootTime::now() > began.after(lease);
+        let is_stopped = !is_open && BootTime::now() > started.after(lease);
         if std::mem::replace(&mut was_stopped, is_stopped) != is_stopped {
             log(if is_stopped {
                 NO_LEASE
@@ -167,14 +168,16 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
         }
         member.set_stage(match settled_at {
             _ if is_paired && is_stopped => ServerStage::Fenced,
-            Some(position) if is_granted && seen.standby >= Some(position) => ServerStage::InSync,
+            Some(position) if is_granted && observed.standby >= Some(position) => {
+                ServerStage::InSync
+            }
             _ if !is_paired && is_granted && has_caught_up => ServerStage::Joinable,
             _ => ServerStage::Serving,
         });
-        pause(if is_open || is_stopped {
-            PROBE_PAUSE
+        sleep(if is_open || is_stopped {
+            PROBE_DELAY
         } else {
-            SHORT_PAUSE
+            SHORT_DELAY
         })
         .await;
     }
@@ -183,7 +186,7 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
 
 /// Returns a position after which every acknowledged commit has waited for the standby. Sessions learn of the setting
 /// from the checkpointer, which may be busy: the end of a new checkpoint proves that it has read the setting.
-async fn settle(member: Arc<Member>) -> io::Result<i64> {
+async fn sync_barrier(member: Arc<Member>) -> io::Result<i64> {
     let client = member.connect().await.map_err(query_failed)?;
     client
         .batch_execute("CHECKPOINT")
@@ -200,11 +203,11 @@ async fn renew(member: &Member, standby: Option<Partner>) -> bool {
         primary: role.node,
         lease: role.lease,
     };
-    ask(
+    call(
         standby.address,
         &member.settings.password,
         &request,
-        RENEWAL_LIMIT,
+        RENEWAL_TIMEOUT,
     )
     .await
     .unwrap_or(false)
@@ -212,7 +215,7 @@ async fn renew(member: &Member, standby: Option<Partner>) -> bool {
 
 async fn probe(client: &Client, standby: Option<Partner>) -> io::Result<Probe> {
     let name = standby.map(|standby| standby_name(standby.node));
-    let row = in_time(client.query_one(PROBE, &[&name])).await?;
+    let row = with_timeout(client.query_one(PROBE, &[&name])).await?;
     Ok(Probe {
         primary: row.get(0),
         standby: row.get(1),
@@ -220,7 +223,7 @@ async fn probe(client: &Client, standby: Option<Partner>) -> io::Result<Probe> {
     })
 }
 
-pub(super) async fn in_time<T>(
+pub(super) async fn with_timeout<T>(
     query: impl Future<Output = Result<T, tokio_postgres::Error>>,
 ) -> io::Result<T> {
     timeout(QUERY_LIMIT, query).await?.map_err(query_failed)
@@ -252,7 +255,7 @@ impl Progress {
     }
 
     /// Returns whether the standby is writing what it is sent, and whether it has everything up to the last probe.
-    fn note(&mut self, probe: Probe) -> (bool, bool) {
+    fn record(&mut self, probe: Probe) -> (bool, bool) {
         let last = std::mem::replace(&mut self.last, probe);
         let has_caught_up = probe.standby >= Some(last.primary);
         let advances = probe.standby > last.standby && probe.standby >= Some(self.start);
@@ -272,21 +275,25 @@ mod tests {
             is_synchronous: true,
         };
         let mut progress = Progress::new(probe(100, None));
-        let mut note = |primary, standby| progress.note(probe(primary, standby));
+        let mut record = |primary, standby| progress.record(probe(primary, standby));
 
         assert_eq!(
-            note(100, Some(90)),
+            record(100, Some(90)),
             (false, false),
             "it lacks commits from before the start"
         );
-        assert_eq!(note(100, Some(100)), (true, true));
-        assert_eq!(note(900, Some(100)), (true, true), "it has had no time yet");
+        assert_eq!(record(100, Some(100)), (true, true));
         assert_eq!(
-            note(999, Some(200)),
+            record(900, Some(100)),
+            (true, true),
+            "it has had no time yet"
+        );
+        assert_eq!(
+            record(999, Some(200)),
             (true, false),
             "it lags behind a bulk write"
         );
-        assert_eq!(note(999, Some(200)), (false, false), "its disk hangs");
-        assert_eq!(note(999, None), (false, false));
+        assert_eq!(record(999, Some(200)), (false, false), "its disk hangs");
+        assert_eq!(record(999, None), (false, false));
     }
 }

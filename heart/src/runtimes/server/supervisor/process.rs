@@ -55,7 +55,7 @@ impl Postgres {
                 member.local,
                 &settings_file(member),
             )?);
-            if standby_signal(&member.live()).exists() {
+            if standby_signal(&member.live_dir()).exists() {
                 command.env("PGPASSWORD", member.settings.password.reveal());
             }
             self.child = Some(command.spawn()?);
@@ -113,7 +113,7 @@ pub(super) fn reconfigure(member: &Member, process: Pid, mode: Mode) -> io::Resu
 
 /// Writes the settings of a mode. Returns true if they have changed.
 fn configure(member: &Member, mode: Mode) -> io::Result<bool> {
-    let of_mode = match mode {
+    let mode_settings = match mode {
         Mode::Single => String::new(),
         Mode::Primary(standby) => {
             let name = standby.map(standby_name).unwrap_or_default();
@@ -125,7 +125,7 @@ fn configure(member: &Member, mode: Mode) -> io::Result<bool> {
         }
     };
     // The path is relative to this file.
-    let text = format!("include 'postgres/postgresql.conf'\n{of_mode}");
+    let text = format!("include 'postgres/postgresql.conf'\n{mode_settings}");
     let file = settings_file(member);
     if fs::read_to_string(&file).is_ok_and(|current| current == text) {
         return Ok(false);

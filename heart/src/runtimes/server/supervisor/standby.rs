@@ -6,18 +6,18 @@ use std::{fs, io};
 
 use common::replication::{Lineage, Partner, ServerStage, SupervisorRequest};
 use common::wal_archive::SLOT;
-use pacemaker_client::supervisor::ask;
+use pacemaker_client::supervisor::call;
 use tokio::time::Instant;
 
-use super::member::{Member, log, pause, standby_signal};
-use super::primary::in_time;
+use super::member::{Member, log, sleep, standby_signal};
+use super::primary::with_timeout;
 use super::process::{Mode, Postgres};
 use super::{copy, former};
 
 /// The time between two looks at PostgreSQL, and between two requests to a primary that is not ready.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after a failure, which is likely to happen again.
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The time without progress after which a standby copies the data again, although its primary is running. Usually,
 /// the primary has deleted log that the standby needs.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
@@ -27,7 +27,7 @@ const START_STUCK_AFTER: Duration = Duration::from_secs(300);
 const DESCRIPTION_LIMIT: Duration = Duration::from_secs(5);
 
 /// The shortest time for which a standby keeps log: two rounds of the archive.
-const LOG_KEPT: Duration = Duration::from_secs(120);
+const WAL_RETENTION: Duration = Duration::from_secs(120);
 /// A query for the position up to which the log is applied, and whether more is arriving.
 const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn()::text, EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
 
@@ -41,7 +41,7 @@ pub(super) async fn follow(
     let mut can_stream = true;
     loop {
         let attempt = async {
-            if !can_stream || !standby_signal(&member.live()).exists() {
+            if !can_stream || !standby_signal(&member.live_dir()).exists() {
                 let lineage = wait_for_primary(member, primary).await;
                 if !former::rejoin(member, &lineage).await? {
                     copy::replace_data(member, primary, &lineage).await?;
@@ -64,7 +64,7 @@ pub(super) async fn follow(
         };
         if let Err(error) = attempt.await {
             member.fail(format!("could not follow the primary: {error}"));
-            pause(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -83,7 +83,7 @@ pub(super) async fn retire(
     };
     while let Err(error) = delete().await {
         member.fail(format!("could not delete its copy of the data: {error}"));
-        pause(RETRY_PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
     log("deleted this copy of the data, because it is no longer needed");
     member.set_stage(ServerStage::Deleted);
@@ -99,7 +99,7 @@ async fn step_down(member: &Member, postgres: &mut Postgres) {
 
 async fn describe(member: &Member, primary: Partner) -> Option<Lineage> {
     let request = &SupervisorRequest::Describe;
-    ask(
+    call(
         primary.address,
         &member.settings.password,
         request,
@@ -114,7 +114,7 @@ async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
         if let Some(lineage) = describe(member, primary).await {
             return lineage;
         }
-        pause(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -122,11 +122,11 @@ async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
 async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool) {
     let (mut position, mut written, mut since) = (None, None, Instant::now());
     loop {
-        pause(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
         // PostgreSQL refuses connections until it has applied its own log.
-        let Ok(client) = in_time(member.connect()).await else {
+        let Ok(client) = with_timeout(member.connect()).await else {
             member.set_stage(ServerStage::Copying);
-            let control = fs::metadata(member.live().join("global/pg_control"))
+            let control = fs::metadata(member.live_dir().join("global/pg_control"))
                 .and_then(|file| file.modified())
                 .ok();
             if std::mem::replace(&mut written, control) != control {
@@ -138,7 +138,7 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             }
             continue;
         };
-        while let Ok(row) = in_time(client.query_one(PROGRESS, &[])).await {
+        while let Ok(row) = with_timeout(client.query_one(PROGRESS, &[])).await {
             let (applied, is_streaming): (Option<String>, bool) = (row.get(0), row.get(1));
             let has_advanced = std::mem::replace(&mut position, applied) != position;
             // A request for deleted log also counts as streaming, for the moment until it is refused.
@@ -157,7 +157,7 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             } else if since.elapsed() > STUCK_AFTER {
                 return;
             }
-            pause(LOOK_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -170,7 +170,7 @@ async fn keep_recent_log(member: &Member) -> Infallible {
         WHERE slot_name = $1 AND restart_lsn < $2::text::pg_lsn";
     let mut earlier: Option<String> = None;
     loop {
-        let round = in_time(async {
+        let round = with_timeout(async {
             let client = member.connect().await?;
             client.execute(create, &[&SLOT]).await?;
             client.execute(advance, &[&SLOT, &earlier]).await?;
@@ -178,7 +178,7 @@ async fn keep_recent_log(member: &Member) -> Infallible {
         });
         // It fails while PostgreSQL is starting, which `until_stuck` reports.
         let applied = round.await.map(|row| earlier = row.get(0));
-        pause(applied.map_or(RETRY_PAUSE, |()| LOG_KEPT)).await;
+        sleep(applied.map_or(RETRY_DELAY, |()| WAL_RETENTION)).await;
     }
 }
 

@@ -9,7 +9,7 @@ use reqwest::header::LOCATION;
 use serde_json::Value;
 use testing::need;
 
-use super::{PATIENCE, Site};
+use super::{Site, TIMEOUT};
 
 /// Tells what it was asked, as a program behind nginx would see it.
 const FRONT: &str = r#"<?php
@@ -29,7 +29,7 @@ echo json_encode([
 "#;
 
 async fn site() -> Site {
-    let manager = need::PHP_FPM.path();
+    let php_fpm = need::PHP_FPM.path();
     let project = tempfile::tempdir().unwrap();
     let public = project.path().join("public");
     fs::create_dir(&public).unwrap();
@@ -51,7 +51,7 @@ async fn site() -> Site {
         document_root: "public".into(),
         package: None,
         data: None,
-        php: Some(manager),
+        php: Some(php_fpm),
         mounts: Vec::new(),
     };
     Site::serve(project, site).await
@@ -141,8 +141,8 @@ async fn uploads_arrive_whole_with_a_length_or_in_chunks() {
     let head = "POST /upload HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 300000000\r\n\r\n";
     assert!(site.raw(head).starts_with("HTTP/1.1 413"));
 
-    let pieces = (0..300).map(|_| Ok::<_, std::io::Error>(vec![7_u8; 10_000]));
-    let stream = reqwest::Body::wrap_stream(futures_util::stream::iter(pieces));
+    let chunks = (0..300).map(|_| Ok::<_, std::io::Error>(vec![7_u8; 10_000]));
+    let stream = reqwest::Body::wrap_stream(futures_util::stream::iter(chunks));
     let request = site
         .client
         .put(&url)
@@ -156,14 +156,10 @@ async fn answers_are_passed_on_as_they_come() {
     let site = site().await;
 
     let mut answer = site.get("/slow").await;
-    let first = tokio::time::timeout(PATIENCE, answer.chunk())
-        .await
-        .unwrap();
+    let first = tokio::time::timeout(TIMEOUT, answer.chunk()).await.unwrap();
     assert_eq!(first.unwrap().unwrap(), "first");
     fs::write(site.root().join("public/go"), "").unwrap();
-    let rest = tokio::time::timeout(PATIENCE, answer.chunk())
-        .await
-        .unwrap();
+    let rest = tokio::time::timeout(TIMEOUT, answer.chunk()).await.unwrap();
 
     assert_eq!(rest.unwrap().unwrap(), " last");
     end(site).await;
@@ -186,17 +182,17 @@ async fn a_manager_that_does_not_start_is_an_error_at_once() {
 
     let refused = tokio::time::timeout(Duration::from_secs(10), served).await;
     let refused = refused.unwrap().unwrap_err();
-    let why = std::error::Error::source(&refused).unwrap().to_string();
-    assert!(why.contains("exit status: 1"), "{why}");
+    let reason = std::error::Error::source(&refused).unwrap().to_string();
+    assert!(reason.contains("exit status: 1"), "{reason}");
 }
 
 #[tokio::test]
 async fn rules_lead_to_pages_and_never_to_their_source() {
-    let manager = need::PHP_FPM.path();
+    let php_fpm = need::PHP_FPM.path();
     // What one that was killed has left behind.
-    let left = std::env::temp_dir().join(format!("php-fpm-{}", std::process::id()));
-    fs::create_dir(&left).unwrap();
-    fs::write(left.join("php.sock"), "").unwrap();
+    let leftover = std::env::temp_dir().join(format!("php-fpm-{}", std::process::id()));
+    fs::create_dir(&leftover).unwrap();
+    fs::write(leftover.join("php.sock"), "").unwrap();
     let (project, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let at = |name: &str| project.path().join(name);
     fs::write(at("api.php"), "<?php echo 'made ', 1 + 1;").unwrap();
@@ -218,7 +214,7 @@ async fn rules_lead_to_pages_and_never_to_their_source() {
         document_root: PathBuf::new(),
         package: None,
         data: Some(data.path().canonicalize().unwrap()),
-        php: Some(manager),
+        php: Some(php_fpm),
         mounts: Vec::new(),
     };
     let site = Site::serve(project, site).await;

@@ -5,7 +5,7 @@ use integration::eventually;
 use reqwest::Client;
 use serde_json::{Value, json};
 
-use super::{ROUTERS, Shop, application, cookie, header, seen, status};
+use super::{ROUTERS, Shop, application, cookie, echoed, header, status};
 
 const PASSWORD: &str = "sésame: ouvre-toi";
 
@@ -49,7 +49,7 @@ async fn only_known_visitors_pass_each_router_even_without_pacemakers() -> Resul
         };
         eventually("guesses are limited", guess).await?;
     }
-    shop.cluster.passed();
+    shop.cluster.mark_passed();
     Ok(())
 }
 
@@ -74,7 +74,7 @@ async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_ru
             assert_eq!(status(get(router, format!("1.{host}"))).await?, refusal);
         }
         shop.pm("rollback shop").await?;
-        shop.until_status("/", 200).await?;
+        shop.wait_for_status("/", 200).await?;
     }
 
     shop.pm_with("access password shop customer", PASSWORD)
@@ -89,12 +89,12 @@ async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_ru
             200
         );
     }
-    shop.cluster.passed();
+    shop.cluster.mark_passed();
     Ok(())
 }
 
 async fn password_is_needed(shop: &Shop) -> Result<()> {
-    shop.until_status("/", 401).await?;
+    shop.wait_for_status("/", 401).await?;
     for router in ROUTERS {
         let wrong = shop
             .get(router, "/")
@@ -102,11 +102,11 @@ async fn password_is_needed(shop: &Shop) -> Result<()> {
             .send()
             .await?;
         assert!(header(&wrong, "www-authenticate")?.starts_with("Basic "));
-        let of_version = shop
+        let versioned = shop
             .client
             .get(shop.url(router, "/"))
             .header("host", format!("1.{}", shop.cluster.host("shop")));
-        assert_eq!(status(of_version).await?, 401);
+        assert_eq!(status(versioned).await?, 401);
 
         let cached = shop
             .get(router, "/text?cache-control=public,max-age=9,s-maxage=9")
@@ -115,7 +115,7 @@ async fn password_is_needed(shop: &Shop) -> Result<()> {
             .await?;
         assert_eq!(header(&cached, "cache-control")?, "private, max-age=9");
         let right = shop.get(router, "/").basic_auth("customer", Some(PASSWORD));
-        let seen = seen(
+        let seen = echoed(
             right
                 .header("x-forwarded-user", "admin")
                 .header("x_forwarded_user", "admin"),
@@ -157,20 +157,20 @@ async fn login_is_needed(shop: &Shop) -> Result<()> {
         shop.cluster.https(ROUTERS[0]).port(),
     );
     let page = format!("https://{}:{port}/orders?page=2", shop.cluster.host("shop"));
-    let at_console = sign_in(shop, &clients[0], port).await?;
-    let console = |url: &str| clients[0].get(url).header("cookie", &at_console);
+    let console_cookie = sign_in(shop, &clients[0], port).await?;
+    let console = |url: &str| clients[0].get(url).header("cookie", &console_cookie);
 
-    let asked = clients[0]
+    let challenge = clients[0]
         .get(&page)
         .header("accept", "text/html")
         .send()
         .await?;
-    let (enter, state) = (header(&asked, "location")?, cookie(&asked)?);
-    for elsewhere in [
+    let (enter, state) = (header(&challenge, "location")?, cookie(&challenge)?);
+    for forged_url in [
         enter.replace("web.shop", "web.other"),
         enter.replace(&format!("%3A{port}"), "%3A5222"),
     ] {
-        assert_eq!(status(console(&elsewhere)).await?, 404);
+        assert_eq!(status(console(&forged_url)).await?, 404);
     }
     let entered = console(enter).send().await?;
     let ticket = header(&entered, "refresh")?.trim_start_matches("0; url=");
@@ -178,16 +178,16 @@ async fn login_is_needed(shop: &Shop) -> Result<()> {
         status(clients[1].get(ticket).header("cookie", format!("{state}0"))).await?,
         403
     );
-    let back = clients[1]
+    let callback = clients[1]
         .get(ticket)
         .header("cookie", state)
         .send()
         .await?;
-    assert_eq!(header(&back, "location")?, page);
+    assert_eq!(header(&callback, "location")?, page);
 
-    let session = cookie(&back)?;
+    let session = cookie(&callback)?;
     for client in &clients {
-        let seen = seen(client.get(&page).header("cookie", &session)).await?;
+        let seen = echoed(client.get(&page).header("cookie", &session)).await?;
         assert!(
             seen["x-forwarded-user"] == "tester" && seen["cookie"].is_null(),
             "{seen}"
@@ -195,13 +195,13 @@ async fn login_is_needed(shop: &Shop) -> Result<()> {
     }
     shop.pm("user role tester none").await?;
     for client in &clients {
-        let look = || async {
+        let poll = || async {
             status(client.get(&page).header("cookie", &session))
                 .await
                 .ok()
                 .filter(|status| *status == 401)
         };
-        eventually("the session has ended", look).await?;
+        eventually("the session has ended", poll).await?;
     }
     assert!(console(enter).send().await?.status().is_client_error());
     Ok(())

@@ -17,7 +17,7 @@ async fn rules_of_commands_apply_at_each_router_and_survive_a_rollback() -> Resu
     shop.cluster
         .deploy(web.set("/instances/0/redirects", json!("/old /new"))?)
         .await?;
-    shop.until_status("/old", 301).await?;
+    shop.wait_for_status("/old", 301).await?;
     shop.pm("domain add shop shop.localhost --redirect-to www.shop.localhost")
         .await?;
     shop.pm_with("error-page set shop -", "<h1>Sorry</h1>")
@@ -55,7 +55,7 @@ async fn rules_of_commands_apply_at_each_router_and_survive_a_rollback() -> Resu
         shop.cluster.network.observer()
     ))
     .await?;
-    shop.until_status("/old", 200).await?;
+    shop.wait_for_status("/old", 200).await?;
     requests_are_held(&shop).await?;
     shop.pm("scale shop web=0").await?;
     for router in ROUTERS {
@@ -65,24 +65,24 @@ async fn rules_of_commands_apply_at_each_router_and_survive_a_rollback() -> Resu
         })
         .await?;
     }
-    shop.cluster.passed();
+    shop.cluster.mark_passed();
     Ok(())
 }
 
 async fn requests_are_held(shop: &Shop) -> Result<()> {
     shop.pm("maintenance on shop --hold 300ms").await?;
     for router in ROUTERS {
-        let begun = Instant::now();
+        let started = Instant::now();
         assert_eq!(status(shop.get(router, "/")).await?, 503);
-        assert!(begun.elapsed() >= Duration::from_millis(300));
+        assert!(started.elapsed() >= Duration::from_millis(300));
     }
 
     shop.pm("maintenance on shop --hold 2m").await?;
-    let held = ROUTERS.map(|router| tokio::spawn(status(shop.get(router, "/"))));
+    let pending = ROUTERS.map(|router| tokio::spawn(status(shop.get(router, "/"))));
     shop.pm("restart shop").await?;
-    assert!(held.iter().all(|request| !request.is_finished()));
+    assert!(pending.iter().all(|request| !request.is_finished()));
     shop.pm("maintenance:off --app shop").await?;
-    for request in held {
+    for request in pending {
         assert_eq!(request.await??, 200);
     }
     Ok(())

@@ -5,14 +5,14 @@ use std::io::Write as _;
 use anyhow::{Context as _, Result, ensure};
 use flate2::write::GzDecoder;
 use futures_util::future::select;
-use integration::{Connection, TestApp, patience};
+use integration::{Connection, TestApp, default_timeout};
 use serde_json::json;
 use testing::{need, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
-use super::{ROUTERS, Shop, application, cookie, header, seen, status};
+use super::{ROUTERS, Shop, application, cookie, echoed, header, status};
 
 fn shop_with_rules() -> Result<TestApp> {
     let web = json!({
@@ -65,7 +65,7 @@ async fn rules_of_the_manifest_apply_at_each_router() -> Result<()> {
         assert_eq!(exchange(&shop, router, 5222).await.unwrap_or_default(), "");
         assert_eq!(status(shop.get(router, "/blog")).await?, 403);
     }
-    shop.cluster.passed();
+    shop.cluster.mark_passed();
     Ok(())
 }
 
@@ -75,30 +75,30 @@ async fn path_needs_the_consent_of_another_application(shop: &Shop) -> Result<()
         &[("http", json!({"name": "web", "env": {"RELEASE": "blog"}}))],
     )?;
     shop.cluster.deploy(&blog).await?;
-    shop.until_status("/blog", 503).await?;
+    shop.wait_for_status("/blog", 503).await?;
     assert!(shop.pm("why shop").await?.contains("routes_from: [shop]"));
 
     shop.cluster
         .deploy(blog.set("/instances/0/routes_from", json!(["shop"]))?)
         .await?;
     shop.pm("access login blog").await?;
-    shop.until_status("/blog", 401).await?;
+    shop.wait_for_status("/blog", 401).await?;
     shop.pm("access login blog off").await?;
     for router in ROUTERS {
-        let post = seen(shop.get(router, "/blog/post")).await?;
+        let post = echoed(shop.get(router, "/blog/post")).await?;
         assert_eq!(
             [&post["release"], &post["url"], &post["x-forwarded-prefix"]],
             ["blog", "/post", "/blog"]
         );
     }
 
-    let taken = shop
+    let conflict = shop
         .cluster
         .deploy(blog.set("/instances/0/tcp", json!(5222))?)
         .await;
     assert!(
-        format!("{taken:?}").contains("port 5222 belongs to another application"),
-        "{taken:?}"
+        format!("{conflict:?}").contains("port 5222 belongs to another application"),
+        "{conflict:?}"
     );
     Ok(())
 }
@@ -110,7 +110,7 @@ async fn paths_and_redirects(shop: &Shop, router: u8) -> Result<()> {
         ("/api/bare?a=1", "api", "/?a=1"),
         ("/api/bare/a%2Fb//c", "api", "/a%2Fb//c"),
     ] {
-        let seen = seen(shop.get(router, path)).await?;
+        let seen = echoed(shop.get(router, path)).await?;
         assert_eq!([&seen["type"], &seen["url"]], [instance_type, url]);
     }
     assert_eq!(
@@ -136,10 +136,10 @@ async fn paths_and_redirects(shop: &Shop, router: u8) -> Result<()> {
 
 async fn visitor_stays_with_an_instance(shop: &Shop) -> Result<()> {
     let cookies = format!("a=1; {}", cookie(&shop.get(ROUTERS[0], "/").send().await?)?);
-    let first = seen(shop.get(ROUTERS[0], "/").header("cookie", &cookies)).await?;
+    let first = echoed(shop.get(ROUTERS[0], "/").header("cookie", &cookies)).await?;
     assert_eq!(first["cookie"], "a=1");
     for router in ROUTERS.repeat(10) {
-        let again = seen(shop.get(router, "/").header("cookie", &cookies)).await?;
+        let again = echoed(shop.get(router, "/").header("cookie", &cookies)).await?;
         assert_eq!(again["instance"], first["instance"]);
     }
     let forged = shop
@@ -199,7 +199,10 @@ async fn compression(shop: &Shop, router: u8) -> Result<()> {
     assert_eq!(decoder.finish()?, text);
 
     let (mut stream, mut decoder) = (
-        get("/text?endless=1").timeout(patience()).send().await?,
+        get("/text?endless=1")
+            .timeout(default_timeout())
+            .send()
+            .await?,
         GzDecoder::new(Vec::new()),
     );
     while *decoder.get_ref() != text {

@@ -5,7 +5,7 @@ use futures_util::future::try_join_all;
 use integration::eventually;
 use serde_json::{Value, json};
 
-use super::{ROUTERS, Shop, application, cookie, seen, status};
+use super::{ROUTERS, Shop, application, cookie, echoed, status};
 
 #[tokio::test]
 async fn a_release_gets_its_share_of_the_visitors_unless_it_is_worse() -> Result<()> {
@@ -25,7 +25,7 @@ async fn a_release_gets_its_share_of_the_visitors_unless_it_is_worse() -> Result
         ("/?slow=new", "95th percentile"),
     ] {
         shop.pm("release promote shop r2 --weight 50").await?;
-        let why = eventually("the release is rolled back", || async {
+        let reason = eventually("the release is rolled back", || async {
             try_join_all(
                 ROUTERS
                     .repeat(40)
@@ -37,11 +37,11 @@ async fn a_release_gets_its_share_of_the_visitors_unless_it_is_worse() -> Result
             shop.pm("why shop")
                 .await
                 .ok()
-                .filter(|why| why.contains("was rolled back"))
+                .filter(|reason| reason.contains("was rolled back"))
         })
         .await?;
-        assert!(why.contains(figures), "{why}");
-        until_release(&shop, 0, "old").await?;
+        assert!(reason.contains(figures), "{reason}");
+        wait_for_release(&shop, 0, "old").await?;
     }
 
     let loads = ROUTERS.map(|router| shop.cluster.load(router, "shop", 1));
@@ -52,17 +52,17 @@ async fn a_release_gets_its_share_of_the_visitors_unless_it_is_worse() -> Result
         ("release promote shop r2", 99, "new"),
     ] {
         shop.pm(command).await?;
-        until_release(&shop, draw, release).await?;
+        wait_for_release(&shop, draw, release).await?;
     }
     for load in loads {
         load.stop().await.all_answered()?;
     }
-    shop.cluster.passed();
+    shop.cluster.mark_passed();
     Ok(())
 }
 
 /// Waits until a visitor with this number gets a release at both routers.
-async fn until_release(shop: &Shop, draw: u8, release: &str) -> Result<()> {
+async fn wait_for_release(shop: &Shop, draw: u8, release: &str) -> Result<()> {
     for router in ROUTERS {
         eventually(
             &format!("visitor {draw} gets the {release} release"),
@@ -70,7 +70,7 @@ async fn until_release(shop: &Shop, draw: u8, release: &str) -> Result<()> {
                 let request = shop
                     .get(router, "/")
                     .header("cookie", format!("pm_router_release=r2.{draw}"));
-                seen(request)
+                echoed(request)
                     .await
                     .ok()
                     .filter(|seen| seen["release"] == release)
@@ -83,12 +83,12 @@ async fn until_release(shop: &Shop, draw: u8, release: &str) -> Result<()> {
 
 async fn visitors_keep_their_release(shop: &Shop) -> Result<()> {
     shop.pm("release promote shop r2 --weight 20%").await?;
-    until_release(shop, 19, "new").await?;
-    until_release(shop, 20, "old").await?;
+    wait_for_release(shop, 19, "new").await?;
+    wait_for_release(shop, 20, "old").await?;
     let mut new = 0;
     for _ in 0..200 {
         let first = shop.get(ROUTERS[0], "/").send().await?;
-        let again = seen(shop.get(ROUTERS[1], "/").header("cookie", cookie(&first)?)).await?;
+        let again = echoed(shop.get(ROUTERS[1], "/").header("cookie", cookie(&first)?)).await?;
         assert_eq!(first.json::<Value>().await?["release"], again["release"]);
         new += u32::from(again["release"] == "new");
     }

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 #[derive(Clone, Copy, Debug)]
 struct Operation {
     is_write: bool,
-    began: u64,
+    started: u64,
     ended: u64,
     /// The counter after it.
     value: u64,
@@ -40,7 +40,7 @@ impl History {
             let is_write = line.starts_with("write");
             operations.push(Operation {
                 is_write,
-                began: numbers[0],
+                started: numbers[0],
                 ended: numbers[1],
                 value: numbers[2],
             });
@@ -55,7 +55,7 @@ impl History {
 
     /// The number of acknowledged writes that began after a time.
     pub(super) fn writes_since(&self, time: u64) -> usize {
-        self.writes().filter(|write| write.began > time).count()
+        self.writes().filter(|write| write.started > time).count()
     }
 
     /// The longest time without an acknowledged write, from a time on.
@@ -76,20 +76,20 @@ impl History {
     pub(super) fn check(&self) -> Result<u64> {
         let mut values: Vec<u64> = self.writes().map(|write| write.value).collect();
         values.sort_unstable();
-        let twice = values.windows(2).find(|pair| pair[0] == pair[1]);
+        let duplicate = values.windows(2).find(|pair| pair[0] == pair[1]);
         ensure!(
-            twice.is_none(),
-            "two writes were acknowledged with the same value: {twice:?}"
+            duplicate.is_none(),
+            "two writes were acknowledged with the same value: {duplicate:?}"
         );
         let mut highest = vec![0];
         for operation in &self.0 {
             let earlier = self
                 .0
-                .partition_point(|other| other.ended < operation.began);
-            let least = highest[earlier] + u64::from(operation.is_write);
+                .partition_point(|other| other.ended < operation.started);
+            let minimum = highest[earlier] + u64::from(operation.is_write);
             ensure!(
-                operation.value >= least,
-                "{operation:?} went back in time: expected at least {least}"
+                operation.value >= minimum,
+                "{operation:?} went back in time: expected at least {minimum}"
             );
             highest.push(highest[highest.len() - 1].max(operation.value));
         }

@@ -20,7 +20,7 @@ use crate::databases::POSTGRES;
 /// Room for two copies of a PostgreSQL with its log.
 const MEBIBYTES: u64 = 1_536;
 /// The time between two looks at the history, which grows long.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const TABLES: &str = "CREATE TABLE IF NOT EXISTS counter AS SELECT 0::bigint AS value; \
     CREATE TABLE IF NOT EXISTS writes (value bigint, id text)";
 
@@ -53,7 +53,7 @@ impl Shop {
     /// Deploys an instance on each machine. None if the test cannot run here.
     pub(super) async fn start(has_standby: bool) -> Result<Self> {
         require(&[need::POSTGRES]);
-        let cluster = NamespaceCluster::start_lifelike(&THREE, 0, MEBIBYTES).await?;
+        let cluster = NamespaceCluster::start_realistic(&THREE, 0, MEBIBYTES).await?;
         let history = cluster.shared().join("history");
         fs::create_dir(&history)?;
         fs::set_permissions(&history, Permissions::from_mode(0o777))?;
@@ -108,14 +108,14 @@ impl Shop {
     pub(super) async fn counts(&self) -> Result<()> {
         let since = now();
         let counted = eventually("the application counts", || async {
-            lasts(LOOK_PAUSE).await;
+            lasts(POLL_INTERVAL).await;
             (self.history().ok()?.writes_since(since) >= 5).then_some(())
         });
-        self.explained(counted.await).await
+        self.add_diagnostics(counted.await).await
     }
 
     /// Waits until the standby is in sync. Returns the machines of the primary and of the standby.
-    pub(super) async fn pair(&self) -> Result<(u8, u8)> {
+    pub(super) async fn synced_pair(&self) -> Result<(u8, u8)> {
         self.pair_where(|_| true).await
     }
 
@@ -124,7 +124,7 @@ impl Shop {
         is_wanted: impl Fn((u8, u8)) -> bool,
     ) -> Result<(u8, u8)> {
         let found = eventually("the standby is in sync", || async {
-            lasts(LOOK_PAUSE).await;
+            lasts(POLL_INTERVAL).await;
             let view = self
                 .view()
                 .await
@@ -134,7 +134,7 @@ impl Shop {
                 .zip(machine(view.node?))
                 .filter(|pair| is_wanted(*pair))
         });
-        self.explained(found.await).await
+        self.add_diagnostics(found.await).await
     }
 
     async fn view(&self) -> Option<StandbyView> {
@@ -148,18 +148,18 @@ impl Shop {
     }
 
     /// Adds the faults, the cluster's explanation and the servers' logs to an error.
-    async fn explained<T>(&self, outcome: Result<T>) -> Result<T> {
+    async fn add_diagnostics<T>(&self, outcome: Result<T>) -> Result<T> {
         let Err(error) = outcome else { return outcome };
-        let why = self.cluster.pm(&["why", "db.shop"]).await?;
+        let reason = self.cluster.pm(&["why", "db.shop"]).await?;
         let logs = self.cluster.pm(&["logs", "db.shop"]).await?;
         Err(error.context(format!(
             "with {:?}:\n{}{}{}",
-            self.faults, why.stdout, why.stderr, logs.stdout
+            self.faults, reason.stdout, reason.stderr, logs.stdout
         )))
     }
 
     /// Causes a fault. A machine that is off suffers no other.
-    pub(super) async fn suffer(&mut self, machine: u8, fault: Fault) -> Result<()> {
+    pub(super) async fn inject(&mut self, machine: u8, fault: Fault) -> Result<()> {
         if self.faults.contains(&(machine, Fault::PowerCut))
             || self.faults.contains(&(machine, fault))
         {
@@ -174,7 +174,7 @@ impl Shop {
             Fault::FullDisk => cluster.fill_disk(machine, 0),
             Fault::WrongClock => cluster.set_clock(machine, 3_600),
             Fault::PartedFrom(other) => cluster.network.part(machine, other),
-            Fault::NoLeader => (1..=3).try_for_each(|one| cluster.network.close_api(one)),
+            Fault::NoLeader => (1..=3).try_for_each(|one| cluster.network.block_api(one)),
         }
     }
 
@@ -211,7 +211,7 @@ impl Shop {
             "{acknowledged} writes were acknowledged: {totals}"
         );
         println!("all {acknowledged} writes are there");
-        self.cluster.passed();
+        self.cluster.mark_passed();
         Ok(())
     }
 }

@@ -172,17 +172,17 @@ impl<'a> Counter<'a> {
     }
 
     /// Stores numbers during an event. Some of these writes may fail.
-    pub(super) async fn writing<T>(&self, event: impl Future<Output = T>) -> T {
-        let is_over = Cell::new(false);
+    pub(super) async fn while_writing<T>(&self, event: impl Future<Output = T>) -> T {
+        let is_done = Cell::new(false);
         let writes = async {
-            while !is_over.get() && self.row != Row::Sleeper {
+            while !is_done.get() && self.row != Row::Sleeper {
                 drop(self.try_write().await);
                 lasts(WRITE_INTERVAL).await;
             }
         };
         let event = async {
             let outcome = event.await;
-            is_over.set(true);
+            is_done.set(true);
             outcome
         };
         tokio::join!(event, writes).0
@@ -210,7 +210,7 @@ impl<'a> Counter<'a> {
 }
 
 /// Runs the command in a message that begins with these words. If that wants a confirmation, runs the one it prints.
-pub(super) async fn obey(servers: &Servers, message: &str, words: &str) -> Result<String> {
+pub(super) async fn run_suggested(servers: &Servers, message: &str, words: &str) -> Result<String> {
     let command = |text: &str| {
         let rest = text.find(words).and_then(|start| text.get(start..));
         rest.and_then(|rest| rest.split(['`', '\n']).next())

@@ -26,7 +26,7 @@ pub(super) const NEW: &str = "17";
 /// Has an index whose order depends on ICU, an extension, and a large object.
 const CONTENT: &str = "CREATE EXTENSION citext; CREATE TABLE words (word text PRIMARY KEY, other citext); \
     INSERT INTO words VALUES ('Zebra'), ('apple'), ('Österreich'); SELECT lo_from_bytea(42, 'picture')";
-const LOOK: &str = "SELECT current_setting('server_version_num')::int / 10000, \
+const CHECK_QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, \
     string_agg(word, ' ' ORDER BY word), encode(lo_get(42), 'escape') FROM words";
 
 /// The processes that are killed.
@@ -47,7 +47,7 @@ pub(super) struct Machine {
     /// Debian's major version.
     pub(super) old: String,
     /// Its directory `programs` is the cluster's `/usr/lib/postgresql`.
-    place: TempDir,
+    dir: TempDir,
     /// The server's directory.
     data: PathBuf,
 }
@@ -64,8 +64,8 @@ impl Machine {
         let old = old
             .filter(|old| *old < NEW)
             .unwrap_or_else(|| need::POSTGRES_17.skip());
-        let place = tempfile::tempdir()?;
-        let programs = place.path().join("programs");
+        let dir = tempfile::tempdir()?;
+        let programs = dir.path().join("programs");
         let mut copy = Command::new("cp");
         let copied = copy.args(["-a", "/usr/lib/postgresql"]).arg(&programs);
         ensure!(copied.status()?.success(), "could not copy the programs");
@@ -93,18 +93,18 @@ impl Machine {
             old: old.to_owned(),
             dev,
             url,
-            place,
+            dir,
         })
     }
 
     pub(super) fn install_new(&self) -> Result<()> {
-        let link = self.place.path().join("programs").join(NEW);
+        let link = self.dir.path().join("programs").join(NEW);
         Ok(symlink(need::POSTGRES_17.path(), link)?)
     }
 
     /// Moves the old programs out of `programs`, or back.
     pub(super) fn move_old(&self, from: &str, to: &str) -> Result<()> {
-        let [from, to] = [from, to].map(|name| self.place.path().join(name));
+        let [from, to] = [from, to].map(|name| self.dir.path().join(name));
         fs::create_dir_all(&to)?;
         Ok(fs::rename(from.join(&self.old), to.join(&self.old))?)
     }
@@ -115,31 +115,35 @@ impl Machine {
     }
 
     /// Begins an upgrade, or its undoing, and returns its number.
-    pub(super) async fn order(&self, undo: bool) -> Result<u64> {
+    pub(super) async fn start_upgrade(&self, undo: bool) -> Result<u64> {
         let shop = self.dev.application("shop").await?.id;
         let (client, names) = (self.dev.client()?, (shop, ServiceName::parse("db")?));
         let request = UpgradeRequest { undo };
         Ok(client.change(&UPGRADE, names, &request, None).await?.order)
     }
 
-    async fn outcome(&self, order: u64) -> Option<EndedOrder> {
+    async fn outcome(&self, number: u64) -> Option<EndedOrder> {
         let mut server = self.dev.application("db.shop").await.ok()?;
         let ended = server.services.pop()?.ended;
-        ended.filter(|ended| ended.order == order)
+        ended.filter(|ended| ended.order == number)
     }
 
-    pub(super) async fn ended(&self, order: u64) -> Result<EndedOrder> {
-        eventually("the upgrade ends", || self.outcome(order)).await
+    pub(super) async fn ended(&self, number: u64) -> Result<EndedOrder> {
+        eventually("the upgrade ends", || self.outcome(number)).await
     }
 
     /// Waits until the live data and the copy show a step. Returns false if the upgrade ends first.
-    pub(super) async fn reach(&self, order: u64, step: fn(&Path, &Path) -> bool) -> Result<bool> {
+    pub(super) async fn wait_for_step(
+        &self,
+        number: u64,
+        step: fn(&Path, &Path) -> bool,
+    ) -> Result<bool> {
         let live = self.data.join("postgres");
-        let copy = self.data.join(format!("postgres.{order}.partial"));
+        let copy = self.data.join(format!("postgres.{number}.partial"));
         let reached = || std::future::ready(step(&live, &copy).then_some(()));
         tokio::select! {
             reached = eventually("the upgrade reaches the step", reached) => reached.map(|()| true),
-            ended = self.ended(order) => ended.map(|_| false),
+            ended = self.ended(number) => ended.map(|_| false),
         }
     }
 
@@ -179,9 +183,9 @@ impl Machine {
 
     /// The major version that serves, which must have the content in alphabetical order.
     pub(super) async fn major(&self) -> Result<String> {
-        let said = eventually("the server responds", || query(&self.url, LOOK)).await?;
-        let major = said.strip_suffix("|apple Österreich Zebra|picture");
-        Ok(major.with_context(|| said.clone())?.to_owned())
+        let output = eventually("the server responds", || query(&self.url, CHECK_QUERY)).await?;
+        let major = output.strip_suffix("|apple Österreich Zebra|picture");
+        Ok(major.with_context(|| output.clone())?.to_owned())
     }
 
     pub(super) async fn only_live_data_is_left(&self) -> Result<()> {
@@ -194,8 +198,8 @@ impl Machine {
         .await
     }
 
-    pub(super) fn passed(self) {
+    pub(super) fn mark_passed(self) {
         drop(self.disk);
-        self.dev.passed();
+        self.dev.mark_passed();
     }
 }

@@ -15,8 +15,8 @@ use serde::Deserialize;
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{capitalized, current, filled};
-use crate::page::{FormResponse, NOTHING, form, go};
+use crate::labels::{capitalized, current, non_empty};
+use crate::page::{EMPTY, FormResponse, form, redirect};
 use crate::{Console, schedule};
 
 /// The schedules that the form suggests.
@@ -36,13 +36,13 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 /// The form; empty if the visitor cannot add a cron.
-pub(super) fn section(shown: &ApplicationPage) -> Markup {
-    let Some(version) = current(&shown.view).filter(|_| shown.may_change()) else {
-        return NOTHING;
+pub(super) fn section(app: &ApplicationPage) -> Markup {
+    let Some(version) = current(&app.view).filter(|_| app.may_change()) else {
+        return EMPTY;
     };
     html! {
         h2 { "Add a cron" }
-        form .fields .across method="post" action=(shown.path("/crons/add")) {
+        form .fields .across method="post" action=(app.path("/crons/add")) {
             label { "Name" input name="name" placeholder="clean" autocomplete="off" autocapitalize="none" required; }
             label { "Command, or path to request" input name="task" placeholder="./manage.py clearsessions" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
             label { "Kind" select name="kind" {
@@ -60,7 +60,7 @@ pub(super) fn section(shown: &ApplicationPage) -> Markup {
                     @for one in &version.instance_types { option selected[one.name.as_str() == "web"] { (one.name) } }
                 } }
             }
-            datalist #schedules { @for example in EXAMPLES { option value=(example) { (schedule::in_words(example).unwrap_or_default()) } } }
+            datalist #schedules { @for example in EXAMPLES { option value=(example) { (schedule::describe(example).unwrap_or_default()) } } }
             div .actions { button .main { "Add" } span .hint { "Deployments and rollbacks keep it." } }
         }
     }
@@ -81,14 +81,14 @@ struct CronForm {
 /// Describes the schedule that is being typed, as plain text.
 async fn preview(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<String> {
     visitor.rights().await?;
-    let zone = Zone::parse(filled(&form.timezone).unwrap_or("UTC"));
+    let zone = Zone::parse(non_empty(&form.timezone).unwrap_or("UTC"));
     Ok(match (Schedule::parse(&form.runspec), zone) {
         (Err(error), _) => capitalized(&format!("{error}.").replace('`', "")),
         (_, Err(_)) => "The time zone is not known. Use a name such as Europe/Berlin.".to_owned(),
         (Ok(parsed), Ok(zone)) => {
             let next = parsed.next_after(wall_clock(), &zone);
-            let next = next.map(|next| format!("Next run: {}", zone.in_words(next)));
-            let parts: Vec<String> = schedule::in_words(&form.runspec)
+            let next = next.map(|next| format!("Next run: {}", zone.describe(next)));
+            let parts: Vec<String> = schedule::describe(&form.runspec)
                 .into_iter()
                 .chain(next)
                 .collect();
@@ -98,7 +98,7 @@ async fn preview(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<S
 }
 
 async fn add(visitor: Visitor, id: ApplicationId, form: CronForm) -> PageResult<FormResponse> {
-    let text = |text: &str| filled(text).map(str::to_owned);
+    let text = |text: &str| non_empty(text).map(str::to_owned);
     let is_request = form.kind == "uri";
     let cron = NewCron {
         name: form.name.trim().to_owned(),
@@ -110,7 +110,7 @@ async fn add(visitor: Visitor, id: ApplicationId, form: CronForm) -> PageResult<
         timeout: text(&form.timeout),
     };
     visitor.change(&ADD, id, &cron).await?;
-    go(format!("/apps/{id}/crons"))
+    redirect(format!("/apps/{id}/crons"))
 }
 
 async fn remove(
@@ -119,5 +119,5 @@ async fn remove(
     cron: CronRequest,
 ) -> PageResult<FormResponse> {
     visitor.change(&REMOVE, id, &cron).await?;
-    go(format!("/apps/{id}/crons"))
+    redirect(format!("/apps/{id}/crons"))
 }

@@ -10,19 +10,19 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{ApplicationPage, watch};
+use super::{ApplicationPage, redirect_to_job};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::page::FormResponse;
 
 /// The services that need no offer, or are offered under their own name, with their titles.
-fn usual() -> impl Iterator<Item = (&'static str, &'static str)> {
+fn standard_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
     let databases = KINDS.iter();
     let databases = databases.filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
     databases.chain([(FILESYSTEM, "File storage")])
 }
 
 /// The forms that add a service.
-pub(super) async fn forms(visitor: &Visitor, shown: &ApplicationPage) -> PageResult<Markup> {
+pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
     let all = ApplicationFilter::default();
     let (offers, applications) = tokio::join!(
         visitor.get(&offers::LIST, (), &NoQuery {}),
@@ -31,22 +31,22 @@ pub(super) async fn forms(visitor: &Visitor, shown: &ApplicationPage) -> PageRes
     let (offers, applications) = (offers.unwrap_or_default(), applications?);
     let mut others = Vec::new();
     // Database servers that the cluster runs have no services to share.
-    let lenders = applications
+    let owners = applications
         .iter()
-        .filter(|view| view.id != shown.view.id && !view.name.contains('.'));
-    for view in lenders {
-        if shown.rights.over(UserRole::Developer, view) {
-            let own = view.services.iter().filter(|service| service.of.is_none());
-            others.extend(own.map(|service| (view, &service.name)));
+        .filter(|view| view.id != app.view.id && !view.name.contains('.'));
+    for view in owners {
+        if app.rights.in_application(UserRole::Developer, view) {
+            let owned = view.services.iter().filter(|service| service.of.is_none());
+            others.extend(owned.map(|service| (view, &service.name)));
         }
     }
     Ok(html! {
         h2 { "Add a service" }
-        form .fields method="post" action=(shown.path("/services")) {
+        form .fields method="post" action=(app.path("/services")) {
             label { "Name" input name="name" placeholder="cache" autocapitalize="none" required; }
             label { "Type" select name="plugin" {
-                @for (plugin, name) in usual() { option value=(plugin) { (name) } }
-                @for offer in offers.iter().filter(|offer| usual().all(|(usual, _)| usual != offer.name.as_str())) {
+                @for (plugin, name) in standard_kinds() { option value=(plugin) { (name) } }
+                @for offer in offers.iter().filter(|offer| standard_kinds().all(|(standard, _)| standard != offer.name.as_str())) {
                     option value=(offer.name) { (offer.name) }
                 }
             } }
@@ -55,7 +55,7 @@ pub(super) async fn forms(visitor: &Visitor, shown: &ApplicationPage) -> PageRes
         }
         @if !others.is_empty() {
             h2 { "Use a service of another application" }
-            form .inline method="post" action=(shown.path("/services-of")) {
+            form .inline method="post" action=(app.path("/services-of")) {
                 select name="of" aria-label="Service" {
                     @for (view, service) in &others {
                         option value={ (view.id) "/" (service) } { (service) " of " (view.name) " in " (view.workspace) }
@@ -81,16 +81,16 @@ pub(super) struct SharedService {
     of: String,
 }
 
-fn wrong(why: impl Into<String>) -> Refusal {
+fn bad_request(reason: impl Into<String>) -> Refusal {
     Refusal::new(
         StatusCode::UNPROCESSABLE_ENTITY,
         "Could not add the service.",
-        why,
+        reason,
     )
 }
 
 fn service(name: &str) -> PageResult<ServiceName> {
-    ServiceName::parse(name.trim()).map_err(|error| wrong(error.to_string()))
+    ServiceName::parse(name.trim()).map_err(|error| bad_request(error.to_string()))
 }
 
 /// Creates a service for the application.
@@ -101,11 +101,11 @@ pub(super) async fn create(
 ) -> PageResult<FormResponse> {
     let plugin = PluginName::parse(new.plugin.trim());
     let request = AttachRequest {
-        plugin: Some(plugin.map_err(|error| wrong(error.to_string()))?),
+        plugin: Some(plugin.map_err(|error| bad_request(error.to_string()))?),
         of: None,
     };
     let names = (id, service(&new.name)?);
-    watch(&visitor.change(&ATTACH, names, &request).await?)
+    redirect_to_job(&visitor.change(&ATTACH, names, &request).await?)
 }
 
 /// Adds a service of another application.
@@ -114,15 +114,15 @@ pub(super) async fn share(
     id: ApplicationId,
     shared: SharedService,
 ) -> PageResult<FormResponse> {
-    let odd = || wrong("Choose a service from the list.");
-    let (application, name) = shared.of.split_once('/').ok_or_else(odd)?;
+    let invalid = || bad_request("Choose a service from the list.");
+    let (application, name) = shared.of.split_once('/').ok_or_else(invalid)?;
     let request = AttachRequest {
         plugin: None,
         of: Some(Origin {
-            application: application.parse().map_err(|_| odd())?,
+            application: application.parse().map_err(|_| invalid())?,
             service: service(name)?,
         }),
     };
     let names = (id, service(&shared.name)?);
-    watch(&visitor.change(&ATTACH, names, &request).await?)
+    redirect_to_job(&visitor.change(&ATTACH, names, &request).await?)
 }

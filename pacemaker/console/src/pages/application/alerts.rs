@@ -2,34 +2,34 @@
 
 use common::api::repositories::VIEW as REPOSITORY;
 use common::api::why::EXPLAIN;
-use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, WhyQuery};
+use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery};
 use common::instance::InstanceState;
 use common::job::{Job, JobKind, JobState};
 use maud::{Markup, html};
 
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
-use crate::labels::{Tone, counted, current, has_crashed, standing, time};
+use crate::labels::{Tone, app_status, current, has_crashed, pluralize, time};
 use crate::output::last_lines;
-use crate::page::{NOTHING, ask, folded, sentence};
+use crate::page::{EMPTY, confirmation, folded, sentence};
 use crate::pages::connect::reason;
 use crate::pages::jobs::{failed_deployment, title};
 
 /// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
-pub(super) async fn boxes(visitor: &Visitor, shown: &ApplicationPage, jobs: &[Job]) -> Markup {
-    let (problems, unfetched) = tokio::join!(problems(visitor, shown), unfetched(visitor, shown));
+pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
+    let (problems, unfetched) = tokio::join!(problems(visitor, app), fetch_alert(visitor, app));
     html! {
-        (problems) (unfetched) (untried(shown, jobs))
-        @for line in &shown.view.routing { p .note { (sentence(line)) } }
+        (problems) (unfetched) (deploy_alert(app, jobs))
+        @for line in &app.view.routing { p .note { (sentence(line)) } }
     }
 }
 
 /// Why the repository of a new application could not be deployed.
-async fn unfetched(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
-    if !shown.view.versions.is_empty() || !shown.may_change() {
-        return NOTHING;
+async fn fetch_alert(visitor: &Visitor, app: &ApplicationPage) -> Markup {
+    if !app.view.versions.is_empty() || !app.may_change() {
+        return EMPTY;
     }
-    let repository = visitor.get(&REPOSITORY, shown.view.id, &NoQuery {}).await;
+    let repository = visitor.get(&REPOSITORY, app.view.id, &NoQuery {}).await;
     let fetches = repository.map_or_else(|_| Vec::new(), |repository| repository.fetches);
     let failure = fetches.last().and_then(|fetch| fetch.failure.as_ref());
     html! {
@@ -37,15 +37,15 @@ async fn unfetched(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
             section .trouble {
                 h2 { "Could not deploy the repository" }
                 (folded(&reason(failure)))
-                a .button href=(shown.path("/repository")) { "View repository" }
+                a .button href=(app.path("/repository")) { "View repository" }
             }
         }
     }
 }
 
 /// The outcome of the newest version, if it has never been current.
-fn untried(shown: &ApplicationPage, jobs: &[Job]) -> Markup {
-    let view = &shown.view;
+fn deploy_alert(app: &ApplicationPage, jobs: &[Job]) -> Markup {
+    let view = &app.view;
     if let Some((job, failure)) = failed_deployment(view, jobs) {
         return html! {
             section .trouble {
@@ -65,7 +65,7 @@ fn untried(shown: &ApplicationPage, jobs: &[Job]) -> Markup {
     }
     let newest = view.versions.first();
     let Some(version) = newest.filter(|newest| newest.is_untried && view.job.is_none()) else {
-        return NOTHING;
+        return EMPTY;
     };
     let job = jobs.iter().find(|job| job.version == version.id);
     html! {
@@ -108,34 +108,34 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
         .iter()
         .flat_map(|one| one.instances.iter().map(move |it| (one, it)));
     let failed = instances.filter_map(|(one, it)| {
-        let why = fault(it)?;
+        let reason = fault(it)?;
         let restarts = usize::try_from(it.restarts).unwrap_or(usize::MAX);
         Some(html! {
-            (one.name) "." (it.id) ": " (sentence(&why))
-            @if restarts > 0 { " Restarted " (counted(restarts, "time")) "." }
+            (one.name) "." (it.id) ": " (sentence(&reason))
+            @if restarts > 0 { " Restarted " (pluralize(restarts, "time")) "." }
         })
     });
     let unplaced = types.iter().filter_map(|one| {
         let lacking = unplaced(one);
         (lacking > 0)
-            .then(|| html! { (one.name) ": no node yet for " (counted(lacking, "instance")) "." })
+            .then(|| html! { (one.name) ": no node yet for " (pluralize(lacking, "instance")) "." })
     });
     let crons = view.failing_crons.iter().map(|cron| {
         let failures = usize::try_from(cron.failures).unwrap_or(usize::MAX);
-        html! { "The cron " code { (cron.cron) } " has failed " (counted(failures, "time")) " in a row: " (sentence(&cron.outcome)) }
+        html! { "The cron " code { (cron.cron) } " has failed " (pluralize(failures, "time")) " in a row: " (sentence(&cron.outcome)) }
     });
     let backups = view.failing_backups.iter().map(|backup| {
         html! {
             "The last backup of " code { (backup.service) }
             @match &backup.failure {
-                Some(why) => { " failed " (time(backup.at)) ": " (sentence(why)) },
+                Some(reason) => { " failed " (time(backup.at)) ": " (sentence(reason)) },
                 None => { " was made " (time(backup.at)) ", and the next one is overdue." },
             }
         }
     });
     let missing = view.services.iter().filter_map(|service| {
-        let why = service.missing.as_ref()?;
-        Some(html! { "The data of " code { (service.name) } " is missing: " (sentence(why)) })
+        let reason = service.missing.as_ref()?;
+        Some(html! { "The data of " code { (service.name) } " is missing: " (sentence(reason)) })
     });
     let instances = failed.chain(unplaced);
     missing
@@ -147,15 +147,15 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
 
 /// The problems of the current version. A rollback is offered only if its processes fail, because it cures nothing
 /// else.
-async fn problems(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
-    let view = &shown.view;
-    let (tone, words) = standing(view);
+async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
+    let view = &app.view;
+    let (tone, label) = app_status(view);
     if !matches!(tone, Tone::Bad | Tone::Odd) {
-        return NOTHING;
+        return EMPTY;
     }
-    let query = WhyQuery {
+    let query = ReasonQuery {
         application: Some(view.id),
-        ..WhyQuery::default()
+        ..ReasonQuery::default()
     };
     let causes = causes(view);
     // The explanation is long. It only adds something if the cause is unknown, or no node takes an instance.
@@ -175,20 +175,20 @@ async fn problems(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
     let failure = crashed.iter().find_map(|one| one.failure.as_ref());
     let mut versions = view.versions.iter();
     let previous = versions.find(|one| Some(one.number) == view.previous && one.retreat.is_none());
-    let way_back =
-        previous.filter(|_| shown.may_change() && !crashed.is_empty() && view.weight.is_none());
+    let rollback =
+        previous.filter(|_| app.may_change() && !crashed.is_empty() && view.weight.is_none());
     html! {
         section .trouble {
-            h2 { (view.name) ": " (words) }
+            h2 { (view.name) ": " (label) }
             ul { @for cause in &causes { li { (cause) } } }
             @if let Some(failure) = failure { (last_lines(&failure.output_tail)) }
             div .actions {
-                a .button href=(shown.path("/logs")) { "View logs" }
-                @if !view.failing_crons.is_empty() { a .button href=(shown.path("/crons")) { "View crons" } }
-                @if !view.failing_backups.is_empty() { a .button href=(shown.path("/services")) { "View services" } }
-                @if let Some(previous) = way_back {
-                    form method="post" action=(shown.path("/rollback")) {
-                        (ask(&format!("Roll back to release {} and its settings?", previous.number)))
+                a .button href=(app.path("/logs")) { "View logs" }
+                @if !view.failing_crons.is_empty() { a .button href=(app.path("/crons")) { "View crons" } }
+                @if !view.failing_backups.is_empty() { a .button href=(app.path("/services")) { "View services" } }
+                @if let Some(previous) = rollback {
+                    form method="post" action=(app.path("/rollback")) {
+                        (confirmation(&format!("Roll back to release {} and its settings?", previous.number)))
                         button .main { "Roll back to release " (previous.number) }
                     }
                 }

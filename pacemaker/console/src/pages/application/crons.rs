@@ -12,9 +12,9 @@ use maud::{Markup, html};
 
 use super::{ApplicationPage, add_cron};
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, state, time, word};
+use crate::labels::{Tone, state, time, variant_label};
 use crate::output::{Lines, viewer};
-use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
+use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
 use crate::{Console, schedule};
 
 /// The number of runs to list.
@@ -29,39 +29,39 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/runs/{run}", page(show_run))
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, asked: RunFilter) -> PageResult<Page> {
+async fn show(visitor: Visitor, id: ApplicationId, query: RunFilter) -> PageResult<Page> {
     let filter = RunFilter {
         limit: Some(RUNS_SHOWN),
-        ..asked
+        ..query
     };
-    let (shown, crons, runs) = tokio::join!(
+    let (app, crons, runs) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&LIST, id, &NoQuery {}),
         visitor.get(&RUNS, id, &filter),
     );
-    let (shown, crons, runs) = (shown?, crons?, runs?);
-    let page = shown.page("/crons").live(
+    let (app, crons, runs) = (app?, crons?, runs?);
+    let page = app.page("/crons").live(
         "crons",
         html! {
             @if crons.is_empty() { p .empty { "No crons yet." } }
             @else {
                 table .rows {
                     thead { tr { th { "Cron" } th { "Last run" } th .wide { "Next run" } th { span .unseen { "Actions" } } } }
-                    tbody { @for cron in &crons { (row(&shown, cron)) } }
+                    tbody { @for cron in &crons { (row(&app, cron)) } }
                 }
             }
         },
     );
-    Ok(page.still(add_cron::section(&shown)).live(
+    Ok(page.fixed(add_cron::section(&app)).live(
         "runs",
         html! {
             @if let Some(cron) = &filter.cron {
-                h2 { "Runs of " (cron) " " a .button .quiet href=(shown.path("/crons")) { "Show all" } }
+                h2 { "Runs of " (cron) " " a .button .quiet href=(app.path("/crons")) { "Show all" } }
             } @else if !runs.is_empty() { h2 { "Runs" } }
             @if !runs.is_empty() {
                 table .rows { tbody { @for run in &runs {
                     tr {
-                        th scope="row" { a href=(shown.path(&format!("/runs/{}", run.id))) { (run.cron) } }
+                        th scope="row" { a href=(app.path(&format!("/runs/{}", run.id))) { (run.cron) } }
                         td { (run_state(run)) }
                         td { (time(run.scheduled)) }
                         td .wide { @if let Some(length) = run.duration { (length.rounded()) } }
@@ -72,11 +72,11 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: RunFilter) -> PageResu
     ))
 }
 
-fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
+fn row(app: &ApplicationPage, cron: &CronView) -> Markup {
     let button = |action: &str, label: &str| {
         html! {
-            form method="post" action=(shown.path(&format!("/crons/{action}"))) {
-                @if action == "remove" { (ask(&format!("Remove the cron {}? Its past runs may be deleted too.", cron.name))) }
+            form method="post" action=(app.path(&format!("/crons/{action}"))) {
+                @if action == "remove" { (confirmation(&format!("Remove the cron {}? Its past runs may be deleted too.", cron.name))) }
                 input type="hidden" name="cron" value=(cron.key());
                 button .quiet { (label) }
             }
@@ -87,7 +87,7 @@ fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
             th scope="row" {
                 a href={ "?" (serde_urlencoded::to_string([("cron", cron.key())]).unwrap_or_default()) "#runs" } { (cron.key()) }
                 small {
-                    @match schedule::in_words(&cron.runspec) {
+                    @match schedule::describe(&cron.runspec) {
                         Some(words) => span title=(cron.runspec) { (words) },
                         None => code { (cron.runspec) },
                     }
@@ -97,7 +97,7 @@ fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
             }
             td { @if let Some(run) = &cron.last { (run_state(run)) small { (time(run.scheduled)) } } @else { "–" } }
             td .wide { @match cron.next { Some(next) => (time(next)), None if cron.suspended => "Suspended", None => "–" } }
-            td .actions { @if shown.may_change() {
+            td .actions { @if app.may_change() {
                 (button("run", "Run now"))
                 @if cron.suspended { (button("resume", "Resume")) } @else { (button("suspend", "Suspend")) }
                 @if cron.is_added { (button("remove", "Remove")) }
@@ -114,7 +114,7 @@ fn run_state(run: &CronRunView) -> Markup {
         CronRunState::Replaced | CronRunState::Skipped | CronRunState::Missed => Tone::Odd,
     };
     html! {
-        (state(tone, &word(&run.state)))
+        (state(tone, &variant_label(&run.state)))
         @if !run.outcome.is_empty() && run.state != CronRunState::Succeeded { small { (run.outcome) } }
     }
 }
@@ -124,25 +124,25 @@ async fn show_run(
     (id, number): (ApplicationId, RunId),
     _: NoQuery,
 ) -> PageResult<Page> {
-    let whole = RunLogQuery::default();
-    let (shown, run, log) = tokio::join!(
+    let log_query = RunLogQuery::default();
+    let (app, run, log) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&RUN, number, &NoQuery {}),
-        visitor.log(&RUN_LOG, number, &whole),
+        visitor.log(&RUN_LOG, number, &log_query),
     );
-    let (shown, run) = (shown?, run?);
+    let (app, run) = (app?, run?);
     let mut lines = Lines::default();
-    let mut said = Vec::new();
-    let unread = match log {
+    let mut rendered = Vec::new();
+    let read_error = match log {
         Ok(log) => {
-            said.extend(lines.push(&log.bytes));
-            said.extend(lines.finish());
+            rendered.extend(lines.push(&log.bytes));
+            rendered.extend(lines.finish());
             None
         }
         Err(refusal) if refusal.is_missing() => None,
-        Err(refusal) => Some(sentence(refusal.0.words())),
+        Err(refusal) => Some(sentence(refusal.0.message())),
     };
-    Ok(shown.page("/crons").live(
+    Ok(app.page("/crons").live(
         "run",
         html! {
             h2 { "Run " (run.id) " of " (run.cron) }
@@ -153,9 +153,9 @@ async fn show_run(
                 @if let Some(status) = run.status { dt { "HTTP status" } dd { (status) } }
                 dt { "Attempts" } dd { (run.attempts) }
             }
-            @match &unread {
-                Some(why) => p .note { "Could not read the output: " (why) },
-                None => (viewer(&said, None, "No output.")),
+            @match &read_error {
+                Some(reason) => p .note { "Could not read the output: " (reason) },
+                None => (viewer(&rendered, None, "No output.")),
             }
         },
     ))
@@ -163,7 +163,7 @@ async fn show_run(
 
 async fn run(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<FormResponse> {
     let run = visitor.change(&START, id, &cron).await?;
-    go(format!("/apps/{id}/runs/{}", run.id))
+    redirect(format!("/apps/{id}/runs/{}", run.id))
 }
 
 async fn suspend(
@@ -172,7 +172,7 @@ async fn suspend(
     cron: CronRequest,
 ) -> PageResult<FormResponse> {
     visitor.change(&SUSPEND, id, &cron).await?;
-    go(format!("/apps/{id}/crons"))
+    redirect(format!("/apps/{id}/crons"))
 }
 
 async fn resume(
@@ -181,5 +181,5 @@ async fn resume(
     cron: CronRequest,
 ) -> PageResult<FormResponse> {
     visitor.change(&RESUME, id, &cron).await?;
-    go(format!("/apps/{id}/crons"))
+    redirect(format!("/apps/{id}/crons"))
 }

@@ -18,7 +18,7 @@ use super::ApplicationPage;
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{Tone, state, time};
-use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
+use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -28,29 +28,29 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (shown, domains) = tokio::join!(
+    let (app, domains) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&LIST, id, &NoQuery {})
     );
-    let (shown, domains) = (shown?, domains?);
-    let page = shown.page("/domains").live(
+    let (app, domains) = (app?, domains?);
+    let page = app.page("/domains").live(
         "domains",
         html! {
             @if domains.is_empty() { p .empty { "No domains yet. The application receives no requests from outside." } }
             @else {
                 table .rows {
                     thead { tr { th { "Hostname" } th .wide { "HTTPS" } th .wide { "Instance type" } th { span .unseen { "Actions" } } } }
-                    tbody { @for domain in &domains { (row(&shown, domain)) } }
+                    tbody { @for domain in &domains { (row(&app, domain)) } }
                 }
             }
         },
     );
-    if !shown.may_change() {
+    if !app.may_change() {
         return Ok(page);
     }
-    Ok(page.still(html! {
+    Ok(page.fixed(html! {
         h2 { "Add a domain" }
-        form .fields method="post" action=(shown.path("/domains")) {
+        form .fields method="post" action=(app.path("/domains")) {
             label { "Hostname" input name="domain" placeholder="www.example.com" autocapitalize="none" spellcheck="false" required; }
             button .main { "Add" }
             p .hint { "Its DNS records must point to the routers. The next page checks them." }
@@ -58,12 +58,12 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }))
 }
 
-fn row(shown: &ApplicationPage, domain: &DomainView) -> Markup {
+fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
     let one = |action: &str, button: Markup| {
         let question = format!("Remove {}? Requests to it will fail.", domain.name);
         html! {
-            form method="post" action=(shown.path(&format!("/domains/{action}"))) {
-                @if action == "remove" { (ask(&question)) }
+            form method="post" action=(app.path(&format!("/domains/{action}"))) {
+                @if action == "remove" { (confirmation(&question)) }
                 input type="hidden" name="domain" value=(domain.name);
                 (button)
             }
@@ -84,7 +84,7 @@ fn row(shown: &ApplicationPage, domain: &DomainView) -> Markup {
                 (domain.instance_type)
                 @if domain.is_unanswered { small { "The current release has no such instance type: requests fail." } }
             }
-            td .actions { @if shown.may_change() && domain.source != DomainSource::Cluster {
+            td .actions { @if app.may_change() && domain.source != DomainSource::Cluster {
                 (one("check", html! { button .quiet { "Check" } }))
                 @if domain.source == DomainSource::Added {
                     (one("remove", html! { button .quiet { "Remove" } }))
@@ -119,18 +119,18 @@ async fn to_all(Path(id): Path<ApplicationId>) -> Redirect {
     Redirect::to(&format!("/apps/{id}/domains"))
 }
 
-async fn add(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<FormResponse> {
-    let domain = named.pattern()?;
+async fn add(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {
+    let domain = form.pattern()?;
     let request = AddDomain::default();
     visitor.change(&ADD, (id, domain), &request).await?;
-    check(visitor, id, named).await
+    check(visitor, id, form).await
 }
 
 async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<FormResponse> {
     let domain = named.pattern()?;
-    let shown = ApplicationPage::of(&visitor, id).await?;
+    let app = ApplicationPage::of(&visitor, id).await?;
     let checked = visitor.change(&CHECK, (id, domain.clone()), &()).await?;
-    let page = shown.page("/domains").still(html! {
+    let page = app.page("/domains").fixed(html! {
         h2 { (domain) }
         @match &checked.missing {
             None => p { (state(Tone::Good, "The domain points to the routers.")) },
@@ -151,19 +151,15 @@ async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageRe
         @if !checked.addresses.is_empty() {
             p .hint { "Addresses in DNS: " @for address in &checked.addresses { code { (address) } " " } }
         }
-        form method="post" action=(shown.path("/domains/check")) {
+        form method="post" action=(app.path("/domains/check")) {
             input type="hidden" name="domain" value=(domain);
-            button { "Check again" } " " a .button href=(shown.path("/domains")) { "All domains" }
+            button { "Check again" } " " a .button href=(app.path("/domains")) { "All domains" }
         }
     });
     Ok(FormResponse::Show(Box::new(page)))
 }
 
-async fn remove(
-    visitor: Visitor,
-    id: ApplicationId,
-    named: DomainForm,
-) -> PageResult<FormResponse> {
-    visitor.change(&REMOVE, (id, named.pattern()?), &()).await?;
-    go(format!("/apps/{id}/domains"))
+async fn remove(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {
+    visitor.change(&REMOVE, (id, form.pattern()?), &()).await?;
+    redirect(format!("/apps/{id}/domains"))
 }

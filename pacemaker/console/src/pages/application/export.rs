@@ -11,7 +11,7 @@ use common::api::services::EXPORT;
 use common::frames::{FrameKind, Frames, frame};
 use common::id::{ApplicationId, ServiceName};
 use common::instance::OUTPUT_TAIL_MAX_BYTES;
-use common::manifest::service::{Copies, copies, database};
+use common::manifest::service::{ExportedData, database, exported_data};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
@@ -23,14 +23,14 @@ use crate::api_calls::{PageResult, Refusal, Visitor};
 /// The program inside an application that runs the clients of services.
 const PM: &str = "/run/paasmaker/pm";
 
-type Pieces = BoxStream<'static, io::Result<Bytes>>;
+type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
 pub(super) async fn download(
     visitor: Visitor,
     Path((id, service)): Path<(ApplicationId, ServiceName)>,
 ) -> Response {
     match export(&visitor, id, &service).await {
-        Ok((name, pieces)) => {
+        Ok((name, chunks)) => {
             let headers = [
                 (CONTENT_TYPE, "application/octet-stream".to_owned()),
                 (
@@ -38,7 +38,7 @@ pub(super) async fn download(
                     format!("attachment; filename=\"{name}\""),
                 ),
             ];
-            (headers, Body::from_stream(pieces.fuse())).into_response()
+            (headers, Body::from_stream(chunks.fuse())).into_response()
         }
         Err(refusal) => refusal.into_response(),
     }
@@ -49,33 +49,33 @@ async fn export(
     visitor: &Visitor,
     id: ApplicationId,
     service: &ServiceName,
-) -> PageResult<(String, Pieces)> {
+) -> PageResult<(String, ByteStream)> {
     let view = ApplicationPage::of(visitor, id).await?.view;
     let found = view.services.iter().find(|one| one.name == *service);
     let kind = found.and_then(|service| service.kind.as_ref());
     let kind = kind.map_or("", |kind| kind.as_str());
-    let mut pieces: Pieces = stream::empty().boxed();
-    if copies(kind) != Copies::Nothing {
+    let mut chunks: ByteStream = stream::empty().boxed();
+    if exported_data(kind) != ExportedData::Nothing {
         let names = (id, service.clone());
         let first = visitor.stream(&EXPORT, &names, Body::empty()).await?;
-        pieces = first.into_data_stream().map_err(io::Error::other).boxed();
+        chunks = first.into_data_stream().map_err(io::Error::other).boxed();
     }
-    if copies(kind) != Copies::All {
-        pieces = pieces.chain(run(visitor, id, service).await?).boxed();
+    if exported_data(kind) != ExportedData::All {
+        chunks = chunks.chain(run(visitor, id, service).await?).boxed();
     }
     let end = database(kind).map_or("tar.gz", |database| database.extension);
     Ok((
         format!("{}-{service}.{end}", view.name),
-        begun(pieces).await?,
+        await_first_chunk(chunks).await?,
     ))
 }
 
 /// Waits for the first bytes, so that an early failure gets an error page instead of a broken file.
-async fn begun(mut pieces: Pieces) -> PageResult<Pieces> {
-    while let Some(piece) = pieces.next().await {
-        match piece {
-            Ok(piece) if piece.is_empty() => {}
-            Ok(piece) => return Ok(stream::iter([Ok(piece)]).chain(pieces).boxed()),
+async fn await_first_chunk(mut chunks: ByteStream) -> PageResult<ByteStream> {
+    while let Some(chunk) = chunks.next().await {
+        match chunk {
+            Ok(chunk) if chunk.is_empty() => {}
+            Ok(chunk) => return Ok(stream::iter([Ok(chunk)]).chain(chunks).boxed()),
             Err(error) => {
                 return Err(Refusal::new(
                     StatusCode::BAD_GATEWAY,
@@ -85,11 +85,15 @@ async fn begun(mut pieces: Pieces) -> PageResult<Pieces> {
             }
         }
     }
-    Ok(pieces)
+    Ok(chunks)
 }
 
 /// The output of the service's client.
-async fn run(visitor: &Visitor, id: ApplicationId, service: &ServiceName) -> PageResult<Pieces> {
+async fn run(
+    visitor: &Visitor,
+    id: ApplicationId,
+    service: &ServiceName,
+) -> PageResult<ByteStream> {
     let command = [PM, "service", "client", "export", service.as_str()];
     let request = RunRequest {
         command: command.map(str::to_owned).to_vec(),
@@ -100,19 +104,19 @@ async fn run(visitor: &Visitor, id: ApplicationId, service: &ServiceName) -> Pag
         terminal: None,
     };
     let begin = serde_json::to_vec(&request).unwrap_or_default();
-    let asked = [
+    let input = [
         frame(FrameKind::Begin, &begin),
         frame(FrameKind::InputEnd, &[]),
     ]
     .concat();
     // Ending the request would end the command, so keep it open.
-    let asked = stream::iter([Ok::<_, io::Error>(Bytes::from(asked))]).chain(stream::pending());
-    let answer = visitor.stream(&RUN, &id, Body::from_stream(asked)).await?;
+    let input = stream::iter([Ok::<_, io::Error>(Bytes::from(input))]).chain(stream::pending());
+    let answer = visitor.stream(&RUN, &id, Body::from_stream(input)).await?;
     let answer = answer.into_data_stream().map_err(io::Error::other);
     let mut frames = Frames::default();
     let mut errors = Vec::new();
-    let written = answer.map(move |piece| {
-        frames.push(&piece?);
+    let written = answer.map(move |chunk| {
+        frames.push(&chunk?);
         let mut output = Vec::new();
         while let Some((kind, content)) = frames.next_frame().map_err(io::Error::other)? {
             match kind {
@@ -137,8 +141,8 @@ fn check(end: &[u8], errors: &[u8]) -> io::Result<()> {
     if end.code == Some(0) {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(errors);
+    let stderr = String::from_utf8_lossy(errors);
     Err(io::Error::other(
-        end.message.unwrap_or_else(|| said.trim().to_owned()),
+        end.message.unwrap_or_else(|| stderr.trim().to_owned()),
     ))
 }

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use self::search::{FoundLines, time};
 use super::ApplicationPage;
 use crate::Console;
-use crate::api_calls::{PageResult, SOON, Visitor};
+use crate::api_calls::{OPTIONAL_TIMEOUT, PageResult, Visitor};
 use crate::follow::{self, Filter, Positions, Resume};
 use crate::instance_lines::{self, InstanceLines, Source};
 use crate::output::viewer;
@@ -41,15 +41,15 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult<Page> {
-    let shown = ApplicationPage::of(&visitor, id).await?;
-    let page = shown.page("/logs");
+    let app = ApplicationPage::of(&visitor, id).await?;
+    let page = app.page("/logs");
     if visitor.is_watching() {
         // New lines come through another stream.
         return Ok(page);
     }
     let is_live = search::is_live(&filter);
     let sources = if is_live {
-        filter.sources(&shown.view)
+        filter.sources(&app.view)
     } else {
         Vec::new()
     };
@@ -66,8 +66,8 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
         .map(|source| last_lines(&visitor, source, tail));
     let (mut found, mut positions) = (FoundLines::default(), Positions::default());
     for (source, last) in sources.iter().zip(join_all(read).await) {
-        let (lines, offset) = last.unwrap_or_else(|why| {
-            found.warnings.push(format!("{}: {why}", source.label()));
+        let (lines, offset) = last.unwrap_or_else(|reason| {
+            found.warnings.push(format!("{}: {reason}", source.label()));
             (Vec::new(), TAIL)
         });
         if let Some(first) = lines.first().filter(|_| lines.len() >= tail as usize) {
@@ -87,11 +87,7 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
     } else {
         found.lines.sort_by_key(LogLine::position);
     }
-    let url = link(
-        &shown.path("/output"),
-        &filter,
-        ("from", &positions.write()),
-    );
+    let url = link(&app.path("/output"), &filter, ("from", &positions.write()));
     let empty = match (is_search, is_live) {
         _ if !found.warnings.is_empty() => "",
         (false, _) if sources.is_empty() => "No instances.",
@@ -101,15 +97,15 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
     };
     let lines: Vec<_> = found.lines.iter().map(instance_lines::show).collect();
     Ok(page
-        .still(fields(&shown, &filter))
-        .still(html! {
+        .fixed(fields(&app, &filter))
+        .fixed(html! {
             @if !found.warnings.is_empty() {
                 div .note { "Some logs cannot be read right now."
                     ul { @for warning in &found.warnings { li { (sentence(warning)) } } } }
             }
-            (tools(&shown, &filter, &found))
+            (toolbar(&app, &filter, &found))
         })
-        .still(viewer(&lines, is_live.then_some(&url), empty)))
+        .fixed(viewer(&lines, is_live.then_some(&url), empty)))
 }
 
 /// A link that keeps the filter, with one more parameter.
@@ -131,8 +127,8 @@ fn link(path: &str, filter: &Filter, more: (&str, &str)) -> String {
     )
 }
 
-fn tools(shown: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup {
-    let page = shown.path("/logs");
+fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup {
+    let page = app.path("/logs");
     // Lines with the time of the first one may not all be on this page, so the earlier page repeats them.
     let earlier = match (found.lines.first(), found.lines.last()) {
         (Some(first), Some(last)) if first.time < last.time => Some(first.time.after(Span(1))),
@@ -144,18 +140,18 @@ fn tools(shown: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup
             @if search::is_live(filter) { button type="button" data-pause hidden { "Pause" } }
             @else { a href=(link(&page, filter, ("until", ""))) { "Newest lines" } }
             @if let Some(until) = earlier { a href=(link(&page, filter, ("until", &until.to_string()))) { "Earlier lines" } }
-            a download href=(link(&shown.path("/logs/download"), filter, ("until", &filter.until))) { "Download" }
+            a download href=(link(&app.path("/logs/download"), filter, ("until", &filter.until))) { "Download" }
         }
     }
 }
 
-fn fields(shown: &ApplicationPage, filter: &Filter) -> Markup {
-    let all = follow::sources(&shown.view, true);
+fn fields(app: &ApplicationPage, filter: &Filter) -> Markup {
+    let all = follow::sources(&app.view, true);
     let mut types: Vec<&str> = all.iter().map(|one| one.instance_type.as_str()).collect();
     types.sort_unstable();
     types.dedup();
     html! {
-        form .search method="get" action=(shown.path("/logs")) {
+        form .search method="get" action=(app.path("/logs")) {
             input type="search" name="q" value=(filter.q) placeholder="Text or request ID" aria-label="Search logs";
             select name="show" aria-label="Log" data-submit {
                 option value="" { "Output" }
@@ -192,11 +188,16 @@ async fn last_lines(
         tail: Some(tail),
         follow: false,
     };
-    match timeout(SOON, visitor.log(&instances::LOG, source.instance, &query)).await {
+    match timeout(
+        OPTIONAL_TIMEOUT,
+        visitor.log(&instances::LOG, source.instance, &query),
+    )
+    .await
+    {
         Ok(Ok(piece)) => Ok(InstanceLines::new(source.clone(), "").push(&piece)),
         // The instance has written nothing, or its log was deleted.
         Ok(Err(refusal)) if refusal.is_missing() => Ok((Vec::new(), TAIL)),
-        Ok(Err(refusal)) => Err(refusal.0.words().to_owned()),
+        Ok(Err(refusal)) => Err(refusal.0.message().to_owned()),
         Err(_) => Err("its node is slow to respond; its lines will appear here later".to_owned()),
     }
 }
@@ -208,6 +209,6 @@ async fn output(
     Query(filter): Query<Filter>,
     Query(resume): Query<Resume>,
 ) -> Response {
-    let positions = Positions::read(resume.or_last(&headers));
+    let positions = Positions::read(resume.position(&headers));
     follow::application(visitor, id, filter, positions)
 }

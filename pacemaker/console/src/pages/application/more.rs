@@ -13,11 +13,11 @@ use http::StatusCode;
 use maud::html;
 use serde::Deserialize;
 
-use super::{ApplicationPage, watch};
+use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::current;
-use crate::page::{FormResponse, Page, form, go, page};
+use crate::page::{FormResponse, Page, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -28,29 +28,29 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (shown, workspaces) = tokio::join!(
+    let (app, workspaces) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
     );
-    let (shown, workspaces) = (shown?, workspaces?);
-    if !shown.may_change() {
-        let why =
+    let (app, workspaces) = (app?, workspaces?);
+    if !app.may_change() {
+        let reason =
             html! { p .empty { "Only developers can run commands or deploy this application." } };
-        return Ok(shown.page("/more").still(why));
+        return Ok(app.page("/more").fixed(reason));
     }
-    let name = &shown.view.name;
-    let types = current(&shown.view).map(|version| version.instance_types.as_slice());
-    let mut others = shown.rights.among(UserRole::Developer, &workspaces);
-    others.retain(|one| one.stub != shown.view.workspace);
-    let services = shown.view.services.iter().filter(|one| one.of.is_none());
+    let name = &app.view.name;
+    let types = current(&app.view).map(|version| version.instance_types.as_slice());
+    let mut others = app.rights.workspaces_with(UserRole::Developer, &workspaces);
+    others.retain(|one| one.stub != app.view.workspace);
+    let services = app.view.services.iter().filter(|one| one.of.is_none());
     let services: Vec<String> = services.map(|one| one.name.to_string()).collect();
-    Ok(shown.page("/more").still(html! {
+    Ok(app.page("/more").fixed(html! {
         @if let Some(types) = types {
             section .card {
                 h2 { "Run a command" }
                 p .hint { "The command runs in a new instance with the same code, variables and services. "
                     "For shell syntax, use " code { "sh -c '…'" } ". For a terminal, use " code { "pm run" } "." }
-                form .inline method="post" action=(shown.path("/run")) {
+                form .inline method="post" action=(app.path("/run")) {
                     input .long name="command" aria-label="Command" placeholder="python manage.py migrate" autocomplete="off" autocapitalize="none" spellcheck="false" required;
                     select name="instance_type" aria-label="Instance type" { @for one in types { option value=(one.name) { (one.name) } } }
                     button { "Run" }
@@ -60,21 +60,21 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                 section .card {
                     h2 { "Deploy to another workspace" }
                     p .hint { "Deploys the current release with the settings of the application in that workspace." }
-                    form .inline method="post" action=(shown.path("/copy")) {
+                    form .inline method="post" action=(app.path("/copy")) {
                         select name="workspace" aria-label="Workspace" { @for one in others { option value=(one.stub) { (one.name) } } }
                         button { "Deploy" }
                     }
                 }
             }
         }
-        @if shown.may(UserRole::Operator) {
+        @if app.may(UserRole::Operator) {
             section .card {
                 h2 { "Delete " (name) }
                 p { "This stops all releases"
                     @if !services.is_empty() { " and deletes the data of these services: " b { (services.join(", ")) } }
                     ". You cannot undo this."
                     @if !services.is_empty() { " A final backup of each database and directory is kept for a week." } }
-                form .inline method="post" action=(shown.path("/delete")) {
+                form .inline method="post" action=(app.path("/delete")) {
                     label { "Type its name" input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
                     button .danger { "Delete " (name) }
                 }
@@ -89,8 +89,8 @@ struct Command {
     instance_type: InstanceTypeName,
 }
 
-async fn run(visitor: Visitor, id: ApplicationId, asked: Command) -> PageResult<FormResponse> {
-    let command = common::launch::words(&asked.command).map_err(|error| {
+async fn run(visitor: Visitor, id: ApplicationId, form: Command) -> PageResult<FormResponse> {
+    let command = common::launch::words(&form.command).map_err(|error| {
         Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,
             "Could not run the command.",
@@ -99,9 +99,9 @@ async fn run(visitor: Visitor, id: ApplicationId, asked: Command) -> PageResult<
     })?;
     let request = StartRun {
         command,
-        instance_type: Some(asked.instance_type),
+        instance_type: Some(form.instance_type),
     };
-    watch(&visitor.change(&START, id, &request).await?)
+    redirect_to_job(&visitor.change(&START, id, &request).await?)
 }
 
 async fn copy(
@@ -109,7 +109,7 @@ async fn copy(
     id: ApplicationId,
     request: CopyRequest,
 ) -> PageResult<FormResponse> {
-    watch(&visitor.change(&COPY, id, &request).await?)
+    redirect_to_job(&visitor.change(&COPY, id, &request).await?)
 }
 
 #[derive(Deserialize)]
@@ -122,21 +122,21 @@ async fn delete(
     id: ApplicationId,
     confirmed: DeleteForm,
 ) -> PageResult<FormResponse> {
-    let shown = ApplicationPage::of(&visitor, id).await?;
-    if !confirmed.name.trim().eq_ignore_ascii_case(&shown.view.name) {
+    let app = ApplicationPage::of(&visitor, id).await?;
+    if !confirmed.name.trim().eq_ignore_ascii_case(&app.view.name) {
         return Err(Refusal::new(
             StatusCode::CONFLICT,
             "Nothing was deleted.",
             format!(
                 "You did not type the name of the application, `{}`.",
-                shown.view.name
+                app.view.name
             ),
         ));
     }
-    if shown.view.versions.is_empty() {
+    if app.view.versions.is_empty() {
         // The application was never deployed, so disconnecting its repository deletes it.
         visitor.change(&DISCONNECT, id, &()).await?;
-        return go("/");
+        return redirect("/");
     }
-    watch(&visitor.change(&DELETE, id, &()).await?)
+    redirect_to_job(&visitor.change(&DELETE, id, &()).await?)
 }

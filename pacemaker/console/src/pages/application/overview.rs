@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::{RESTART, ROLLBACK, SCALE};
-use common::api::statistics::{APPLICATIONS, Point, SeriesOf, Statistics, StatisticsQuery};
+use common::api::statistics::{APPLICATIONS, Point, SeriesGrouping, Statistics, StatisticsQuery};
 use common::api::{
     InstanceTypeView, InstanceView, JobFilter, NoQuery, ScaleRequest, VersionView, jobs,
 };
@@ -17,12 +17,12 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::timeline::{EVENTS_SHOWN, timeline};
-use super::{ApplicationPage, alerts, watch};
+use super::{ApplicationPage, alerts, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{Line, graph, has_request_count, is_measured};
-use crate::labels::{Tone, count_running, milli, missing, state, time, word};
-use crate::page::{FormResponse, Page, ask, form, go, page};
+use crate::labels::{Tone, count_running, milli, missing, state, time, variant_label};
+use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -61,10 +61,10 @@ struct OverviewQuery {
     last: Range,
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> PageResult<Page> {
+async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> PageResult<Page> {
     let (_, _, last, step) = Range::ALL
         .into_iter()
-        .find(|(range, ..)| *range == asked.last)
+        .find(|(range, ..)| *range == query.last)
         .unwrap_or(Range::ALL[1]);
     let statistics = StatisticsQuery {
         application: Some(id),
@@ -75,7 +75,7 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> Page
     let by_instance = StatisticsQuery {
         last: Some(60),
         step: Some(60),
-        by: Some(SeriesOf::Instance),
+        by: Some(SeriesGrouping::Instance),
         ..statistics
     };
     let filter = JobFilter {
@@ -83,16 +83,16 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> Page
         limit: Some(EVENTS_SHOWN.into()),
         ..JobFilter::default()
     };
-    let (shown, jobs, statistics, instances) = tokio::join!(
+    let (app, jobs, statistics, instances) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&jobs::LIST, (), &filter),
-        visitor.soon(visitor.get(&APPLICATIONS, (), &statistics)),
-        visitor.soon(visitor.get(&APPLICATIONS, (), &by_instance)),
+        visitor.best_effort(visitor.get(&APPLICATIONS, (), &statistics)),
+        visitor.best_effort(visitor.get(&APPLICATIONS, (), &by_instance)),
     );
-    let (shown, jobs) = (shown?, jobs?);
-    let (trouble, timeline) = tokio::join!(
-        Box::pin(alerts::boxes(&visitor, &shown, &jobs)),
-        Box::pin(timeline(&visitor, &shown, &jobs)),
+    let (app, jobs) = (app?, jobs?);
+    let (alerts, timeline) = tokio::join!(
+        Box::pin(alerts::alerts(&visitor, &app, &jobs)),
+        Box::pin(timeline(&visitor, &app, &jobs)),
     );
     let has_run = |version: &VersionView| {
         !version.is_untried
@@ -101,15 +101,15 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> Page
                 .iter()
                 .any(|one| count_running(one) > 0)
     };
-    let has_graphs = shown.view.versions.iter().any(has_run);
-    Ok(shown
+    let has_graphs = app.view.versions.iter().any(has_run);
+    Ok(app
         .page("")
-        .live("trouble", trouble)
+        .live("trouble", alerts)
         .live(
             "graphs",
-            html! { @if has_graphs { (graphs(asked.last, statistics.as_ref())) } },
+            html! { @if has_graphs { (graphs(query.last, statistics.as_ref())) } },
         )
-        .live("instances", versions(&shown, &uses(instances)))
+        .live("instances", versions(&app, &instance_usage(instances)))
         .live("timeline", timeline))
 }
 
@@ -165,7 +165,7 @@ fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
 }
 
 /// The figures of each instance for the last minute.
-fn uses(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point> {
+fn instance_usage(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point> {
     let series = statistics
         .into_iter()
         .flat_map(|statistics| statistics.series);
@@ -175,35 +175,35 @@ fn uses(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point> {
         .collect()
 }
 
-fn versions(shown: &ApplicationPage, uses: &BTreeMap<InstanceId, Point>) -> Markup {
-    let versions = shown.view.versions.iter();
+fn versions(app: &ApplicationPage, usage: &BTreeMap<InstanceId, Point>) -> Markup {
+    let versions = app.view.versions.iter();
     let with_instances = versions.filter(|version| {
         let types = version.instance_types.iter();
         let mut instances = types.flat_map(|one| &one.instances);
         version.is_current || instances.any(|one| one.state != InstanceState::Stopped)
     });
     html! {
-        @if shown.view.versions.is_empty() {
+        @if app.view.versions.is_empty() {
             p .empty { "Nothing is deployed yet. Use " code { "pm deploy" } ", " code { "git push" } " or the Repository tab." }
         }
         @for version in with_instances {
             h2 { "Release " (version.number)
                 @if version.is_current { " " span .hint { "current" } }
                 @else if version.retreat.is_some() { " " span .hint { "rolled back" } }
-                @else if Some(version.number) == shown.view.previous { " " span .hint { "kept running for a rollback" } }
+                @else if Some(version.number) == app.view.previous { " " span .hint { "kept running for a rollback" } }
             }
-            @for one in &version.instance_types { (instance_type(shown, version, one, uses)) }
+            @for one in &version.instance_types { (instance_type(app, version, one, usage)) }
         }
     }
 }
 
 fn instance_type(
-    shown: &ApplicationPage,
+    app: &ApplicationPage,
     version: &VersionView,
     one: &InstanceTypeView,
-    uses: &BTreeMap<InstanceId, Point>,
+    usage: &BTreeMap<InstanceId, Point>,
 ) -> Markup {
-    let may_scale = shown.may_change() && version.is_current;
+    let may_scale = app.may_change() && version.is_current;
     html! {
         section .card {
             div .head {
@@ -215,15 +215,15 @@ fn instance_type(
                         (one.quantity.saturating_add(1), "+", "Add one instance"),
                     ] {
                         @let ends = (quantity == 0).then(|| format!("Scale {} to 0? All of its instances will stop.", one.name));
-                        form method="post" action=(shown.path("/scale")) {
-                            @if let Some(ends) = &ends { (ask(ends)) }
+                        form method="post" action=(app.path("/scale")) {
+                            @if let Some(ends) = &ends { (confirmation(ends)) }
                             input type="hidden" name="instance_type" value=(one.name);
                             input type="hidden" name="quantity" value=(quantity);
                             button .quiet aria-label={ (label) " of " (one.name) } { (sign) }
                         }
                     }
                     span .space {}
-                    form .quantity method="post" action=(shown.path("/scale")) {
+                    form .quantity method="post" action=(app.path("/scale")) {
                         input type="hidden" name="instance_type" value=(one.name);
                         input type="number" name="quantity" min="1" value=(one.quantity) aria-label={ "Instances of " (one.name) } required;
                         " " button .quiet { "Scale" }
@@ -236,14 +236,14 @@ fn instance_type(
                         th { "Instance" } th { "State" } th { "Node" } th .wide { "Requests" }
                         th .wide { "Memory" } th .wide { "CPU" } th .wide { "Last change" }
                     } }
-                    tbody { @for instance in &one.instances { (row(shown, instance, uses.get(&instance.id))) } }
+                    tbody { @for instance in &one.instances { (row(app, instance, usage.get(&instance.id))) } }
                 }
             }
         }
     }
 }
 
-fn row(shown: &ApplicationPage, instance: &InstanceView, uses: Option<&Point>) -> Markup {
+fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) -> Markup {
     let tone = match instance.state {
         InstanceState::Running if instance.unready.is_some() || instance.is_overloaded => Tone::Odd,
         InstanceState::Running => Tone::Good,
@@ -255,14 +255,14 @@ fn row(shown: &ApplicationPage, instance: &InstanceView, uses: Option<&Point>) -
     let failure = instance.failure.as_ref().map(|failure| &failure.message);
     html! {
         tr {
-            th scope="row" { a href={ (shown.path("/logs")) "?instance=" (instance.id) } { (instance.id) } }
+            th scope="row" { a href={ (app.path("/logs")) "?instance=" (instance.id) } { (instance.id) } }
             td {
-                (state(tone, &word(&instance.state)))
-                @if let Some(why) = instance.unready.as_ref().or(failure) { small { (why) } }
+                (state(tone, &variant_label(&instance.state)))
+                @if let Some(reason) = instance.unready.as_ref().or(failure) { small { (reason) } }
                 @if instance.restarts > 0 { small { "Restarts: " (instance.restarts) } }
             }
             td { a href={ "/machines/" (instance.node) } { (instance.node) } }
-            @if let Some(point) = uses {
+            @if let Some(point) = usage {
                 td .wide { (milli(point.requests * 1000 / 60)) "/s" }
                 td .wide { (ByteSize(point.memory)) }
                 td .wide { (milli(point.cpu_milli)) }
@@ -275,11 +275,11 @@ fn row(shown: &ApplicationPage, instance: &InstanceView, uses: Option<&Point>) -
 }
 
 async fn restart(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
-    watch(&visitor.change(&RESTART, id, &()).await?)
+    redirect_to_job(&visitor.change(&RESTART, id, &()).await?)
 }
 
 async fn roll_back(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
-    watch(&visitor.change(&ROLLBACK, id, &()).await?)
+    redirect_to_job(&visitor.change(&ROLLBACK, id, &()).await?)
 }
 
 #[derive(Deserialize)]
@@ -293,5 +293,5 @@ async fn scale(visitor: Visitor, id: ApplicationId, scale: Scale) -> PageResult<
     visitor
         .change(&SCALE, id, &ScaleRequest { quantities })
         .await?;
-    go(format!("/apps/{id}"))
+    redirect(format!("/apps/{id}"))
 }

@@ -9,11 +9,11 @@ use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobState};
 use maud::{Markup, html};
 
-use super::{ApplicationPage, watch};
+use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, author, state, time, word};
-use crate::page::{FormResponse, Page, ask, folded, form, page};
+use crate::labels::{Tone, author, state, time, variant_label};
+use crate::page::{FormResponse, Page, confirmation, folded, form, page};
 use crate::pages::jobs::{job_state, title};
 
 /// The number of jobs to list below the versions.
@@ -31,20 +31,20 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         limit: Some(JOBS_SHOWN),
         ..JobFilter::default()
     };
-    let (shown, jobs) = tokio::join!(
+    let (app, jobs) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&jobs::LIST, (), &filter)
     );
-    let (shown, jobs) = (shown?, jobs?);
-    let view = &shown.view;
-    Ok(shown.page("/releases").live(
+    let (app, jobs) = (app?, jobs?);
+    let view = &app.view;
+    Ok(app.page("/releases").live(
         "releases",
         html! {
             @if view.versions.is_empty() { p .empty { "No deployments yet." } }
             @else {
                 table .rows {
                     thead { tr { th { "Release" } th { "State" } th .wide { "Change" } th .wide { "Deployed" } th { span .unseen { "Actions" } } } }
-                    tbody { @for version in &view.versions { (row(&shown, version, &jobs)) } }
+                    tbody { @for version in &view.versions { (row(&app, version, &jobs)) } }
                 }
             }
             @if !jobs.is_empty() {
@@ -64,34 +64,34 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     ))
 }
 
-fn row(shown: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
+fn row(app: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
     let tone = match (version.is_current, version.state) {
         (true, _) => Tone::Good,
         (false, _) => Tone::Off,
     };
-    let words = if version.is_current {
+    let label = if version.is_current {
         "current".to_owned()
     } else {
-        word(&version.state)
+        variant_label(&version.state)
     };
     let is_its_failure = |job: &&Job| job.version == version.id && job.state == JobState::Failed;
     let failed = jobs.iter().find(is_its_failure);
     html! {
         tr {
-            th scope="row" { (version.number) div .narrow .hint { (what(version)) " " (time(version.created)) } }
+            th scope="row" { (version.number) div .throttle .hint { (description(version)) " " (time(version.created)) } }
             td {
-                (state(tone, &words))
+                (state(tone, &label))
                 @if let Some(job) = failed { small { a href={ "/jobs/" (job.id) } { "Deployment failed" } } }
-                @if let Some(why) = &version.retreat { small { "Rolled back because it kept crashing: " (why) } }
+                @if let Some(reason) = &version.retreat { small { "Rolled back because it kept crashing: " (reason) } }
             }
-            td .wide { (what(version)) }
+            td .wide { (description(version)) }
             td .wide { (time(version.created)) @if let Some(by) = &version.by { small { (author(by)) } } }
-            td .actions { (actions(shown, version)) }
+            td .actions { (actions(app, version)) }
         }
     }
 }
 
-fn what(version: &VersionView) -> Markup {
+fn description(version: &VersionView) -> Markup {
     html! {
         @if let Some(change) = &version.change { (folded(change)) }
         @else if let Some(repeated) = version.repeats { "Restarted with the code of release " (repeated) }
@@ -101,12 +101,12 @@ fn what(version: &VersionView) -> Markup {
 }
 
 /// The actions that the state of a version allows.
-fn actions(shown: &ApplicationPage, version: &VersionView) -> Markup {
-    if !shown.may_change() || version.is_current || version.state == VersionState::New {
+fn actions(app: &ApplicationPage, version: &VersionView) -> Markup {
+    if !app.may_change() || version.is_current || version.state == VersionState::New {
         return html! {};
     }
     let is_running = version.state == VersionState::Running;
-    let is_older = shown
+    let is_older = app
         .view
         .current
         .is_some_and(|current| version.number < current);
@@ -123,9 +123,9 @@ fn actions(shown: &ApplicationPage, version: &VersionView) -> Markup {
     }
     html! {
         @for (action, label) in actions {
-            form method="post" action={ (shown.path("/versions/")) (version.number) "/" (action) } {
+            form method="post" action={ (app.path("/versions/")) (version.number) "/" (action) } {
                 @if action == VersionAction::Promote {
-                    (ask(&format!("{question} release {} and its settings?", version.number)))
+                    (confirmation(&format!("{question} release {} and its settings?", version.number)))
                 }
                 button .quiet { (label) }
             }
@@ -138,5 +138,5 @@ async fn act(
     names: (ApplicationId, VersionNumber, VersionAction),
     _: NoQuery,
 ) -> PageResult<FormResponse> {
-    watch(&visitor.change(&ACT_ON_VERSION, names, &()).await?)
+    redirect_to_job(&visitor.change(&ACT_ON_VERSION, names, &()).await?)
 }

@@ -15,10 +15,10 @@ use serde::Deserialize;
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state, time};
-use crate::page::{FormResponse, Page, ask, folded, form, go, page};
+use crate::page::{FormResponse, Page, confirmation, folded, form, page, redirect};
 use crate::pages::connect::{follow, newest, reason};
-use crate::pages::entry::no_randomness;
-use crate::pages::users::wrong;
+use crate::pages::entry::random_error;
+use crate::pages::users::bad_request;
 use crate::{Console, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -54,19 +54,19 @@ async fn deployment(
     (job.version_number > after).then_some(job.id)
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, asked: FollowQuery) -> PageResult<Page> {
-    let (shown, repository) = tokio::join!(
+async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageResult<Page> {
+    let (app, repository) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&VIEW, id, &NoQuery {})
     );
-    let shown = shown?;
-    let job = deployment(&visitor, id, asked.after).await;
-    let page = shown.page("/repository").live(
+    let app = app?;
+    let job = deployment(&visitor, id, query.after).await;
+    let page = app.page("/repository").live(
         "next",
         html! { @if let Some(job) = job { p { a .button .main href={ "/jobs/" (job) } data-go { "View deployment" } } } },
     );
     match repository {
-        Ok(repository) => Ok(page.live("repository", connected(&shown, &repository))),
+        Ok(repository) => Ok(page.live("repository", connected(&app, &repository))),
         // The application exists; otherwise, loading it would have failed.
         Err(refusal) if refusal.is_missing() || refusal.0.status == 422 => Ok(page.live(
             "repository",
@@ -79,7 +79,7 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: FollowQuery) -> PageRe
     }
 }
 
-fn connected(shown: &ApplicationPage, repository: &RepositoryView) -> Markup {
+fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
     html! {
         dl .facts {
             dt { "URL" } dd { code { (repository.url) } }
@@ -88,21 +88,21 @@ fn connected(shown: &ApplicationPage, repository: &RepositoryView) -> Markup {
             dt { "Webhook" } dd { code data-copy { (repository.hook) } }
         }
         div .actions {
-            form method="post" action=(shown.path("/repository/fetch")) { button .main { "Deploy latest commit" } }
-            a .button href={ "/new?" (again(shown, repository)) } { "Edit" }
-            form method="post" action=(shown.path("/repository/secret")) {
-                (ask("Create a new webhook secret? A webhook with the old secret stops working."))
+            form method="post" action=(app.path("/repository/fetch")) { button .main { "Deploy latest commit" } }
+            a .button href={ "/new?" (prefill_query(app, repository)) } { "Edit" }
+            form method="post" action=(app.path("/repository/secret")) {
+                (confirmation("Create a new webhook secret? A webhook with the old secret stops working."))
                 button { "New webhook secret" }
             }
-            form method="post" action=(shown.path("/repository/disconnect")) {
-                (ask("Disconnect the repository? The application keeps running, but new commits are not deployed."))
+            form method="post" action=(app.path("/repository/disconnect")) {
+                (confirmation("Disconnect the repository? The application keeps running, but new commits are not deployed."))
                 button { "Disconnect" }
             }
         }
         @for source in &repository.waiting {
             p { (state(Tone::Busy, "Fetching…")) " "
                 @if source != MAIN_BRANCH { (source) }
-                @if let Some(job) = shown.view.job { " " a href={ "/jobs/" (job) } { "View progress" } } }
+                @if let Some(job) = app.view.job { " " a href={ "/jobs/" (job) } { "View progress" } } }
         }
         @if !repository.fetches.is_empty() {
             h2 { "Recent commits" }
@@ -126,10 +126,10 @@ fn connected(shown: &ApplicationPage, repository: &RepositoryView) -> Markup {
 }
 
 /// The query that fills in the form for connecting a repository.
-fn again(shown: &ApplicationPage, repository: &RepositoryView) -> String {
+fn prefill_query(app: &ApplicationPage, repository: &RepositoryView) -> String {
     let query = [
-        ("application", shown.view.name.as_str()),
-        ("workspace", shown.view.workspace.as_str()),
+        ("application", app.view.name.as_str()),
+        ("workspace", app.view.workspace.as_str()),
         ("url", repository.url.as_str()),
         ("branch", repository.branch.as_deref().unwrap_or_default()),
         ("previews", if repository.has_previews { "yes" } else { "" }),
@@ -145,14 +145,14 @@ async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Fo
 
 /// Replaces the secret of the webhook, and shows it once.
 async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
-    let shown = ApplicationPage::of(&visitor, id).await?;
+    let app = ApplicationPage::of(&visitor, id).await?;
     let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
-    let secret = session::new_secret().map_err(|error| no_randomness(&error))?;
-    let name = ApplicationName::parse(&shown.view.name);
+    let secret = session::new_secret().map_err(|error| random_error(&error))?;
+    let name = ApplicationName::parse(&app.view.name);
     let request = ConnectRepository {
-        workspace: shown.view.workspace.clone(),
+        workspace: app.view.workspace.clone(),
         application: name
-            .map_err(|error| wrong("Could not replace the secret.", error.to_string()))?,
+            .map_err(|error| bad_request("Could not replace the secret.", error.to_string()))?,
         url: repository.url,
         branch: repository.branch,
         has_previews: repository.has_previews,
@@ -162,7 +162,7 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
         hook_secret: Some(secret.clone()),
     };
     visitor.change(&CONNECT, (), &request).await?;
-    let page = shown.page("/repository").still(html! {
+    let page = app.page("/repository").fixed(html! {
         h2 { "Deploy every push automatically" }
         p { "Add a webhook to the repository for pushes" @if request.has_previews { " and pull requests" }
             ", with the content type " code { "application/json" } ". Copy the secret now: you will not see it again." }
@@ -178,7 +178,7 @@ async fn disconnect(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     visitor.change(&DISCONNECT, id, &()).await?;
     // An application that was never deployed is deleted with its repository.
     match visitor.get(&APPLICATION, id, &NoQuery {}).await {
-        Err(refusal) if refusal.is_missing() => go("/"),
-        Ok(_) | Err(_) => go(format!("/apps/{id}/repository")),
+        Err(refusal) if refusal.is_missing() => redirect("/"),
+        Ok(_) | Err(_) => redirect(format!("/apps/{id}/repository")),
     }
 }

@@ -13,7 +13,7 @@ use common::api::services::{
 };
 use common::api::standby::DatabaseActivity;
 use common::api::{NoQuery, NodeEntry, nodes};
-use common::credentials::usual_variables;
+use common::credentials::default_variables;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::node::Role;
@@ -24,11 +24,11 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{ApplicationPage, adding, export, standby, watch};
+use super::{ApplicationPage, adding, export, redirect_to_job, standby};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::{Tone, counted, state, time};
-use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
+use crate::labels::{Tone, pluralize, state, time};
+use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let one = "/apps/{application}/services/{service}";
@@ -44,7 +44,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route(&format!("{one}/plan"), form(plan))
         .route(&format!("{one}/rotate"), form(rotate))
         .route(&format!("{one}/detach"), form(detach))
-        .route(&format!("{one}/move"), form(bring))
+        .route(&format!("{one}/move"), form(move_service))
         .route(&format!("{one}/standby"), form(standby::set))
         .route(&format!("{one}/delete"), form(delete))
 }
@@ -52,44 +52,44 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 type Names = (ApplicationId, ServiceName);
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (shown, sizes, nodes) = tokio::join!(
+    let (app, sizes, nodes) = tokio::join!(
         ApplicationPage::of(&visitor, id),
-        visitor.soon(visitor.get(&SIZES, id, &NoQuery {})),
+        visitor.best_effort(visitor.get(&SIZES, id, &NoQuery {})),
         visitor.get(&nodes::LIST, (), &NoQuery {}),
     );
-    let shown = shown?;
+    let app = app?;
     // Moving a service requires the right to see nodes.
     let mut nodes = nodes.unwrap_or_default();
     nodes.retain(|entry| {
-        shown.may(UserRole::Operator) && entry.node.description.roles.contains(&Role::Heart)
+        app.may(UserRole::Operator) && entry.node.description.roles.contains(&Role::Heart)
     });
     // If a server does not answer, only its sizes are missing.
     let sizes = sizes.unwrap_or_default().into_iter();
     let sizes: BTreeMap<_, _> = sizes
         .filter_map(|one| Some((one.name, one.bytes?)))
         .collect();
-    let activities = shown
+    let activities = app
         .view
         .services
         .iter()
-        .map(|service| standby::activity(&visitor, &shown, service));
+        .map(|service| standby::activity(&visitor, &app, service));
     let activities = join_all(activities).await;
-    let page = shown.page("/services").live(
+    let page = app.page("/services").live(
         "services",
         html! {
-            @if shown.view.services.is_empty() {
+            @if app.view.services.is_empty() {
                 p .empty { "No services yet. Add one here or in the manifest." }
             }
-            @for (service, activity) in shown.view.services.iter().zip(&activities) {
-                (card(&shown, service, ServiceFigures { size: sizes.get(&service.name), activity: activity.as_ref() }, &nodes))
+            @for (service, activity) in app.view.services.iter().zip(&activities) {
+                (card(&app, service, ServiceFigures { size: sizes.get(&service.name), activity: activity.as_ref() }, &nodes))
             }
         },
     );
-    if !shown.may_change() {
+    if !app.may_change() {
         return Ok(page);
     }
-    let more = adding::forms(&visitor, &shown).await?;
-    Ok(page.still(more))
+    let add_forms = adding::forms(&visitor, &app).await?;
+    Ok(page.fixed(add_forms))
 }
 
 /// The measurements of a service, if there are any.
@@ -100,13 +100,13 @@ struct ServiceFigures<'a> {
 }
 
 fn card(
-    shown: &ApplicationPage,
+    app: &ApplicationPage,
     service: &ServiceView,
     ServiceFigures { size, activity }: ServiceFigures<'_>,
     nodes: &[NodeEntry],
 ) -> Markup {
-    let path = |rest: &str| shown.path(&format!("/services/{}/{rest}", service.name));
-    let may_change = shown.may_change() && service.of.is_none();
+    let path = |rest: &str| app.path(&format!("/services/{}/{rest}", service.name));
+    let may_change = app.may_change() && service.of.is_none();
     html! {
         section .card {
             div .head {
@@ -121,26 +121,26 @@ fn card(
                     form method="post" action=(path("backup")) { button .quiet { "Back up now" } }
                     form method="post" action=(path("export")) data-stays { button .quiet { "Download" } }
                     form method="post" action=(path("rotate")) {
-                        (ask(&format!("Change the password of {}? The application will restart.", service.name)))
+                        (confirmation(&format!("Change the password of {}? The application will restart.", service.name)))
                         button .quiet { "Change password" }
                     }
                 }
             }
-            @if let Some(why) = &service.missing {
-                p .trouble { "The data is missing: " (sentence(why)) }
+            @if let Some(reason) = &service.missing {
+                p .trouble { "The data is missing: " (sentence(reason)) }
                 @if may_change {
                     @if let Some(source) = service.sources().next() {
                         form method="post" action=(path("restore")) { button { "Restore " (source.name()) } }
                     }
                     form method="post" action=(path("restore")) {
-                        (ask(&format!("Start with an empty {}?", service.name)))
+                        (confirmation(&format!("Start with an empty {}?", service.name)))
                         input type="hidden" name="empty" value="true";
                         button .danger { "Start empty" }
                     }
                 }
             }
-            (standby::section(shown, service, activity))
-            (order(service))
+            (standby::section(app, service, activity))
+            (task_status(service))
             @for test in &service.tests { (test_restore(test)) }
             @if !service.backups.is_empty() {
                 table .rows { tbody { @for backup in &service.backups {
@@ -154,7 +154,7 @@ fn card(
                         td { (time(backup.at)) } td .wide { (ByteSize(backup.size).to_string()) }
                         td .actions { @if may_change {
                             form method="post" action=(path("restore")) {
-                                (ask(&format!("Replace all data in {} with backup {}? The application loses everything that it has written since.", service.name, backup.number)))
+                                (confirmation(&format!("Replace all data in {} with backup {}? The application loses everything that it has written since.", service.name, backup.number)))
                                 input type="hidden" name="backup" value=(backup.number);
                                 button .quiet .danger data-confirm={ "Replace the data in " (service.name) } { "Restore" }
                             }
@@ -162,18 +162,22 @@ fn card(
                     }
                 } } }
             }
-            @if may_change { (more(service, &path, nodes)) }
+            @if may_change { (more_actions(service, &path, nodes)) }
         }
     }
 }
 
-fn more(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntry]) -> Markup {
+fn more_actions(
+    service: &ServiceView,
+    path: &impl Fn(&str) -> String,
+    nodes: &[NodeEntry],
+) -> Markup {
     let summary = match service.plan {
         Some(BackupPlan { hours, keep }) => {
             let hours = usize::try_from(hours).unwrap_or(usize::MAX);
             format!(
                 "Automatic backups: every {}, last {keep} kept",
-                counted(hours, "hour")
+                pluralize(hours, "hour")
             )
         }
         None => "Automatic backups: off".to_owned(),
@@ -196,7 +200,7 @@ fn more(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntr
             summary { @if is_on_a_node(service) && nodes.len() > 1 { "Move or remove" } @else { "Remove" } }
             @if is_on_a_node(service) && nodes.len() > 1 {
                 form .inline method="post" action=(path("move")) {
-                    (ask(&format!("Move {}? It is unavailable for some seconds at the end.", service.name)))
+                    (confirmation(&format!("Move {}? It is unavailable for some seconds at the end.", service.name)))
                     label { "Move to" select name="node" {
                         @for entry in nodes { option value=(entry.node.id) { (entry.node.description.name) } }
                     } }
@@ -205,7 +209,7 @@ fn more(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntr
             }
             @if service.is_used {
                 form method="post" action=(path("detach")) {
-                    (ask(&format!("Detach {} from the application? Its data is kept.", service.name)))
+                    (confirmation(&format!("Detach {} from the application? Its data is kept.", service.name)))
                     button .quiet { "Detach" }
                 }
             } @else {
@@ -221,21 +225,21 @@ fn more(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntr
 
 /// The environment variable in which programs expect the URL of the first service of this kind.
 fn variable(service: &ServiceView) -> Option<&'static str> {
-    let mut usual = usual_variables(service.kind.as_ref()?.as_str());
-    usual.find(|name| name.ends_with("_URL"))
+    let mut defaults = default_variables(service.kind.as_ref()?.as_str());
+    defaults.find(|name| name.ends_with("_URL"))
 }
 
 /// The backup, restore or move that is in progress, or the result of the last one.
-fn order(service: &ServiceView) -> Markup {
-    let words = service.under_way.map(|order| match order {
+fn task_status(service: &ServiceView) -> Markup {
+    let label = service.under_way.map(|order| match order {
         OrderView::BackUp => "Backing up…",
         OrderView::Restore => "Restoring a backup…",
         OrderView::Move => "Moving the data…",
     });
     html! {
         @if let Some(job) = service.job { p { a href={ "/jobs/" (job) } { "Follow or abort job " (job) } } }
-        @match (words, &service.ended) {
-            (Some(words), _) => p { (state(Tone::Busy, words)) },
+        @match (label, &service.ended) {
+            (Some(label), _) => p { (state(Tone::Busy, label)) },
             (None, Some(EndedOrder { failure: Some(failure), .. })) => p .trouble { (sentence(failure)) },
             (None, Some(ended)) => p .hint { "Last backup, restore or move: " (time(ended.at)) },
             (None, None) => {},
@@ -244,16 +248,16 @@ fn order(service: &ServiceView) -> Markup {
 }
 
 fn test_restore(test: &TestRestore) -> Markup {
-    let what = match test.depth {
+    let label = match test.depth {
         TestDepth::Schema => "Test restore of the schema of backup",
         TestDepth::Full => "Test restore of backup",
     };
     html! {
-        @if let Some(why) = &test.failure {
-            p .trouble { (what) " " (test.backup) " failed " (time(test.at)) ": " (why) }
+        @if let Some(reason) = &test.failure {
+            p .trouble { (label) " " (test.backup) " failed " (time(test.at)) ": " (reason) }
         } @else {
             p .hint {
-                (what) " " (test.backup) " succeeded " (time(test.at))
+                (label) " " (test.backup) " succeeded " (time(test.at))
                 @if let Some(contents) = &test.contents { ": " (contents) }
             }
         }
@@ -265,14 +269,14 @@ fn is_on_a_node(service: &ServiceView) -> bool {
     service.server.is_some() || service.plugin.as_str() == FILESYSTEM
 }
 
-fn back(id: ApplicationId) -> PageResult<FormResponse> {
-    go(format!("/apps/{id}/services"))
+fn redirect_back(id: ApplicationId) -> PageResult<FormResponse> {
+    redirect(format!("/apps/{id}/services"))
 }
 
 async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&BACK_UP, names, &()).await?;
-    back(id)
+    redirect_back(id)
 }
 
 async fn restore(
@@ -282,28 +286,32 @@ async fn restore(
 ) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&RESTORE, names, &request).await?;
-    back(id)
+    redirect_back(id)
 }
 
-async fn bring(visitor: Visitor, names: Names, request: MoveRequest) -> PageResult<FormResponse> {
+async fn move_service(
+    visitor: Visitor,
+    names: Names,
+    request: MoveRequest,
+) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&MOVE, names, &request).await?;
-    back(id)
+    redirect_back(id)
 }
 
 async fn plan(visitor: Visitor, names: Names, plan: BackupPlan) -> PageResult<FormResponse> {
     let id = names.0;
     let plan = (plan.hours > 0).then_some(plan);
     visitor.change(&PLAN, names, &PlanRequest { plan }).await?;
-    back(id)
+    redirect_back(id)
 }
 
 async fn rotate(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
-    watch(&visitor.change(&ROTATE, names, &()).await?)
+    redirect_to_job(&visitor.change(&ROTATE, names, &()).await?)
 }
 
 async fn detach(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
-    watch(&visitor.change(&DETACH, names, &()).await?)
+    redirect_to_job(&visitor.change(&DETACH, names, &()).await?)
 }
 
 #[derive(Deserialize)]
@@ -314,13 +322,13 @@ struct DeleteForm {
 async fn delete(visitor: Visitor, names: Names, confirmed: DeleteForm) -> PageResult<FormResponse> {
     let (id, service) = (names.0, names.1.as_str());
     if !confirmed.name.trim().eq_ignore_ascii_case(service) {
-        let why = format!("You did not type the name of the service, `{service}`.");
+        let reason = format!("You did not type the name of the service, `{service}`.");
         return Err(Refusal::new(
             StatusCode::CONFLICT,
             "Nothing was deleted.",
-            why,
+            reason,
         ));
     }
     visitor.change(&REMOVE, names, &()).await?;
-    back(id)
+    redirect_back(id)
 }

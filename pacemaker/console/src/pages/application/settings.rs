@@ -14,11 +14,11 @@ use maud::{Markup, html};
 use pacemaker_client::dotenv;
 use serde::Deserialize;
 
-use super::{ApplicationPage, watch};
+use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::current;
-use crate::page::{FormResponse, Page, ask, form, go, page};
+use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -43,33 +43,33 @@ async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageRes
         release: None,
         inherited: Some(true),
     };
-    let (shown, settings) = tokio::join!(
+    let (app, settings) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&LIST, id, &filter),
     );
-    let (shown, settings) = (shown?, settings?);
-    let known = settings.iter().find(|setting| {
+    let (app, settings) = (app?, settings?);
+    let existing = settings.iter().find(|setting| {
         let instance_type = setting.instance_type.as_ref();
         let instance_type = instance_type.map_or("", InstanceTypeName::as_str);
         setting.name.as_str() == chosen.name && instance_type == chosen.instance_type
     });
-    let value = known.and_then(|setting| setting.value.as_deref());
-    let is_secret = known.is_some_and(|setting| setting.value.is_none());
-    Ok(shown
+    let value = existing.and_then(|setting| setting.value.as_deref());
+    let is_secret = existing.is_some_and(|setting| setting.value.is_none());
+    Ok(app
         .page("/settings")
-        .still(html! {
+        .fixed(html! {
             h2 #set { "Set a variable" }
-            form .fields .across method="post" action=(shown.path("/settings")) {
+            form .fields .across method="post" action=(app.path("/settings")) {
                 label { "Name" input name="name" value=(chosen.name) autocapitalize="characters" autocomplete="off" spellcheck="false" required; }
                 label { "Value" textarea name="value" rows="1" autocomplete="off" spellcheck="false" { (value.unwrap_or_default()) } }
-                (types(&shown, &chosen.instance_type))
+                (types(&app, &chosen.instance_type))
                 label .check { input type="checkbox" name="secret" value="yes" checked[is_secret]; "Secret (cannot be viewed after saving)" }
                 button .main { "Save" }
                 p .hint { "Saving restarts the application without downtime. You can roll back." }
             }
             details .below {
                 summary { "Set several variables with one restart" }
-                form .fields method="post" action=(shown.path("/settings/file")) {
+                form .fields method="post" action=(app.path("/settings/file")) {
                     label { span { "One variable per line, as in a " code { ".env" } " file" }
                         textarea name="text" rows="8" placeholder="LOG_LEVEL=debug" autocomplete="off" spellcheck="false" required {} }
                     label .check { input type="checkbox" name="secret" value="yes" checked; "Secrets (cannot be viewed after saving)" }
@@ -78,12 +78,12 @@ async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageRes
             }
             h2 { "Variables" }
         })
-        .live("settings", list(&shown, &settings))
+        .live("settings", list(&app, &settings))
         )
 }
 
-fn types(shown: &ApplicationPage, chosen: &str) -> Markup {
-    let types = current(&shown.view).map(|version| version.instance_types.as_slice());
+fn types(app: &ApplicationPage, chosen: &str) -> Markup {
+    let types = current(&app.view).map(|version| version.instance_types.as_slice());
     let types = types.unwrap_or_default();
     html! {
         label { "Instance type" select name="instance_type" {
@@ -93,7 +93,7 @@ fn types(shown: &ApplicationPage, chosen: &str) -> Markup {
     }
 }
 
-fn list(shown: &ApplicationPage, settings: &[SettingView]) -> Markup {
+fn list(app: &ApplicationPage, settings: &[SettingView]) -> Markup {
     if settings.is_empty() {
         return html! { p .empty { "No variables yet." } };
     }
@@ -110,8 +110,8 @@ fn list(shown: &ApplicationPage, settings: &[SettingView]) -> Markup {
                     td { (setting.describe_source(settings)) }
                     td .actions { @if setting.source.is_none() {
                         a .button .quiet href=(to_change(setting)) { "Edit" }
-                        form method="post" action=(shown.path("/settings")) {
-                            (ask(&format!("Remove {}?", setting.name)))
+                        form method="post" action=(app.path("/settings")) {
+                            (confirmation(&format!("Remove {}?", setting.name)))
                             input type="hidden" name="name" value=(setting.name);
                             input type="hidden" name="instance_type" value=[setting.instance_type.as_ref()];
                             input type="hidden" name="remove" value="yes";
@@ -148,8 +148,8 @@ struct File {
 }
 
 async fn set_all(visitor: Visitor, id: ApplicationId, file: File) -> PageResult<FormResponse> {
-    let shown = ApplicationPage::of(&visitor, id).await?;
-    let found = dotenv::parse(&file.text).map_err(|error| wrong(&error))?;
+    let app = ApplicationPage::of(&visitor, id).await?;
+    let found = dotenv::parse(&file.text).map_err(|error| bad_request(&error))?;
     let changes = found
         .variables
         .into_iter()
@@ -159,14 +159,14 @@ async fn set_all(visitor: Visitor, id: ApplicationId, file: File) -> PageResult<
             value: Some(Secret::new(value)),
             is_secret: file.secret.is_some(),
         });
-    apply(&visitor, &shown, changes.collect()).await
+    apply(&visitor, &app, changes.collect()).await
 }
 
-fn wrong(why: &impl ToString) -> Refusal {
+fn bad_request(reason: &impl ToString) -> Refusal {
     Refusal::new(
         StatusCode::UNPROCESSABLE_ENTITY,
         "Could not save the variables.",
-        why.to_string(),
+        reason.to_string(),
     )
 }
 
@@ -184,13 +184,13 @@ struct Change {
 }
 
 async fn change(visitor: Visitor, id: ApplicationId, change: Change) -> PageResult<FormResponse> {
-    let shown = ApplicationPage::of(&visitor, id).await?;
+    let app = ApplicationPage::of(&visitor, id).await?;
     let instance_type = match change.instance_type.as_str() {
         "" => None,
-        name => Some(InstanceTypeName::parse(name).map_err(|error| wrong(&error))?),
+        name => Some(InstanceTypeName::parse(name).map_err(|error| bad_request(&error))?),
     };
     let name = change.name.trim().parse();
-    let name = name.map_err(|error: VariableNameError| wrong(&error))?;
+    let name = name.map_err(|error: VariableNameError| bad_request(&error))?;
     let setting = SettingChange {
         name,
         instance_type,
@@ -201,21 +201,21 @@ async fn change(visitor: Visitor, id: ApplicationId, change: Change) -> PageResu
             .then(|| Secret::new(change.value.replace("\r\n", "\n"))),
         is_secret: change.secret.is_some(),
     };
-    apply(&visitor, &shown, vec![setting]).await
+    apply(&visitor, &app, vec![setting]).await
 }
 
 async fn apply(
     visitor: &Visitor,
-    shown: &ApplicationPage,
+    app: &ApplicationPage,
     changes: Vec<SettingChange>,
 ) -> PageResult<FormResponse> {
     let request = ChangeSettings {
-        workspace: shown.view.workspace.clone(),
-        application: ApplicationName::parse(&shown.view.name).map_err(|error| wrong(&error))?,
+        workspace: app.view.workspace.clone(),
+        application: ApplicationName::parse(&app.view.name).map_err(|error| bad_request(&error))?,
         changes,
     };
     match visitor.change(&CHANGE, (), &request).await?.job {
-        Some(started) => watch(&started),
-        None => go(shown.path("/settings")),
+        Some(started) => redirect_to_job(&started),
+        None => redirect(app.path("/settings")),
     }
 }

@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state, time};
-use crate::page::{FormResponse, ask, go, sentence};
+use crate::page::{FormResponse, confirmation, redirect, sentence};
 
 fn is_postgres(service: &ServiceView) -> bool {
     service
@@ -23,35 +23,31 @@ fn is_postgres(service: &ServiceView) -> bool {
 /// The activity of a database, if the visitor may see it and the server responds quickly.
 pub(super) async fn activity(
     visitor: &Visitor,
-    shown: &ApplicationPage,
+    app: &ApplicationPage,
     service: &ServiceView,
 ) -> Option<DatabaseActivity> {
-    if !is_postgres(service) || !shown.may_change() {
+    if !is_postgres(service) || !app.may_change() {
         return None;
     }
     visitor
-        .soon(visitor.get(
-            &ACTIVITY,
-            (shown.view.id, service.name.clone()),
-            &NoQuery {},
-        ))
+        .best_effort(visitor.get(&ACTIVITY, (app.view.id, service.name.clone()), &NoQuery {}))
         .await
 }
 
 pub(super) fn section(
-    shown: &ApplicationPage,
+    app: &ApplicationPage,
     service: &ServiceView,
     activity: Option<&DatabaseActivity>,
 ) -> Markup {
-    let path = shown.path(&format!("/services/{}/standby", service.name));
-    let may_change = shown.may_change() && service.server.is_some() && is_postgres(service);
+    let path = app.path(&format!("/services/{}/standby", service.name));
+    let may_change = app.may_change() && service.server.is_some() && is_postgres(service);
     html! {
         @if let Some(standby) = &service.standby {
             p {
                 @if standby.is_in_sync { (state(Tone::Good, "Standby")) } @else { (state(Tone::Busy, "Standby")) }
                 " " (sentence(&standby.summary))
             }
-            @if let Some(why) = &standby.trouble { p .trouble { (sentence(why)) } }
+            @if let Some(reason) = &standby.trouble { p .trouble { (sentence(reason)) } }
         }
         @for copy in service.best_copies() {
             p .hint { "Copy: " (copy.name()) @if let Some(at) = copy.at { " of " (time(at)) } ", " (copy.describe()) }
@@ -61,7 +57,7 @@ pub(super) fn section(
             form method="post" action=(path) {
                 input type="hidden" name="wanted" value=(service.standby.is_none());
                 @if service.standby.is_some() {
-                    (ask(&format!("Remove the standby of {}? The database will no longer survive the loss of its machine.", service.name)))
+                    (confirmation(&format!("Remove the standby of {}? The database will no longer survive the loss of its machine.", service.name)))
                     button .quiet { "Remove standby" }
                 } @else {
                     button .quiet { "Add standby" }
@@ -74,7 +70,7 @@ pub(super) fn section(
                 @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag).to_string()) " left to apply" }
             }
             @for session in &activity.slow {
-                p { (sentence(&session.in_words())) " " code { (session.query) } }
+                p { (sentence(&session.describe())) " " code { (session.query) } }
             }
         }
     }
@@ -87,5 +83,5 @@ pub(super) async fn set(
 ) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&SET, names, &request).await?;
-    go(format!("/apps/{id}/services"))
+    redirect(format!("/apps/{id}/services"))
 }

@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
 use crate::labels::{Tone, author, has_crashed, time};
-use crate::page::{NOTHING, ask, folded, sentence};
+use crate::page::{EMPTY, confirmation, folded, sentence};
 use crate::pages::jobs::{title, tone_of};
 
 /// The number of events to show, and to read from each source.
@@ -38,14 +38,14 @@ impl TimelineEvent {
             tone: Tone::Bad,
             by: None,
             text,
-            action: NOTHING,
+            action: EMPTY,
         }
     }
 }
 
 /// The newest events. `jobs` are those of the application, newest first.
-pub(super) async fn timeline(visitor: &Visitor, shown: &ApplicationPage, jobs: &[Job]) -> Markup {
-    let id = shown.view.id;
+pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
+    let id = app.view.id;
     let changes = ChangeFilter {
         application: Some(id),
         limit: Some(EVENTS_SHOWN.into()),
@@ -60,7 +60,7 @@ pub(super) async fn timeline(visitor: &Visitor, shown: &ApplicationPage, jobs: &
         visitor.get(&RUNS, id, &runs),
     );
     let is_complete = changes.is_ok() && runs.is_ok();
-    let mut events: Vec<_> = jobs.iter().map(|job| of_job(shown, job)).collect();
+    let mut events: Vec<_> = jobs.iter().map(|job| job_event(app, job)).collect();
     // A command that starts a job has the same time as that job, which says more.
     let changes = changes.into_iter().flatten();
     let changes = changes.filter(|change| jobs.iter().all(|job| job.created != change.at));
@@ -69,10 +69,10 @@ pub(super) async fn timeline(visitor: &Visitor, shown: &ApplicationPage, jobs: &
         tone: Tone::Off,
         text: folded(&change.text),
         by: Some(change.by),
-        action: NOTHING,
+        action: EMPTY,
     }));
-    events.extend(crashes(&shown.view));
-    events.extend(failed_runs(shown, &runs.unwrap_or_default()));
+    events.extend(crashes(&app.view));
+    events.extend(failed_runs(app, &runs.unwrap_or_default()));
     events.sort_by_key(|event| Reverse(event.at));
     events.truncate(EVENTS_SHOWN.into());
     html! {
@@ -90,8 +90,8 @@ pub(super) async fn timeline(visitor: &Visitor, shown: &ApplicationPage, jobs: &
     }
 }
 
-fn of_job(shown: &ApplicationPage, job: &Job) -> TimelineEvent {
-    let view = &shown.view;
+fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
+    let view = &app.view;
     let version = view.versions.iter().find(|one| one.id == job.version);
     let created = version.filter(|version| version.created == job.created);
     let (tone, outcome) = tone_of(job.state);
@@ -106,7 +106,7 @@ fn of_job(shown: &ApplicationPage, job: &Job) -> TimelineEvent {
         @if let Some(version) = created {
             @if version.repeats.is_some() { small { "Release " (version.number) } }
             @else if let Some(revision) = &version.revision { small { (revision) " (" (revision.author) ")" } }
-            @if let Some(why) = &version.retreat { small { "Rolled back because it kept crashing: " (why) } }
+            @if let Some(reason) = &version.retreat { small { "Rolled back because it kept crashing: " (reason) } }
         }
         @if let Some(failure) = &job.failure { small { (sentence(&failure.message)) } }
     };
@@ -115,26 +115,26 @@ fn of_job(shown: &ApplicationPage, job: &Job) -> TimelineEvent {
         tone,
         by: job.by.clone(),
         text,
-        action: reached.map_or(NOTHING, |version| roll_back(shown, version)),
+        action: reached.map_or(EMPTY, |version| roll_back(app, version)),
     }
 }
 
 /// The button that returns to a version, if that version has worked.
-fn roll_back(shown: &ApplicationPage, version: &VersionView) -> Markup {
+fn roll_back(app: &ApplicationPage, version: &VersionView) -> Markup {
     let has_worked = !version.is_untried && version.retreat.is_none();
-    if !shown.may_change() || version.is_current || !has_worked {
-        return NOTHING;
+    if !app.may_change() || version.is_current || !has_worked {
+        return EMPTY;
     }
     let number = version.number;
     // A rollback runs no release commands, but can only return to the previous version.
-    let action = if shown.view.previous == Some(number) && shown.view.weight.is_none() {
+    let action = if app.view.previous == Some(number) && app.view.weight.is_none() {
         "/rollback".to_owned()
     } else {
         format!("/versions/{number}/{}", VersionAction::Promote)
     };
     html! {
-        form method="post" action=(shown.path(&action)) {
-            (ask(&format!("Roll back to release {number} and its settings?")))
+        form method="post" action=(app.path(&action)) {
+            (confirmation(&format!("Roll back to release {number} and its settings?")))
             button .quiet { "Roll back to here" }
         }
     }
@@ -158,7 +158,7 @@ fn crashes(view: &ApplicationView) -> Vec<TimelineEvent> {
 }
 
 /// The newest failure of each cron, so that a frequent cron does not displace all other events.
-fn failed_runs(shown: &ApplicationPage, runs: &[CronRunView]) -> Vec<TimelineEvent> {
+fn failed_runs(app: &ApplicationPage, runs: &[CronRunView]) -> Vec<TimelineEvent> {
     let has_failed = |run: &&CronRunView| {
         matches!(
             run.state,
@@ -170,7 +170,7 @@ fn failed_runs(shown: &ApplicationPage, runs: &[CronRunView]) -> Vec<TimelineEve
     failed.dedup_by_key(|run| &run.cron);
     let events = failed.into_iter().map(|run| {
         let text = html! {
-            a href=(shown.path(&format!("/runs/{}", run.id))) { "Cron " (run.cron) } " " span .bad { "failed" }
+            a href=(app.path(&format!("/runs/{}", run.id))) { "Cron " (run.cron) } " " span .bad { "failed" }
             small { (sentence(&run.outcome)) }
         };
         TimelineEvent::failure(run.ended.unwrap_or(run.scheduled), text)

@@ -43,7 +43,7 @@ pub struct Scaler {
     /// The quantity and the sleeping instances, and since when nothing has been starting.
     steady: Option<((u32, usize), Timestamp)>,
     /// Since when fewer instances would have been enough, and the most that were needed since.
-    calm: Option<(Timestamp, u32)>,
+    low_demand: Option<(Timestamp, u32)>,
     /// The last time that its instances were too slow.
     overload: Option<Overload>,
 }
@@ -71,9 +71,9 @@ impl Scaler {
             // A user has stopped it.
             return None;
         }
-        if scale.nearest(quantity) != quantity {
+        if scale.clamp_quantity(quantity) != quantity {
             return Some((
-                scale.nearest(quantity),
+                scale.clamp_quantity(quantity),
                 "it was outside of this range".to_owned(),
             ));
         }
@@ -84,8 +84,8 @@ impl Scaler {
         self.steady = (scaled.running >= quantity).then_some(((quantity, scaled.asleep), since));
         // Starting processes use the processor, and requests wait for them.
         let is_steady = self.steady.is_some() && now.since(since) > WINDOW;
-        let need = |percent| {
-            need(
+        let needed_at = |percent| {
+            needed_quantity(
                 scaled,
                 Demand {
                     cpu_milli: if is_steady { demand.cpu_milli } else { 0 },
@@ -95,7 +95,7 @@ impl Scaler {
             )
         };
         let is_slow = is_slow(scaled, demand);
-        let (mut wanted, mut reason) = need(FULL_PERCENT);
+        let (mut wanted, mut reason) = needed_at(FULL_PERCENT);
         if is_slow && is_steady {
             let expires = now.after(Span(scale.cooldown.0.saturating_mul(OVERLOAD_COOLDOWNS)));
             self.overload = Some(Overload {
@@ -103,16 +103,16 @@ impl Scaler {
                 instances: quantity,
                 expires,
             });
-            let more = quantity.saturating_add(quantity.div_ceil(2));
-            if more > wanted {
+            let increased = quantity.saturating_add(quantity.div_ceil(2));
+            if increased > wanted {
                 (wanted, reason) = (
-                    more,
+                    increased,
                     format!("5 % of its requests took {} or longer", demand.latency),
                 );
             }
         }
-        if is_slow && is_steady || need(GROW_PERCENT).0 > quantity {
-            self.calm = None;
+        if is_slow && is_steady || needed_at(GROW_PERCENT).0 > quantity {
+            self.low_demand = None;
             return Some((wanted, reason));
         }
         self.overload
@@ -124,7 +124,7 @@ impl Scaler {
                 SHRINK_PERCENT,
             )
         });
-        let enough = self::need(scaled, demand, SHRINK_PERCENT)
+        let enough = needed_quantity(scaled, demand, SHRINK_PERCENT)
             .0
             .max(for_latency)
             .max(scale.min);
@@ -142,16 +142,16 @@ impl Scaler {
         enough: Option<u32>,
         now: Timestamp,
     ) -> Option<(u32, String)> {
-        let (since, most) = self.calm.take().unwrap_or((now, 0));
-        let (most, cooldown) = (most.max(enough?), scaled.scale.cooldown);
+        let (since, peak) = self.low_demand.take().unwrap_or((now, 0));
+        let (peak, cooldown) = (peak.max(enough?), scaled.scale.cooldown);
         if now.since(since) < cooldown {
-            self.calm = Some((since, most));
+            self.low_demand = Some((since, peak));
             return None;
         }
         let step = scaled.quantity.div_ceil(SHRINK_DIVISOR);
         Some((
-            most.max(scaled.quantity.saturating_sub(step)),
-            format!("{most} would have been enough for {cooldown}"),
+            peak.max(scaled.quantity.saturating_sub(step)),
+            format!("{peak} would have been enough for {cooldown}"),
         ))
     }
 }
@@ -162,12 +162,12 @@ fn is_slow(scaled: &ScaledType, demand: Demand) -> bool {
     scaled
         .scale
         .latency
-        .is_some_and(|most| demand.latency > most)
+        .is_some_and(|peak| demand.latency > peak)
         && overlap > u64::from(scaled.running)
 }
 
 /// The instances for a demand if each gets this share of its load, and the measurement that decides.
-fn need(scaled: &ScaledType, demand: Demand, percent: u64) -> (u32, String) {
+fn needed_quantity(scaled: &ScaledType, demand: Demand, percent: u64) -> (u32, String) {
     let scale = &scaled.scale;
     let cpu = scale
         .cpu

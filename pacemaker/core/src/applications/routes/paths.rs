@@ -60,13 +60,13 @@ impl State {
                 .as_ref()
                 .filter(|files| files.of == instance_type.name)
             {
-                let mut of_files = self.route(application, version, server);
-                of_files.rules.restrictions = route.rules.restrictions.clone();
+                let mut static_route = self.route(application, version, server);
+                static_route.rules.restrictions = route.rules.restrictions.clone();
                 route.paths.extend(
                     files
                         .directories
                         .keys()
-                        .map(|prefix| (prefix.clone(), of_files.clone())),
+                        .map(|prefix| (prefix.clone(), static_route.clone())),
                 );
             }
         }
@@ -85,7 +85,7 @@ impl State {
     }
 
     /// The route behind a link, if it accepts requests from this application.
-    fn linked(&self, hostname: &str, from: &str) -> Option<&Route> {
+    fn linked_route(&self, hostname: &str, from: &str) -> Option<&Route> {
         let route = self.table.get(self.claims.get(hostname)?)?.get(hostname)?;
         let mut allowed = route.rules.forwarding.routes_from.iter();
         allowed
@@ -101,7 +101,7 @@ impl State {
                 .rules
                 .link
                 .as_ref()
-                .and_then(|link| self.linked(link, &stored.application_name))
+                .and_then(|link| self.linked_route(link, &stored.application_name))
             {
                 mount(
                     &mut route,
@@ -118,14 +118,14 @@ impl State {
     }
 
     /// A sentence for each link that leads nowhere. It does not reveal whether the other application exists.
-    pub(crate) fn dead_paths_in_words(&self, application: &Application) -> Vec<String> {
+    pub(crate) fn describe_dead_paths(&self, application: &Application) -> Vec<String> {
         let name = application.name.as_str();
         let paths = application
             .current_types()
             .flat_map(|one| &one.rules.routes);
         let broken = paths.filter_map(|path| {
             let (other, link) = path.application.as_ref().zip(self.link(application, path))?;
-            self.linked(&link, name).is_none().then(|| format!(
+            self.linked_route(&link, name).is_none().then(|| format!(
                 "the path {} leads nowhere: it needs an application `{other}` in this workspace whose type `{}` has `routes_from: [{name}]`",
                 path.path, path.to
             ))

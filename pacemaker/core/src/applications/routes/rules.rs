@@ -38,19 +38,19 @@ impl State {
             let renamed = || version.instance_type(answers(version, &instance_type.name)?);
             version.instance_type(&instance_type.name).or_else(renamed)
         });
-        let (own, current) = (
+        let (own_rules, current) = (
             &instance_type.rules,
             &current.unwrap_or(instance_type).rules,
         );
         let access = &application.rules.access;
         let mut networks = vec![
             access.networks.clone(),
-            own.networks.clone(),
+            own_rules.networks.clone(),
             current.networks.clone(),
         ];
         networks.retain(|list| !list.is_empty());
         networks.dedup();
-        let has_login = access.login || own.login || current.login;
+        let has_login = access.login || own_rules.login || current.login;
         let guard = (has_login || !access.passwords.is_empty()).then(|| Guard {
             application: application.id,
             passwords: access.passwords.clone(),
@@ -65,7 +65,7 @@ impl State {
 }
 
 /// True if the backends of both routes expect their requests in the same form.
-pub(super) fn forward_alike(one: &RouteRules, other: &RouteRules) -> bool {
+pub(super) fn same_forwarding(one: &RouteRules, other: &RouteRules) -> bool {
     one.forwarding.protocol == other.forwarding.protocol
         && (&one.strip, &one.link, one.tcp) == (&other.strip, &other.link, other.tcp)
 }

@@ -30,9 +30,9 @@ pub fn regression(new: &Point, current: &Point) -> Option<String> {
             .unwrap_or(0)
     };
     let p95_ms = |point: &Point| point.p95_us.unwrap_or(0) / 1000;
-    let is_worse = |figure: fn(&Point) -> u64, margin| {
+    let is_worse = |metric: fn(&Point) -> u64, margin| {
         current.requests >= BASELINE_MIN
-            && figure(new) > figure(current).saturating_mul(2).saturating_add(margin)
+            && metric(new) > metric(current).saturating_mul(2).saturating_add(margin)
     };
     if new.errors >= ERRORS_MIN && is_worse(per_mille, ERROR_MARGIN_PER_MILLE) {
         return Some(format!(

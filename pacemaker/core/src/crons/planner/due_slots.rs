@@ -39,7 +39,7 @@ impl<'a> CronPlanBuilder<'a> {
             let Some(policy) = record.policy else {
                 continue;
             };
-            if self.is_tired() {
+            if self.is_over_budget() {
                 self.is_partial = true;
                 alarm.is_due = true;
                 break;
@@ -57,7 +57,7 @@ impl<'a> CronPlanBuilder<'a> {
                 continue;
             }
             let mut next = |after| {
-                self.looks = self.looks.saturating_add(1);
+                self.checks = self.checks.saturating_add(1);
                 spec.runspec.next_after(after, &spec.timezone)
             };
             let Some(first) = next_unfired(record, record.considered, &mut next) else {
@@ -100,7 +100,7 @@ impl<'a> CronPlanBuilder<'a> {
         let missed = if is_run {
             due.slots.older
         } else {
-            Some(MissedSlots::and(due.slots.older, newest))
+            Some(MissedSlots::extend(due.slots.older, newest))
         };
         let mut after = due.record.considered;
         if let Some(missed) = missed {
@@ -111,7 +111,7 @@ impl<'a> CronPlanBuilder<'a> {
                 first: missed.first,
                 last: missed.last,
                 count: missed.count,
-                had_no_room: self.shortages.explain(application, missed.first),
+                had_no_room: self.shortages.covers(application, missed.first),
             });
             after = missed.last;
         }
@@ -151,11 +151,15 @@ impl<'a> CronPlanBuilder<'a> {
             Overlap::Replace => self.state.replaceable(due.record),
             Overlap::Allow | Overlap::Forbid => Replaceable::default(),
         };
-        let live = self.state.cron_index.live.saturating_add(self.begun_in_all);
+        let live = self
+            .state
+            .cron_index
+            .live
+            .saturating_add(self.started_total);
         if live.saturating_sub(replaced.live) >= CRON_LIVE_MAX {
-            self.lack_room(due.application.id);
+            self.record_shortage(due.application.id);
             return false;
         }
-        self.take_room(due.application.id, replaced.running)
+        self.take_capacity(due.application.id, replaced.running)
     }
 }

@@ -14,14 +14,14 @@ impl CronPlanner {
     ///
     /// The wall clock may have been set forward, or this leader may have been paused. So an attempt that seems overdue
     /// gets its timeout once more, from the time at which that was noticed.
-    pub(super) fn lose(
+    pub(super) fn give_up_lost(
         &mut self,
         new_plan: &mut CronPlanBuilder<'_>,
         me: NodeId,
-        gone: &BTreeSet<NodeId>,
+        dead_nodes: &BTreeSet<NodeId>,
     ) {
         let (state, wall) = (new_plan.state, new_plan.wall);
-        let orphans: Vec<(RunId, u32)> = gone
+        let orphans: Vec<(RunId, u32)> = dead_nodes
             .iter()
             .filter(|node| **node != me)
             .flat_map(|node| state.cron_runs_of(*node))
@@ -99,10 +99,10 @@ impl CronPlanner {
                     continue;
                 }
                 if !state.may_claim_cron_run(run, new_plan.wall) {
-                    new_plan.lack_room(*application);
+                    new_plan.record_shortage(*application);
                     continue;
                 }
-                if !new_plan.take_room(*application, 0) {
+                if !new_plan.take_capacity(*application, 0) {
                     break;
                 }
                 new_plan.begin(CronDecision::Claim { run: *id });

@@ -6,7 +6,7 @@ use common::application::InstanceTypeSpec;
 use common::id::{Generation, NodeId};
 
 use super::{Candidate, Candidates, NodeLoad, PlacementRequest, Request, SuitableNodes, Zone};
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::nodes::suits;
 use crate::state::State;
 
@@ -19,105 +19,105 @@ impl Candidates {
     pub(crate) fn choose(
         &mut self,
         state: &State,
-        sightings: &Sightings,
-        order: &PlacementRequest<'_>,
+        reports: &NodeReports,
+        placement: &PlacementRequest<'_>,
     ) -> Vec<NodeId> {
         if self.nodes.is_empty() {
             for id in state.nodes.keys() {
-                if let Some(candidate) = self.candidate(state, sightings, *id) {
+                if let Some(candidate) = self.candidate(state, reports, *id) {
                     self.nodes.insert(*id, candidate);
                 }
             }
         }
-        let request = request(order.spec);
-        let mut suited = match self.suited.remove(&request) {
-            Some(suited) => suited,
-            None => self.suited_for(state, order.spec),
+        let request = request(placement.spec);
+        let mut suitable = match self.suitable.remove(&request) {
+            Some(suitable) => suitable,
+            None => self.suitable_nodes(state, placement.spec),
         };
-        let mut chosen = self.choose_among(&mut suited, order);
-        if chosen.len() < order.count && order.package_bytes.is_some() {
+        let mut chosen = self.choose_among(&mut suitable, placement);
+        if chosen.len() < placement.count && placement.package_bytes.is_some() {
             // If no node has room, choose one anyway: it reports what it lacks, while waiting would explain nothing.
             let rest = PlacementRequest {
-                present: order.present.iter().chain(&chosen).copied().collect(),
+                occupied: placement.occupied.iter().chain(&chosen).copied().collect(),
                 package_bytes: None,
-                count: order.count.saturating_sub(chosen.len()),
-                ..*order
+                count: placement.count.saturating_sub(chosen.len()),
+                ..*placement
             };
-            chosen.extend(self.choose_among(&mut suited, &rest));
+            chosen.extend(self.choose_among(&mut suitable, &rest));
         }
-        if self.suited.len() >= REQUESTS_MAX {
-            self.suited.clear();
+        if self.suitable.len() >= REQUESTS_MAX {
+            self.suitable.clear();
         }
-        self.suited.insert(request, suited);
+        self.suitable.insert(request, suitable);
         self.chosen.extend(chosen.iter().copied());
         chosen
     }
 
-    fn suited_for(&self, state: &State, spec: &InstanceTypeSpec) -> SuitableNodes {
-        let mut suited = SuitableNodes::default();
+    fn suitable_nodes(&self, state: &State, spec: &InstanceTypeSpec) -> SuitableNodes {
+        let mut suitable = SuitableNodes::default();
         for (id, candidate) in &self.nodes {
             let node = state.nodes.get(id);
             if candidate.takes_instances
                 && node.is_some_and(|node| suits(&node.node.description, spec))
             {
-                suited.set(*id, candidate.zone, candidate.burden());
+                suitable.set(*id, candidate.zone, candidate.node_load());
             }
         }
-        suited
+        suitable
     }
 
     /// Keeps the best node of each zone in order. A choice changes only those of its own zone.
     fn choose_among(
         &mut self,
-        suited: &mut SuitableNodes,
-        order: &PlacementRequest<'_>,
+        suitable: &mut SuitableNodes,
+        placement: &PlacementRequest<'_>,
     ) -> Vec<NodeId> {
         let mut counts = Counts::default();
-        for node in &order.present {
+        for node in &placement.occupied {
             if let Some(candidate) = self.nodes.get(node) {
                 counts.add(*node, candidate.zone);
             }
         }
-        let is_by_zone = order.spec.placement.spread_zones;
-        let zones: Vec<Zone> = suited.zones.keys().copied().collect();
+        let is_by_zone = placement.spec.placement.spread_zones;
+        let zones: Vec<Zone> = suitable.zones.keys().copied().collect();
         let mut best: BTreeSet<(Score, Zone)> = BTreeSet::new();
         for zone in zones {
-            let found = suited.best(
+            let found = suitable.best(
                 &self.nodes,
                 zone,
                 Distribution {
                     counts: &counts,
                     fewest: 0,
                 },
-                order,
+                placement,
             );
             best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
         }
-        let mut chosen = Vec::with_capacity(order.count);
-        while chosen.len() < order.count
+        let mut chosen = Vec::with_capacity(placement.count);
+        while chosen.len() < placement.count
             && let Some((score, zone)) = best.pop_first()
         {
             let node = score.node;
             chosen.push(node);
             // No node of the zone had fewer instances, and none ever will.
-            let fewest = counts.on(node);
+            let fewest = counts.count_on(node);
             counts.add(node, zone);
             if let Some(candidate) = self.nodes.get_mut(&node) {
                 candidate.starting = candidate.starting.saturating_add(1);
                 candidate.instances = candidate.instances.saturating_add(1);
-                let promised = order.spec.limits.memory.unwrap_or_default();
-                candidate.promised = candidate.promised.saturating_add(promised);
+                let reserved = placement.spec.limits.memory.unwrap_or_default();
+                candidate.reserved = candidate.reserved.saturating_add(reserved);
                 // Planned instances are counted again once the plan has been applied.
                 candidate.changed = Generation(0);
             }
-            let found = suited.best(
+            let found = suitable.best(
                 &self.nodes,
                 zone,
                 Distribution {
                     counts: &counts,
                     fewest,
                 },
-                order,
+                placement,
             );
             best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
         }
@@ -140,23 +140,25 @@ impl SuitableNodes {
         nodes: &BTreeMap<NodeId, Candidate>,
         zone: Zone,
         Distribution { counts, fewest }: Distribution<'_>,
-        order: &PlacementRequest<'_>,
+        placement: &PlacementRequest<'_>,
     ) -> Option<(usize, NodeLoad, NodeId)> {
         loop {
             let mut best: Option<(usize, NodeLoad, NodeId)> = None;
             let mut outdated = None;
             for (known, node) in self.zones.get(&zone)? {
                 let found = nodes.get(node)?;
-                let burden = found.burden();
-                if burden != *known {
-                    outdated = Some((*node, burden));
+                let load = found.node_load();
+                if load != *known {
+                    outdated = Some((*node, load));
                     break;
                 }
-                let has_room = |bytes| found.has_room(bytes);
-                if order.worn.contains(node) || !order.package_bytes.is_none_or(has_room) {
+                let has_memory = |bytes| found.has_memory(bytes);
+                if placement.failing.contains(node)
+                    || !placement.package_bytes.is_none_or(has_memory)
+                {
                     continue;
                 }
-                let candidate = (counts.on(*node), burden, *node);
+                let candidate = (counts.count_on(*node), load, *node);
                 let is_best = candidate.0 <= fewest;
                 best = Some(best.map_or(candidate, |best| best.min(candidate)));
                 if is_best {
@@ -164,7 +166,7 @@ impl SuitableNodes {
                 }
             }
             match outdated {
-                Some((node, burden)) => self.set(node, zone, burden),
+                Some((node, load)) => self.set(node, zone, load),
                 None => return best,
             }
         }
@@ -186,13 +188,13 @@ impl Counts {
         *in_zone = in_zone.saturating_add(1);
     }
 
-    fn on(&self, node: NodeId) -> usize {
+    fn count_on(&self, node: NodeId) -> usize {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
     fn score(
         &self,
-        (on_node, burden, node): (usize, NodeLoad, NodeId),
+        (on_node, load, node): (usize, NodeLoad, NodeId),
         zone: Zone,
         is_by_zone: bool,
     ) -> Score {
@@ -201,7 +203,7 @@ impl Counts {
             in_zone_first: if is_by_zone { in_zone } else { 0 },
             on_node,
             in_zone,
-            burden,
+            load,
             node,
         }
     }
@@ -213,7 +215,7 @@ struct Score {
     in_zone_first: usize,
     on_node: usize,
     in_zone: usize,
-    burden: NodeLoad,
+    load: NodeLoad,
     node: NodeId,
 }
 

@@ -8,8 +8,8 @@ use common::node::Role;
 use common::size::ByteSize;
 
 use super::{Model, TypeGroup};
-use crate::node_reports::Sightings;
-use crate::nodes::data_in_words;
+use crate::node_reports::NodeReports;
+use crate::nodes::describe_data;
 use crate::state::State;
 
 impl State {
@@ -19,17 +19,17 @@ impl State {
     pub fn consequences_of_losing(
         &self,
         node: NodeId,
-        sightings: &Sightings,
+        reports: &NodeReports,
         voters: usize,
         answering: &BTreeSet<NodeId>,
     ) -> Option<NodeLoss> {
         let record = self.nodes.get(&node)?;
         let mut loss = NodeLoss::default();
-        let left = answering.iter().filter(|voter| **voter != node).count();
-        let has_leader = left.saturating_mul(2) > voters;
+        let remaining = answering.iter().filter(|voter| **voter != node).count();
+        let has_leader = remaining.saturating_mul(2) > voters;
         if !has_leader {
             loss.stops.push(format!(
-                "Nothing could be changed or replaced, because {left} of {voters} pacemakers would be left."
+                "Nothing could be changed or replaced, because {remaining} of {voters} pacemakers would be left."
             ));
         }
         if record.has_role(Role::Router) && self.live_routers().all(|one| one.node.id == node) {
@@ -37,11 +37,11 @@ impl State {
             loss.stops.push(text.to_owned());
         }
         let mut groups = self.type_groups();
-        let mut model = Model::of(self, sightings, &groups);
+        let mut model = Model::of(self, reports, &groups);
         for group in groups.iter_mut().filter(|group| group.count_on(node) > 0) {
-            let (lost, all) = (group.count_on(node), group.places.len());
+            let (lost, all) = (group.count_on(node), group.placements.len());
             if let Some(record) = group.application.wanted_standby() {
-                let name = self.type_in_words(group);
+                let name = self.describe_type(group);
                 let is_primary = group.application.data_node == Some(node);
                 if is_primary && record.successor().is_none() {
                     loss.stops.push(format!(
@@ -59,7 +59,7 @@ impl State {
                 continue;
             }
             let is_replaced = has_leader && model.replace(group, node);
-            let name = self.type_in_words(group);
+            let name = self.describe_type(group);
             match (is_replaced, lost == all) {
                 (true, false) => {}
                 (true, true) => loss.suffers.push(format!(
@@ -71,18 +71,18 @@ impl State {
                 )),
                 (false, true) => loss.stops.push(format!(
                     "{name} would stop, because {}.",
-                    why_not_replaced(group, has_leader)
+                    unreplaced_reason(group, has_leader)
                 )),
             }
         }
-        loss.only_copies = self.only_copies_in_words(node);
+        loss.only_copies = self.describe_only_copies(node);
         for other in model.added.keys() {
-            let lacking = model.lacking_memory(*other, 0);
-            if lacking > 0 {
-                let name = self.node_in_words(*other);
+            let shortfall = model.memory_shortfall(*other, 0);
+            if shortfall > 0 {
+                let name = self.describe_node(*other);
                 let text = format!(
                     "The replacements on {name} would lack {} of memory.",
-                    ByteSize(lacking)
+                    ByteSize(shortfall)
                 );
                 loss.short_of_memory.push(text);
             }
@@ -91,7 +91,7 @@ impl State {
         Some(loss)
     }
 
-    fn only_copies_in_words(&self, node: NodeId) -> Vec<String> {
+    fn describe_only_copies(&self, node: NodeId) -> Vec<String> {
         let data = self.only_copies(node).into_iter();
         data.map(|one| {
             let risk = self
@@ -99,7 +99,7 @@ impl State {
                 .and_then(|owner| self.risk_of(owner, &one.service));
             format!(
                 "The data of {} is only on this node. {}",
-                data_in_words(&one),
+                describe_data(&one),
                 risk.unwrap_or_default()
             )
         })
@@ -108,7 +108,7 @@ impl State {
     }
 
     /// The name of a type for the start of a sentence. A managed server is named by the service that its users know.
-    pub(in crate::instances) fn type_in_words(&self, group: &TypeGroup<'_>) -> String {
+    pub(in crate::instances) fn describe_type(&self, group: &TypeGroup<'_>) -> String {
         match &group.application.serves {
             Some(served) => format!(
                 "The database `{}` of `{}`",
@@ -127,8 +127,8 @@ impl State {
 impl Model<'_> {
     /// Replaces the instances that a type has on a lost node. Returns false if no other node can run them.
     fn replace(&mut self, group: &mut TypeGroup<'_>, lost: NodeId) -> bool {
-        let there = group.places.iter().filter(|(_, at)| *at == lost);
-        let instances: Vec<InstanceId> = there.map(|(instance, _)| instance.id).collect();
+        let affected = group.placements.iter().filter(|(_, at)| *at == lost);
+        let instances: Vec<InstanceId> = affected.map(|(instance, _)| instance.id).collect();
         instances.into_iter().all(|instance| {
             let to = self.best(group, |node| node != lost);
             to.inspect(|to| self.record(group, instance, *to)).is_some()
@@ -136,7 +136,7 @@ impl Model<'_> {
     }
 }
 
-fn why_not_replaced(group: &TypeGroup<'_>, has_leader: bool) -> &'static str {
+fn unreplaced_reason(group: &TypeGroup<'_>, has_leader: bool) -> &'static str {
     if group.version.directories().next().is_some() {
         "its data is on this node"
     } else if has_leader {

@@ -1,7 +1,7 @@
 //! The only step of a one-off command.
 
 use super::{StepContext, StepLogic};
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 
 /// The command runs on a node, which reports its end.
 pub(crate) struct Run;
@@ -11,14 +11,16 @@ impl StepLogic for Run {
         false
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        let place = work
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        let location = context
             .record
             .builder
-            .map(|node| work.state.node_in_words(node));
-        let job = work.record.job.id;
+            .map(|node| context.state.describe_node(node));
+        let job = context.record.job.id;
         Vec::from_iter(
-            place.map(|place| format!("{place} runs the command; `pm job abort {job}` ends it")),
+            location.map(|location| {
+                format!("{location} runs the command; `pm job abort {job}` ends it")
+            }),
         )
     }
 }

@@ -3,7 +3,7 @@
 use common::protocol::ProtocolVersion;
 
 use super::{StepContext, StepLogic};
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::applications::VersionTarget;
 use crate::transition::Transition;
 
@@ -17,14 +17,14 @@ impl StepLogic for Provide {
         }
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
         // The first protocol version has this step, but creates nothing.
-        work.state.protocol() < ProtocolVersion::SECOND
-            || work.version.credentials.is_some() && lost(work).is_none()
+        context.state.protocol() < ProtocolVersion::SECOND
+            || context.version.credentials.is_some() && missing_data(context).is_none()
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        vec![lost(work).unwrap_or_else(|| words("made"))]
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        vec![missing_data(context).unwrap_or_else(|| wait_message("made"))]
     }
 }
 
@@ -36,12 +36,12 @@ impl StepLogic for BackUp {
         change.order_final_backups(target.application);
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.application.awaited_backups().next().is_none()
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context.application.awaited_backups().next().is_none()
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        let services = work.application.awaited_backups();
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        let services = context.application.awaited_backups();
         let waits = services.map(|service| format!("a final backup of `{service}` is being made"));
         waits.collect()
     }
@@ -51,21 +51,23 @@ impl StepLogic for BackUp {
 pub(crate) struct Remove;
 
 impl StepLogic for Remove {
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.application.services.is_empty()
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context.application.services.is_empty()
     }
 
-    fn waits(&self, _: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        vec![words("removed")]
+    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        vec![wait_message("removed")]
     }
 }
 
 /// The missing data that a user must restore first.
-fn lost(work: &StepContext<'_>) -> Option<String> {
-    let checked = work.state.check_data(work.application, work.version);
+fn missing_data(context: &StepContext<'_>) -> Option<String> {
+    let checked = context
+        .state
+        .check_data(context.application, context.version);
     checked.err().map(|rejection| rejection.message)
 }
 
-fn words(done: &str) -> String {
-    format!("its services are being {done}; if this takes long, the leader's `pm.log` says why")
+fn wait_message(action: &str) -> String {
+    format!("its services are being {action}; if this takes long, the leader's `pm.log` says why")
 }

@@ -5,9 +5,9 @@ use common::application::InstanceTypeSpec;
 use common::job::waiting_for_builds;
 
 use super::{StepContext, StepLogic};
-use crate::instances::{Level, stands};
+use crate::instances::{Level, has_reached};
 use crate::jobs::build::builds_ahead;
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::transition::Transition;
 
@@ -15,24 +15,24 @@ use crate::transition::Transition;
 pub(crate) struct Prepare;
 
 impl StepLogic for Prepare {
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.version.package.is_some()
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context.version.package.is_some()
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        let ahead = work
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        let ahead = context
             .record
             .builder
-            .map(|node| builds_ahead(work.state, work.record.job.id, node));
+            .map(|node| builds_ahead(context.state, context.record.job.id, node));
         let ahead = ahead.unwrap_or_default();
-        vec![match work.record.builder {
+        vec![match context.record.builder {
             Some(node) if !ahead.is_empty() => {
-                waiting_for_builds(&work.state.node_in_words(node), &ahead)
+                waiting_for_builds(&context.state.describe_node(node), &ahead)
             }
             Some(node) => format!(
                 "{} runs the prepare commands; follow them with `pm job follow {}`",
-                work.state.node_in_words(node),
-                work.record.job.id
+                context.state.describe_node(node),
+                context.record.job.id
             ),
             None => "no live node can run the prepare commands: start a heart".to_owned(),
         }]
@@ -47,16 +47,16 @@ impl StepLogic for Release {
         change.begin_carry_over(target);
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.version.is_released
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context.version.is_released
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        vec![match work.record.builder {
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        vec![match context.record.builder {
             Some(node) => format!(
                 "{} runs the release commands; follow them with `pm job follow {}`",
-                work.state.node_in_words(node),
-                work.record.job.id
+                context.state.describe_node(node),
+                context.record.job.id
             ),
             None => "no live node can run the release commands: start a heart".to_owned(),
         }]
@@ -67,15 +67,17 @@ impl StepLogic for Release {
 pub(crate) struct PlaceInstances;
 
 impl PlaceInstances {
-    fn is_missing(work: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
-        let desire = work.state.desire(work.application, work.version, spec);
-        desire.missing > 0
+    fn is_missing(context: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
+        let desired = context
+            .state
+            .desired_type(context.application, context.version, spec);
+        desired.missing > 0
     }
 }
 
 impl StepLogic for PlaceInstances {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.want(target.application, target.version, VersionGoal::Running);
+        change.set_version_goal(target.application, target.version, VersionGoal::Running);
         // Exclusive types only start at the handover.
         let version = change.version(target.application, target.version);
         if version.is_some_and(|one| one.spec.instance_types.iter().any(|spec| !spec.exclusive)) {
@@ -83,18 +85,19 @@ impl StepLogic for PlaceInstances {
         }
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        let mut types = work.version.spec.instance_types.iter();
-        !types.any(|spec| Self::is_missing(work, spec))
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        let mut types = context.version.spec.instance_types.iter();
+        !types.any(|spec| Self::is_missing(context, spec))
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        let types = work.version.spec.instance_types.iter();
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        let types = context.version.spec.instance_types.iter();
         types
-            .filter(|spec| Self::is_missing(work, spec))
+            .filter(|spec| Self::is_missing(context, spec))
             .flat_map(|spec| {
-                work.state
-                    .nodes_in_words(work.application, work.version, spec)
+                context
+                    .state
+                    .describe_nodes(context.application, context.version, spec)
             })
             .collect()
     }
@@ -104,11 +107,11 @@ impl StepLogic for PlaceInstances {
 pub(crate) struct Register;
 
 impl StepLogic for Register {
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        stands(
-            work.state,
-            work.application,
-            work.version.number,
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        has_reached(
+            context.state,
+            context.application,
+            context.version.number,
             Level::Registered,
         )
     }
@@ -120,8 +123,8 @@ impl StepLogic for Register {
         }
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        work.state.waits_for_instances(work.version, sightings)
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        context.state.waits_for_instances(context.version, reports)
     }
 }
 
@@ -129,17 +132,17 @@ impl StepLogic for Register {
 pub(crate) struct Start;
 
 impl StepLogic for Start {
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        stands(
-            work.state,
-            work.application,
-            work.version.number,
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        has_reached(
+            context.state,
+            context.application,
+            context.version.number,
             Level::Started,
         )
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        work.state.waits_for_instances(work.version, sightings)
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        context.state.waits_for_instances(context.version, reports)
     }
 }
 
@@ -147,20 +150,20 @@ impl StepLogic for Start {
 pub(crate) struct Healthy;
 
 impl StepLogic for Healthy {
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        stands(
-            work.state,
-            work.application,
-            work.version.number,
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        has_reached(
+            context.state,
+            context.application,
+            context.version.number,
             Level::Healthy,
         )
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.reach(target.application, target.version, VersionState::Running);
+        change.set_version_state(target.application, target.version, VersionState::Running);
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        work.state.waits_for_instances(work.version, sightings)
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        context.state.waits_for_instances(context.version, reports)
     }
 }

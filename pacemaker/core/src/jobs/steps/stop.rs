@@ -6,16 +6,16 @@ use common::instance::InstanceGoal;
 
 use super::{StepContext, StepLogic};
 use crate::instances::{has_no_process, is_silent};
-use crate::node_reports::Sightings;
+use crate::node_reports::NodeReports;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::instances::Instance;
 use crate::state::State;
 use crate::transition::Transition;
 
-fn sentences(work: &StepContext<'_>) -> Vec<String> {
-    let instances = work.instances();
+fn sentences(context: &StepContext<'_>) -> Vec<String> {
+    let instances = context.instances();
     instances
-        .map(|instance| work.state.instance_sentence(instance))
+        .map(|instance| context.state.instance_sentence(instance))
         .collect()
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct Withdraw;
 
 impl StepLogic for Withdraw {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.want(target.application, target.version, VersionGoal::Registered);
+        change.set_version_goal(target.application, target.version, VersionGoal::Registered);
         change.forget_warm(target.application, target.version);
         if let Some(application) = change.application(target.application) {
             application
@@ -34,13 +34,14 @@ impl StepLogic for Withdraw {
         }
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.instances()
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context
+            .instances()
             .all(|instance| !instance.assigned || instance.goal == InstanceGoal::Registered)
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        work.state.waits_for_instances(work.version, sightings)
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        context.state.waits_for_instances(context.version, reports)
     }
 }
 
@@ -48,17 +49,18 @@ impl StepLogic for Withdraw {
 pub(crate) struct Stop;
 
 impl StepLogic for Stop {
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.instances()
-            .all(|instance| has_no_process(instance.seen.state) || is_silent(work.state, instance))
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context.instances().all(|instance| {
+            has_no_process(instance.seen.state) || is_silent(context.state, instance)
+        })
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.reach(target.application, target.version, VersionState::Ready);
+        change.set_version_state(target.application, target.version, VersionState::Ready);
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        sentences(work)
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        sentences(context)
     }
 }
 
@@ -67,17 +69,18 @@ pub(crate) struct Deregister;
 
 impl StepLogic for Deregister {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.want(target.application, target.version, VersionGoal::Absent);
-        change.reach(target.application, target.version, VersionState::Prepared);
+        change.set_version_goal(target.application, target.version, VersionGoal::Absent);
+        change.set_version_state(target.application, target.version, VersionState::Prepared);
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.instances()
-            .all(|instance| !instance.assigned && is_silent(work.state, instance))
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context
+            .instances()
+            .all(|instance| !instance.assigned && is_silent(context.state, instance))
     }
 
-    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
-        sentences(work)
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        sentences(context)
     }
 }
 
@@ -89,12 +92,12 @@ impl StepLogic for Abandon {
         change.abandon(target.application);
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.all_instances().all(|instance| !instance.assigned)
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context.all_instances().all(|instance| !instance.assigned)
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        waits_for_all(work, sightings)
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        waits_for_all(context, reports)
     }
 }
 
@@ -102,19 +105,21 @@ impl StepLogic for Abandon {
 pub(crate) struct AwaitRemoval;
 
 impl StepLogic for AwaitRemoval {
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        work.all_instances()
-            .all(|instance| is_left_behind(work.state, instance))
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        context
+            .all_instances()
+            .all(|instance| is_left_behind(context.state, instance))
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        waits_for_all(work, sightings)
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        waits_for_all(context, reports)
     }
 }
 
-fn waits_for_all(work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-    work.all_instances()
-        .flat_map(|instance| work.state.instance_in_words(instance, sightings))
+fn waits_for_all(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+    context
+        .all_instances()
+        .flat_map(|instance| context.state.describe_instance(instance, reports))
         .collect()
 }
 

@@ -11,8 +11,8 @@ use common::id::InstanceId;
 use common::time::Timestamp;
 
 use super::{StepContext, StepLogic};
-use crate::instances::{Level, stands};
-use crate::node_reports::Sightings;
+use crate::instances::{Level, has_reached};
+use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, SwitchPhase, VersionTarget};
 use crate::state::State;
@@ -24,21 +24,21 @@ pub(crate) fn switch_deadline(state: &State, application: &Application) -> Optio
     Some(application.switch?.since.after(limit))
 }
 
-fn is_in(work: &StepContext<'_>, phase: SwitchPhase) -> bool {
-    let switch = work.application.switch;
+fn is_in_phase(context: &StepContext<'_>, phase: SwitchPhase) -> bool {
+    let switch = context.application.switch;
     switch.is_some_and(|switch| switch.phase == phase)
 }
 
 /// True without a previous version: both tables are the same, so one acknowledgment is enough.
-fn is_first(work: &StepContext<'_>) -> bool {
-    let switch = work.application.switch;
+fn is_first(context: &StepContext<'_>) -> bool {
+    let switch = context.application.switch;
     switch.and_then(|switch| switch.from).is_none()
 }
 
-fn waits_for_routers(work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-    let switch = work.application.switch;
+fn waits_for_routers(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+    let switch = context.application.switch;
     switch
-        .map(|switch| work.state.waits_for_routers(switch.generation, sightings))
+        .map(|switch| context.state.waits_for_routers(switch.generation, reports))
         .unwrap_or_default()
 }
 
@@ -50,24 +50,24 @@ impl StepLogic for Route {
         change.begin_switch(target.application, target.version);
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        is_first(work)
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        is_first(context)
     }
 
-    fn may_complete(&self, work: &StepContext<'_>) -> bool {
+    fn may_complete(&self, context: &StepContext<'_>) -> bool {
         // The new version must still be complete, so that there are always enough instances in the table.
-        is_in(work, SwitchPhase::Both)
-            && stands(
-                work.state,
-                work.application,
-                work.version.number,
+        is_in_phase(context, SwitchPhase::Both)
+            && has_reached(
+                context.state,
+                context.application,
+                context.version.number,
                 Level::Healthy,
             )
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        let mut lines = work.state.waits_for_instances(work.version, sightings);
-        lines.extend(waits_for_routers(work, sightings));
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        let mut lines = context.state.waits_for_instances(context.version, reports);
+        lines.extend(waits_for_routers(context, reports));
         lines
     }
 }
@@ -88,24 +88,25 @@ impl StepLogic for Promote {
         false
     }
 
-    fn may_complete(&self, work: &StepContext<'_>) -> bool {
-        is_in(work, SwitchPhase::OnlyNew)
+    fn may_complete(&self, context: &StepContext<'_>) -> bool {
+        is_in_phase(context, SwitchPhase::OnlyNew)
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        if !is_in(work, SwitchPhase::Handover) {
-            return waits_for_routers(work, sightings);
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        if !is_in_phase(context, SwitchPhase::Handover) {
+            return waits_for_routers(context, reports);
         }
-        let before = work.application.switch.and_then(|switch| switch.from);
-        let before = before.and_then(|number| work.application.versions.get(&number));
+        let before = context.application.switch.and_then(|switch| switch.from);
+        let before = before.and_then(|number| context.application.versions.get(&number));
         let changing = before
             .into_iter()
-            .chain([work.version])
+            .chain([context.version])
             .flat_map(|version| {
-                work.state
+                context
+                    .state
                     .instances_of(version)
-                    .filter(|instance| work.state.is_exclusive(instance))
-                    .map(|instance| work.state.instance_sentence(instance))
+                    .filter(|instance| context.state.is_exclusive(instance))
+                    .map(|instance| context.state.instance_sentence(instance))
             });
         std::iter::once(
             "the new release is taking over the exclusive types, and requests to them wait"
@@ -120,9 +121,9 @@ impl StepLogic for Promote {
 pub(crate) struct Drain;
 
 impl Drain {
-    fn old(work: &StepContext<'_>) -> Vec<InstanceId> {
-        let before = work.application.switch.and_then(|switch| switch.from);
-        let before = before.and_then(|number| work.application.versions.get(&number));
+    fn old(context: &StepContext<'_>) -> Vec<InstanceId> {
+        let before = context.application.switch.and_then(|switch| switch.from);
+        let before = before.and_then(|number| context.application.versions.get(&number));
         let instances = before.into_iter().flat_map(|version| &version.instances);
         instances.copied().collect()
     }
@@ -130,32 +131,32 @@ impl Drain {
 
 impl StepLogic for Drain {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.enter(target.application, SwitchPhase::Draining);
+        change.enter_phase(target.application, SwitchPhase::Draining);
     }
 
-    fn is_met(&self, work: &StepContext<'_>) -> bool {
-        is_first(work)
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        is_first(context)
     }
 
-    fn may_complete(&self, work: &StepContext<'_>) -> bool {
-        is_in(work, SwitchPhase::Draining)
+    fn may_complete(&self, context: &StepContext<'_>) -> bool {
+        is_in_phase(context, SwitchPhase::Draining)
     }
 
-    fn is_heard(&self, work: &StepContext<'_>, new_plan: &PlanBuilder<'_>) -> bool {
-        let until = switch_deadline(work.state, work.application);
+    fn is_confirmed(&self, context: &StepContext<'_>, new_plan: &PlanBuilder<'_>) -> bool {
+        let until = switch_deadline(context.state, context.application);
         until.is_some_and(|until| new_plan.now >= until)
-            || Self::old(work)
+            || Self::old(context)
                 .into_iter()
                 .all(|instance| new_plan.is_drained(instance))
     }
 
-    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
-        let Some(switch) = work.application.switch else {
+    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+        let Some(switch) = context.application.switch else {
             return Vec::new();
         };
-        let state = work.state;
-        let mut lines = state.waits_for_drain(&Self::old(work), switch.since, sightings);
-        lines.extend(waits_for_routers(work, sightings));
+        let state = context.state;
+        let mut lines = state.waits_for_drain(&Self::old(context), switch.since, reports);
+        lines.extend(waits_for_routers(context, reports));
         lines
     }
 }
@@ -172,7 +173,7 @@ impl StepLogic for Retire {
         true
     }
 
-    fn waits(&self, _: &StepContext<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
         Vec::new()
     }
 }

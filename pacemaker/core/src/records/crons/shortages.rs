@@ -40,8 +40,8 @@ impl Shortages {
     }
 
     /// Records a shortage since then, or extends a known one.
-    pub(crate) fn note(&mut self, who: Option<ApplicationId>, since: Timestamp, now: Timestamp) {
-        let shortage = self.0.entry(who).or_insert(Shortage { since, until: now });
+    pub(crate) fn record(&mut self, key: Option<ApplicationId>, since: Timestamp, now: Timestamp) {
+        let shortage = self.0.entry(key).or_insert(Shortage { since, until: now });
         shortage.since = shortage.since.min(since);
         shortage.until = now;
     }
@@ -51,18 +51,18 @@ impl Shortages {
         self.0.remove(&Some(application));
     }
 
-    pub(crate) fn get(&self, who: Option<ApplicationId>) -> Option<Shortage> {
-        self.0.get(&who).copied()
+    pub(crate) fn get(&self, key: Option<ApplicationId>) -> Option<Shortage> {
+        self.0.get(&key).copied()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Option<ApplicationId>, Shortage)> {
-        self.0.iter().map(|(who, shortage)| (*who, *shortage))
+        self.0.iter().map(|(key, shortage)| (*key, *shortage))
     }
 
     /// True if what was due then was noticed in time, and has lacked capacity ever since.
-    pub(crate) fn explain(&self, application: ApplicationId, due: Timestamp) -> bool {
-        let both = [Some(application), None];
-        let mut shortages = both.into_iter().filter_map(|who| self.get(who));
+    pub(crate) fn covers(&self, application: ApplicationId, due: Timestamp) -> bool {
+        let keys = [Some(application), None];
+        let mut shortages = keys.into_iter().filter_map(|key| self.get(key));
         shortages.any(|shortage| shortage.since.since(due) <= CRON_GRACE)
     }
 }

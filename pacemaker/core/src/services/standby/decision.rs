@@ -33,29 +33,29 @@ pub struct Instruction {
 
 /// The responses of a database's servers to one leader. Its times come from a clock that cannot be set.
 #[derive(Clone, Debug, Default)]
-pub struct ServerSightings {
+pub struct ServerNodeReports {
     now: Timestamp,
-    servers: BTreeMap<NodeId, Sighting>,
+    servers: BTreeMap<NodeId, NodeReport>,
 }
 
 #[derive(Clone, Debug)]
-struct Sighting {
+struct NodeReport {
     /// The last response; none if the last request failed.
     status: Option<ServerStatus>,
 
     /// When it last did its work, or was first asked.
-    well_at: Timestamp,
+    healthy_at: Timestamp,
 }
 
-impl ServerSightings {
+impl ServerNodeReports {
     /// Records one round of responses.
-    pub fn note(&mut self, now: Timestamp, responses: Vec<(NodeId, Option<ServerStatus>)>) {
+    pub fn record(&mut self, now: Timestamp, responses: Vec<(NodeId, Option<ServerStatus>)>) {
         let mut before = std::mem::take(&mut self.servers);
         let has_primary = responses
             .iter()
             .any(|(_, status)| status.as_ref().is_some_and(|one| one.stage.is_up()));
         for (node, status) in responses {
-            let is_well = status
+            let healthy = status
                 .as_ref()
                 .filter(|one| one.trouble.is_none())
                 .is_some_and(|one| {
@@ -64,19 +64,19 @@ impl ServerSightings {
                         || must_wait
                         || matches!(one.stage, ServerStage::Copying | ServerStage::Streaming)
                 });
-            let well_at = before
+            let healthy_at = before
                 .remove(&node)
-                .filter(|_| !is_well)
-                .map_or(now, |last| last.well_at);
-            self.servers.insert(node, Sighting { status, well_at });
+                .filter(|_| !healthy)
+                .map_or(now, |last| last.healthy_at);
+            self.servers.insert(node, NodeReport { status, healthy_at });
         }
         self.now = now;
     }
 
     /// Gives all servers time for their new roles.
     pub fn restart_clocks(&mut self) {
-        for sighting in self.servers.values_mut() {
-            sighting.well_at = self.now;
+        for report in self.servers.values_mut() {
+            report.healthy_at = self.now;
         }
     }
 
@@ -84,10 +84,10 @@ impl ServerSightings {
         self.servers.get(&node)?.status.as_ref()
     }
 
-    pub(super) fn unwell_for(&self, node: NodeId) -> Span {
+    pub(super) fn unhealthy_for(&self, node: NodeId) -> Span {
         self.servers
             .get(&node)
-            .map_or(Span(0), |one| self.now.since(one.well_at))
+            .map_or(Span(0), |one| self.now.since(one.healthy_at))
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) struct Pair<'a> {
     pub(super) server: &'a Application,
     pub(super) record: &'a Replication,
     pub(super) primary: NodeId,
-    pub(super) seen: &'a ServerSightings,
+    pub(super) seen: &'a ServerNodeReports,
 }
 
 impl State {
@@ -112,7 +112,11 @@ impl State {
 
     /// The requests to all servers of a database.
     #[must_use]
-    pub fn instructions(&self, server: ApplicationId, seen: &ServerSightings) -> Vec<Instruction> {
+    pub fn instructions(
+        &self,
+        server: ApplicationId,
+        seen: &ServerNodeReports,
+    ) -> Vec<Instruction> {
         let Some(pair) = self.pair(server, seen) else {
             return Vec::new();
         };
@@ -125,11 +129,11 @@ impl State {
     pub fn replication_step(
         &self,
         server: ApplicationId,
-        seen: &ServerSightings,
+        seen: &ServerNodeReports,
     ) -> Option<StepReplication> {
         let pair = self.pair(server, seen)?;
         let report = || {
-            Some(pair.trouble())
+            Some(pair.problem())
                 .filter(|trouble| *trouble != pair.record.trouble)
                 .map(ReplicationStep::Report)
         };
@@ -141,7 +145,7 @@ impl State {
     }
 
     /// None while the server is moved, upgraded or restored as a single one.
-    fn pair<'a>(&'a self, server: ApplicationId, seen: &'a ServerSightings) -> Option<Pair<'a>> {
+    fn pair<'a>(&'a self, server: ApplicationId, seen: &'a ServerNodeReports) -> Option<Pair<'a>> {
         let server = self.applications.get(&server)?;
         let is_moving = server
             .backups
@@ -179,11 +183,11 @@ impl State {
         }
         let icu = |node: Option<NodeId>| self.nodes.get(&node?).and_then(icu_of);
         if icu(Some(node)).is_none() || icu(Some(node)) != icu(server.data_node) {
-            let why = format!(
+            let reason = format!(
                 "{} has another version of ICU or of `pm`, so it cannot be a standby: remove the standby to move the database there",
-                self.node_in_words(node)
+                self.describe_node(node)
             );
-            return Err(reject(RejectionCode::NotOffered, why));
+            return Err(reject(RejectionCode::NotOffered, reason));
         }
         Ok(())
     }
@@ -198,7 +202,7 @@ impl Pair<'_> {
             .port?;
         Some(Partner {
             node,
-            address: SocketAddr::new(self.state.brief(node)?.address, port),
+            address: SocketAddr::new(self.state.node_summary(node)?.address, port),
         })
     }
 
@@ -259,7 +263,7 @@ impl Pair<'_> {
     }
 
     fn next_step(&self) -> Option<ReplicationStep> {
-        if let Some((node, status)) = self.later_server() {
+        if let Some((node, status)) = self.newer_server() {
             return status
                 .is_primary
                 .then_some(ReplicationStep::Adopt(node, status.epoch));
@@ -273,7 +277,7 @@ impl Pair<'_> {
         }
         let promotion = self
             .reason_to_promote()
-            .map(|why| ReplicationStep::Promote(why.to_owned()));
+            .map(|reason| ReplicationStep::Promote(reason.to_owned()));
         promotion
             .or_else(|| self.pairing_step())
             .or_else(|| self.end_of_move())
@@ -281,11 +285,11 @@ impl Pair<'_> {
     }
 
     /// The server with the latest role, if that is later than the record.
-    pub(super) fn later_server(&self) -> Option<(NodeId, &ServerStatus)> {
+    pub(super) fn newer_server(&self) -> Option<(NodeId, &ServerStatus)> {
         let nodes = std::iter::once(self.primary).chain(self.record.members());
         let statuses = nodes.filter_map(|node| Some((node, self.seen.status(node)?)));
-        let later = statuses.filter(|(_, status)| status.epoch > self.record.epoch);
-        later.max_by_key(|(_, status)| (status.epoch, status.is_primary))
+        let newer = statuses.filter(|(_, status)| status.epoch > self.record.epoch);
+        newer.max_by_key(|(_, status)| (status.epoch, status.is_primary))
     }
 
     fn reason_to_promote(&self) -> Option<&str> {
@@ -300,7 +304,7 @@ impl Pair<'_> {
             return (!self.seen.status(successor)?.has_granted_lease)
                 .then_some("it did not respond");
         };
-        if self.seen.unwell_for(self.primary) >= self.state.settings().node_ttl {
+        if self.seen.unhealthy_for(self.primary) >= self.state.settings().node_ttl {
             return Some(
                 primary
                     .trouble
@@ -351,14 +355,14 @@ impl Pair<'_> {
             !self.state.is_node(node) || self.has_failed(node) || self.has_failed(self.primary);
         has_failed.then(|| {
             ReplicationStep::EndMove(
-                self.trouble()
+                self.problem()
                     .or_else(|| Some(format!("node {node} is gone"))),
             )
         })
     }
 
     fn has_failed(&self, node: NodeId) -> bool {
-        self.seen.unwell_for(node).0
+        self.seen.unhealthy_for(node).0
             >= self
                 .state
                 .settings()

@@ -6,25 +6,25 @@ use common::replication::ServerStage;
 
 use super::decision::Pair;
 use super::{ReplicationStep, StepReplication};
-use crate::log_command::AuditNote;
+use crate::log_command::AuditMessage;
 use crate::records::applications::Application;
 use crate::records::replication::StandbyPhase;
 use crate::state::State;
 
 impl Pair<'_> {
     /// The most important problem. The text stays the same while it lasts, because each change is a log entry.
-    pub(super) fn trouble(&self) -> Option<String> {
-        if let Some((node, _)) = self.later_server() {
+    pub(super) fn problem(&self) -> Option<String> {
+        if let Some((node, _)) = self.newer_server() {
             return Some(format!(
                 "the server on {} has a later role than the cluster remembers, and its primary does not respond",
-                self.state.node_in_words(node)
+                self.state.describe_node(node)
             ));
         }
-        if let Some(why) = self.trouble_of("primary", self.primary) {
-            return Some(why);
+        if let Some(reason) = self.server_problem("primary", self.primary) {
+            return Some(reason);
         }
         if let Some(standby) = self.record.standby {
-            return self.trouble_of("standby", standby);
+            return self.server_problem("standby", standby);
         }
         if !self.record.is_wanted {
             let mut retired = self.record.retired.iter().filter(|node| {
@@ -32,18 +32,18 @@ impl Pair<'_> {
                     .status(**node)
                     .is_none_or(|one| one.trouble.is_some())
             });
-            return retired.find_map(|node| self.trouble_of("standby", *node));
+            return retired.find_map(|node| self.server_problem("standby", *node));
         }
         let major = self.seen.status(self.primary)?.major?;
         self.candidate(major).is_none()
             .then(|| format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it and restart the agent"))
     }
 
-    fn trouble_of(&self, role: &str, node: NodeId) -> Option<String> {
-        if self.seen.unwell_for(node) < self.state.settings().node_ttl {
+    fn server_problem(&self, role: &str, node: NodeId) -> Option<String> {
+        if self.seen.unhealthy_for(node) < self.state.settings().node_ttl {
             return None;
         }
-        let server = format!("the {role} on {}", self.state.node_in_words(node));
+        let server = format!("the {role} on {}", self.state.describe_node(node));
         let Some(status) = self.seen.status(node) else {
             let is_old = node == self.primary
                 && self.record.standby.is_none()
@@ -56,7 +56,7 @@ impl Pair<'_> {
             return Some(format!("{server} does not respond to the leader{advice}"));
         };
         match (&status.trouble, status.stage) {
-            (Some(why), _) => Some(format!("{server} has a problem: {why}")),
+            (Some(reason), _) => Some(format!("{server} has a problem: {reason}")),
 
             (None, ServerStage::Waiting) => {
                 Some(format!("{server} cannot stream from the primary"))
@@ -71,7 +71,7 @@ impl State {
     pub(crate) fn standby_view(&self, server: &Application) -> Option<StandbyView> {
         let (record, primary) = server.replication.as_deref().zip(server.data_node)?;
         let standby = match (
-            record.standby.map(|node| self.node_in_words(node)),
+            record.standby.map(|node| self.describe_node(node)),
             record.phase,
         ) {
             _ if !record.is_wanted => "its standby is being removed".to_owned(),
@@ -87,25 +87,29 @@ impl State {
             is_in_sync: record.successor().is_some(),
             summary: format!(
                 "the primary is on {}, and {standby}",
-                self.node_in_words(primary)
+                self.describe_node(primary)
             ),
             trouble: record.trouble.clone(),
         })
     }
 
     /// The lines of `pm why` about the standbys of an application's databases, or of a server.
-    pub(crate) fn standbys_in_words(&self, application: &Application) -> Vec<String> {
+    pub(crate) fn describe_standbys(&self, application: &Application) -> Vec<String> {
         let owned = application
             .servers
             .values()
             .filter_map(|id| self.applications.get(id));
         let lines = owned.chain([application]).filter_map(|server| {
             let StandbyView {
-                summary, trouble, ..
+                summary,
+                trouble: problem,
+                ..
             } = self.standby_view(server)?;
-            let trouble = trouble.map(|why| format!("; {why}")).unwrap_or_default();
+            let problem = problem
+                .map(|reason| format!("; {reason}"))
+                .unwrap_or_default();
             Some(format!(
-                "`{}`: {summary}{trouble}",
+                "`{}`: {summary}{problem}",
                 server.serves.as_ref()?.service
             ))
         });
@@ -120,9 +124,9 @@ impl State {
                 .standby_view(server)
                 .filter(|view| !view.is_in_sync || view.trouble.is_some())?;
             let served = server.wanted_standby().and(server.serves.as_ref())?;
-            let why = view.trouble.unwrap_or(view.summary);
+            let reason = view.trouble.unwrap_or(view.summary);
             Some(format!(
-                "The database `{}` of `{}` is at risk: {why}.",
+                "The database `{}` of `{}` is at risk: {reason}.",
                 served.service,
                 self.typed(served.application)
             ))
@@ -131,15 +135,15 @@ impl State {
     }
 
     /// The entry of the audit log for a step that is about to be taken, if it is worth one.
-    pub(super) fn step_in_words(&self, command: &StepReplication) -> Option<AuditNote> {
+    pub(super) fn describe_step(&self, command: &StepReplication) -> Option<AuditMessage> {
         let server = self.applications.get(&command.server)?;
         let (served, record) = server.serves.as_ref().zip(server.replication.as_deref())?;
-        let (service, primary) = (&served.service, self.node_in_words(server.data_node?));
-        let standby = || record.standby.map(|node| self.node_in_words(node));
+        let (service, primary) = (&served.service, self.describe_node(server.data_node?));
+        let standby = || record.standby.map(|node| self.describe_node(node));
         let text = match &command.step {
             ReplicationStep::Place(node) => format!(
                 "started a standby of `{service}` on {}",
-                self.node_in_words(*node)
+                self.describe_node(*node)
             ),
             ReplicationStep::Confirm => {
                 format!("found the standby of `{service}` on {} in sync", standby()?)
@@ -148,15 +152,15 @@ impl State {
                 "let `{service}` continue without its standby on {}",
                 standby()?
             ),
-            ReplicationStep::Promote(why) => {
+            ReplicationStep::Promote(reason) => {
                 format!(
-                    "promoted the standby of `{service}` on {} in place of {primary}: {why}",
+                    "promoted the standby of `{service}` on {} in place of {primary}: {reason}",
                     standby()?
                 )
             }
             ReplicationStep::Adopt(node, _) => format!(
                 "found the primary of `{service}` on {}",
-                self.node_in_words(*node)
+                self.describe_node(*node)
             ),
             ReplicationStep::Pair
             | ReplicationStep::Forget(_)
@@ -164,6 +168,6 @@ impl State {
             | ReplicationStep::Report(_)
             | ReplicationStep::Finish => return None,
         };
-        Some(AuditNote::application(served.application, text))
+        Some(AuditMessage::application(served.application, text))
     }
 }

@@ -33,9 +33,9 @@ fn world() -> CronWorld {
 }
 
 /// Requests of each cron that are made at this moment.
-fn at_once(world: &mut CronWorld) -> BTreeMap<String, usize> {
+fn immediate_calls(world: &mut CronWorld) -> BTreeMap<String, usize> {
     let before = world.calls.len();
-    world.lead();
+    world.run_leader();
     let mut count = BTreeMap::new();
     for call in &world.calls[before..] {
         *count.entry(call.cron.to_string()).or_default() += 1;
@@ -44,12 +44,12 @@ fn at_once(world: &mut CronWorld) -> BTreeMap<String, usize> {
 }
 
 fn each_slot_is_fired_at_most_once(world: &CronWorld) {
-    let twice: Vec<_> = world
+    let duplicates: Vec<_> = world
         .first_attempts()
         .into_iter()
         .filter(|(_, count)| *count > 1)
         .collect();
-    assert_eq!(twice, []);
+    assert_eq!(duplicates, []);
 }
 
 #[test]
@@ -59,14 +59,14 @@ fn c3_no_step_of_the_clock_makes_more_than_one_request_of_a_cron() {
             let mut world = world();
             world.step_clock(sign * signed(step));
 
-            let forward = at_once(&mut world);
+            let forward = immediate_calls(&mut world);
             world.run_for(10 * MINUTE);
             world.step_clock(-sign * signed(step));
-            let back = at_once(&mut world);
+            let backward = immediate_calls(&mut world);
             world.run_for(2 * HOUR);
 
             assert!(forward.values().all(|count| *count <= 1), "{forward:?}");
-            assert!(back.values().all(|count| *count <= 1), "{back:?}");
+            assert!(backward.values().all(|count| *count <= 1), "{backward:?}");
             each_slot_is_fired_at_most_once(&world);
         }
     }
@@ -85,9 +85,9 @@ fn c3_schedule_goes_on_at_once_after_the_clock_was_ahead_for_a_while() {
 
         // What was fired while the clock was ahead is not fired again.
         let ahead = if step > DAY { 0 } else { 11 };
-        assert_eq!(world.called("minute-skip").len(), 24 * 60 - ahead);
-        assert_eq!(world.called("hour-skip").len(), 24);
-        assert_eq!(world.called("day-skip").len(), 1);
+        assert_eq!(world.called_slots("minute-skip").len(), 24 * 60 - ahead);
+        assert_eq!(world.called_slots("hour-skip").len(), 24);
+        assert_eq!(world.called_slots("day-skip").len(), 1);
         each_slot_is_fired_at_most_once(&world);
     }
 }
@@ -104,7 +104,7 @@ fn c3_slot_that_passed_only_on_a_wrong_clock_is_fired_when_it_comes() {
     world.run_for(DAY);
 
     let noon = START / DAY * DAY + 12 * HOUR;
-    assert_eq!(world.called("day-skip"), [noon]);
+    assert_eq!(world.called_slots("day-skip"), [noon]);
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn c3_clock_that_was_behind_fires_nothing_twice_when_it_is_right_again() {
     let before = world.calls.len();
 
     world.step_clock(signed(HOUR));
-    let burst = at_once(&mut world);
+    let burst = immediate_calls(&mut world);
     world.run_for(10 * MINUTE);
 
     assert!(burst.values().all(|count| *count <= 1), "{burst:?}");
@@ -127,10 +127,10 @@ fn c3_clock_that_was_behind_fires_nothing_twice_when_it_is_right_again() {
 #[test]
 fn c3_leaders_whose_clocks_are_an_hour_apart_take_turns() {
     let mut world = world();
-    for turn in 0..20 {
+    for round in 0..20 {
         world.elect();
-        world.offset = if turn % 2 == 0 { signed(HOUR) } else { 0 };
-        let burst = at_once(&mut world);
+        world.offset = if round % 2 == 0 { signed(HOUR) } else { 0 };
+        let burst = immediate_calls(&mut world);
         assert!(burst.values().all(|count| *count <= 1), "{burst:?}");
         world.run_for(3 * MINUTE);
     }
@@ -139,7 +139,7 @@ fn c3_leaders_whose_clocks_are_an_hour_apart_take_turns() {
     world.run_for(3 * HOUR);
 
     // An hour of slots was fired ahead of time at most, and then every minute again.
-    assert!(world.called("minute-skip").len() >= 100);
+    assert!(world.called_slots("minute-skip").len() >= 100);
     each_slot_is_fired_at_most_once(&world);
 }
 
@@ -148,12 +148,12 @@ fn c3_small_corrections_of_the_clock_change_nothing() {
     let mut world = world();
     world.calls.clear();
     let first = world.real.0 / MINUTE * MINUTE + MINUTE;
-    for turn in 0..60_u64 {
-        world.step_clock(if turn % 3 == 0 { -400 } else { 200 });
+    for round in 0..60_u64 {
+        world.step_clock(if round % 3 == 0 { -400 } else { 200 });
         world.run_for(MINUTE);
     }
 
-    let called = world.called("minute-skip");
+    let called = world.called_slots("minute-skip");
 
     let expected: Vec<u64> = (0..called.len() as u64)
         .map(|slot| first + slot * MINUTE)
@@ -170,7 +170,7 @@ fn e5_request_under_way_is_not_doubled_by_a_clock_that_is_set() {
             let mut slow = cron("slow", "* * * * *");
             slow.retries = 3;
             world.deploy(&with_crons("hello", vec![slow]));
-            world.takes = (4 * MINUTE, 4 * MINUTE);
+            world.duration = (4 * MINUTE, 4 * MINUTE);
             world.run_for(MINUTE);
             assert_eq!(world.calls.len(), 1);
 
@@ -196,7 +196,7 @@ fn pause_of_three_hours_is_no_storm() {
     let mut world = world();
     world.sleep_for(3 * HOUR);
 
-    let burst = at_once(&mut world);
+    let burst = immediate_calls(&mut world);
 
     let expected: Vec<(&str, usize)> = vec![
         ("web/hour-once", 1),

@@ -164,7 +164,7 @@ fn request(world: &CronWorld, op: &Op) -> Option<Command> {
             cron: key(NAMES[usize::from(*name)]),
         }),
         Op::Repeat(number) => {
-            let past = &world.past;
+            let past = &world.history;
             past.get(usize::from(*number) % past.len().max(1))?.clone()
         }
         Op::Wait(_)
@@ -209,11 +209,11 @@ fn perform(world: &mut CronWorld, op: &Op) {
             }
         }
         Op::CommitUnheard => {
-            world.commit_unheard();
+            world.commit_undelivered();
             world.elect();
         }
-        Op::Hear => world.hear(),
-        Op::StartAgain(node) => world.start_again(NodeId(u64::from(*node))),
+        Op::Hear => world.deliver_grants(),
+        Op::StartAgain(node) => world.restart(NodeId(u64::from(*node))),
         Op::Promote(..)
         | Op::Rollback(_)
         | Op::Suspend(..)
@@ -225,13 +225,13 @@ fn perform(world: &mut CronWorld, op: &Op) {
 
 fn world(seed: u64) -> CronWorld {
     let mut world = CronWorld::new(seed);
-    world.takes = (0, 400 * SECOND);
+    world.duration = (0, 400 * SECOND);
     world.failures = 3;
     world.check_every = 5;
     world
 }
 
-fn slot_is_fired_at_most_once_and_tried_only_so_often(world: &CronWorld) {
+fn slots_fire_once_with_bounded_retries(world: &CronWorld) {
     for (slot, count) in world.first_attempts() {
         assert_eq!(count, 1, "{slot:?}");
     }
@@ -250,7 +250,7 @@ fn slot_is_fired_at_most_once_and_tried_only_so_often(world: &CronWorld) {
         assert!(
             attempts
                 .iter()
-                .all(|(attempt, own)| *attempt <= 1 + first.min(*own)),
+                .all(|(attempt, tick_calls)| *attempt <= 1 + first.min(*tick_calls)),
             "{run}: {attempts:?}"
         );
     }
@@ -279,7 +279,7 @@ fn without_losses(command: Option<Command>) -> Vec<String> {
 /// Does `op`. A decision is committed twice only when a leader did not hear of the first time and is
 /// one no more; who leads then reads all crons anew. (One that plans on would see what a repetition has
 /// done to a cron's record at the cron's next slot only.)
-fn perform_and_lead_on(world: &mut CronWorld, op: &Op) {
+fn perform_and_plan(world: &mut CronWorld, op: &Op) {
     perform(world, op);
     if matches!(op, Op::Repeat(_)) {
         perform(world, &Op::Elect);
@@ -298,19 +298,19 @@ proptest! {
         let mut world = world(seed);
         for op in &ops {
             perform(&mut world, op);
-            let broken = world.state.invariants();
-            prop_assert!(broken.is_empty(), "after {:?}: {:#?}", op, broken);
+            let violations = world.state.invariants();
+            prop_assert!(violations.is_empty(), "after {:?}: {:#?}", op, violations);
         }
         world.run_for(HOUR);
 
-        slot_is_fired_at_most_once_and_tried_only_so_often(&world);
+        slots_fire_once_with_bounded_retries(&world);
     }
 
     #[test]
     fn planner_that_remembers_decides_the_same(ops in ops(), seed in any::<u64>()) {
         let mut world = world(seed);
         for op in &ops {
-            perform_and_lead_on(&mut world, op);
+            perform_and_plan(&mut world, op);
             let remembered = without_losses(world.clone().decisions());
             prop_assert_eq!(remembered, without_losses(world.fresh_decisions()), "after {:?}", op);
         }
@@ -320,8 +320,8 @@ proptest! {
     fn nothing_is_decided_before_the_next_deadline(ops in ops(), seed in any::<u64>()) {
         let mut world = world(seed);
         for op in &ops {
-            perform_and_lead_on(&mut world, op);
-            world.lead();
+            perform_and_plan(&mut world, op);
+            world.run_leader();
             let early = match world.next_deadline() {
                 Some(deadline) => Timestamp(deadline.0 - 1),
                 None => world.wall().after(Span(HOUR)),
@@ -345,7 +345,7 @@ proptest! {
             farthest = farthest.max(world.wall());
         }
         let application = *world.state.applications().keys().next().unwrap();
-        world.takes = (0, SECOND);
+        world.duration = (0, SECOND);
         world.resume(application, "tick");
         // All that was under way has ended by then, and the clock is right.
         world.offset = 0;
@@ -357,8 +357,8 @@ proptest! {
         // A slot that was skipped while the clock was ahead, between two that were fired, is not made
         // up for; what the clock had not shown yet comes without exception.
         let calls = world.calls.iter();
-        let own = calls.filter(|call| call.application == application && call.cron == key("tick"));
-        let called: BTreeSet<Timestamp> = own.map(|call| call.scheduled).collect();
+        let tick_calls = calls.filter(|call| call.application == application && call.cron == key("tick"));
+        let called: BTreeSet<Timestamp> = tick_calls.map(|call| call.scheduled).collect();
         let slots = (start.0.div_ceil(MINUTE)..).map(|minute| Timestamp(minute * MINUTE));
         let (mut stalled, mut longest) = (0_u32, 0);
         for slot in slots.take_while(|slot| *slot < world.real) {
@@ -367,6 +367,6 @@ proptest! {
             prop_assert!(stalled == 0 || slot <= farthest, "{slot} was not fired");
         }
         prop_assert!(longest <= STALL_MAX, "{longest} slots in a row were not fired");
-        slot_is_fired_at_most_once_and_tried_only_so_often(&world);
+        slots_fire_once_with_bounded_retries(&world);
     }
 }

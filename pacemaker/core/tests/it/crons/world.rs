@@ -17,7 +17,7 @@ use pacemaker_core::command::{
     SuspendCron,
 };
 use pacemaker_core::crons::CronPlanner;
-use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::{State, plan};
 
 use crate::generators::{CLUSTER_HOSTNAME, instance_type, node, package, version_spec};
@@ -96,22 +96,22 @@ pub(crate) struct CronWorld {
     pub(crate) offset: i64,
     pub(crate) leader: NodeId,
     /// Pacemakers that make no request any more.
-    pub(crate) gone: BTreeSet<NodeId>,
+    pub(crate) dead_nodes: BTreeSet<NodeId>,
     /// Requests are recorded, unless there are too many to keep.
     pub(crate) calls: Vec<Call>,
     /// How long requests take at least and at most.
-    pub(crate) takes: (u64, u64),
+    pub(crate) duration: (u64, u64),
     /// Answers come in these steps, so that several are reported at once.
-    pub(crate) grain: u64,
+    pub(crate) granularity: u64,
     /// One request in so many fails; zero for none.
     pub(crate) failures: u64,
     /// Invariants are checked after every so many commands.
     pub(crate) check_every: u64,
     /// Decisions and reports, to be repeated.
-    pub(crate) past: Vec<Command>,
-    pub(crate) remembers: bool,
+    pub(crate) history: Vec<Command>,
+    pub(crate) keeps_history: bool,
     /// What was granted and not heard of yet, by whom.
-    unheard: Vec<(NodeId, CronGrant)>,
+    undelivered: Vec<(NodeId, CronGrant)>,
     planner: CronPlanner,
     in_flight: BTreeSet<(Timestamp, RunId, u32)>,
     details: BTreeMap<(RunId, u32), InFlight>,
@@ -127,22 +127,22 @@ impl CronWorld {
             real: Timestamp(START),
             offset: 0,
             leader: NodeId(1),
-            gone: BTreeSet::new(),
+            dead_nodes: BTreeSet::new(),
             calls: Vec::new(),
-            takes: (200, 200),
-            grain: 1,
+            duration: (200, 200),
+            granularity: 1,
             failures: 0,
             check_every: 1,
-            past: Vec::new(),
-            remembers: true,
-            unheard: Vec::new(),
+            history: Vec::new(),
+            keeps_history: true,
+            undelivered: Vec::new(),
             planner: CronPlanner::default(),
             in_flight: BTreeSet::new(),
             details: BTreeMap::new(),
             log_time: Timestamp(0),
             index: 0,
         };
-        let preparations = [
+        let setup = [
             Command::InitializeCluster(InitializeCluster {
                 id: "test".to_owned(),
                 hostname: CLUSTER_HOSTNAME.to_owned(),
@@ -158,7 +158,7 @@ impl CronWorld {
                 package: package("source"),
             }),
         ];
-        for command in preparations {
+        for command in setup {
             world.apply(&command).unwrap();
         }
         world
@@ -178,8 +178,8 @@ impl CronWorld {
         };
         let outcome = self.state.apply(command, &ctx);
         if self.index.is_multiple_of(self.check_every) {
-            let broken = self.state.invariants();
-            assert!(broken.is_empty(), "after {command:?}: {broken:#?}");
+            let violations = self.state.invariants();
+            assert!(violations.is_empty(), "after {command:?}: {violations:#?}");
         }
         outcome
     }
@@ -212,11 +212,11 @@ impl CronWorld {
     /// The planner of instances has its way; there are none, so nothing is waited for.
     pub(crate) fn settle(&mut self) {
         for _ in 0..100 {
-            let sightings = Sightings {
+            let reports = NodeReports {
                 elected: self.log_time,
-                ..Sightings::default()
+                ..NodeReports::default()
             };
-            let actions = plan(&self.state, &sightings, self.log_time);
+            let actions = plan(&self.state, &reports, self.log_time);
             if actions.is_empty() {
                 return;
             }
@@ -233,7 +233,9 @@ impl CronWorld {
     /// What the leader would decide now.
     pub(crate) fn decisions(&mut self) -> Option<Command> {
         let at = self.wall();
-        let decisions = self.planner.plan(&self.state, at, self.leader, &self.gone);
+        let decisions = self
+            .planner
+            .plan(&self.state, at, self.leader, &self.dead_nodes);
         (!decisions.is_empty()).then_some(Command::DecideCrons(DecideCrons {
             runner: self.leader,
             at,
@@ -243,8 +245,8 @@ impl CronWorld {
 
     /// Commits decisions; what is granted is sent by whoever still lives to do it.
     pub(crate) fn commit(&mut self, command: &Command) -> Vec<CronGrant> {
-        if self.remembers {
-            self.past.push(command.clone());
+        if self.keeps_history {
+            self.history.push(command.clone());
         }
         let Ok(Outcome::CronsDecided { grants }) = self.apply(command) else {
             panic!("decisions are never refused as a whole");
@@ -253,7 +255,7 @@ impl CronWorld {
     }
 
     /// The leader's loop, until nothing is due.
-    pub(crate) fn lead(&mut self) {
+    pub(crate) fn run_leader(&mut self) {
         for _ in 0..100_000 {
             let Some(command) = self.decisions() else {
                 if self
@@ -277,7 +279,8 @@ impl CronWorld {
         let runner = self.leader;
         assert!(self.state.cron_call(grant, runner).is_some(), "{grant:?}");
         let run = self.state.cron_run(grant.run).unwrap();
-        let takes = self.random.between(self.takes.0, self.takes.1) / self.grain * self.grain;
+        let takes = self.random.between(self.duration.0, self.duration.1) / self.granularity
+            * self.granularity;
         let fails = self.failures > 0 && self.random.one_in(self.failures);
         let duration = Span(takes).min(run.timeout);
         let result = if takes > run.timeout.0 {
@@ -323,20 +326,20 @@ impl CronWorld {
     }
 
     /// The leader commits what it decided and is cut off before it hears of it.
-    pub(crate) fn commit_unheard(&mut self) {
+    pub(crate) fn commit_undelivered(&mut self) {
         let Some(command) = self.decisions() else {
             return;
         };
         let grants = self.commit(&command);
         let leader = self.leader;
-        self.unheard
+        self.undelivered
             .extend(grants.into_iter().map(|grant| (leader, grant)));
     }
 
     /// Those who were cut off hear of their grants: too late to send. What is still theirs, they say.
-    pub(crate) fn hear(&mut self) {
+    pub(crate) fn deliver_grants(&mut self) {
         let ended = self.wall();
-        for (runner, grant) in std::mem::take(&mut self.unheard) {
+        for (runner, grant) in std::mem::take(&mut self.undelivered) {
             if self.state.cron_call(grant, runner).is_none() {
                 continue;
             }
@@ -383,8 +386,8 @@ impl CronWorld {
         }
         for (runner, reports) in reports {
             let command = Command::ReportCronRuns(ReportCronRuns { runner, reports });
-            if self.remembers {
-                self.past.push(command.clone());
+            if self.keeps_history {
+                self.history.push(command.clone());
             }
             self.apply(&command).unwrap();
         }
@@ -394,7 +397,7 @@ impl CronWorld {
     pub(crate) fn run_for(&mut self, milliseconds: u64) {
         let target = self.real.after(Span(milliseconds));
         loop {
-            self.lead();
+            self.run_leader();
             if self.real >= target {
                 return;
             }
@@ -423,24 +426,24 @@ impl CronWorld {
     pub(crate) fn kill_leader(&mut self) {
         let dead = self.leader;
         self.details.retain(|_, flight| flight.runner != dead);
-        self.gone.insert(dead);
+        self.dead_nodes.insert(dead);
         self.elect();
     }
 
     /// Another leads; the leader before it lives and reports what it waits for.
     pub(crate) fn elect(&mut self) {
         self.leader = NodeId(self.leader.0 % 3 + 1);
-        if self.gone.contains(&self.leader) {
-            self.start_again(self.leader);
+        if self.dead_nodes.contains(&self.leader) {
+            self.restart(self.leader);
         }
         self.planner = CronPlanner::default();
     }
 
     /// A pacemaker that was gone comes back.
-    pub(crate) fn start_again(&mut self, node: NodeId) {
+    pub(crate) fn restart(&mut self, node: NodeId) {
         self.apply(&Command::AbandonCronRuns(AbandonCronRuns { runner: node }))
             .unwrap();
-        self.gone.remove(&node);
+        self.dead_nodes.remove(&node);
     }
 
     /// The leader may have so many requests under way.
@@ -486,9 +489,9 @@ impl CronWorld {
     }
 
     /// The slots that were called, in the order of the calls.
-    pub(crate) fn called(&self, name: &str) -> Vec<u64> {
-        let own = self.calls.iter().filter(|call| call.cron == key(name));
-        own.map(|call| call.scheduled.0).collect()
+    pub(crate) fn called_slots(&self, name: &str) -> Vec<u64> {
+        let matching = self.calls.iter().filter(|call| call.cron == key(name));
+        matching.map(|call| call.scheduled.0).collect()
     }
 
     pub(crate) fn fresh_decisions(&self) -> Option<Command> {

@@ -68,7 +68,7 @@ impl Year {
     fn new(seed: u64) -> Self {
         let mut world = CronWorld::new(seed);
         world.check_every = u64::MAX;
-        world.remembers = false;
+        world.keeps_history = false;
         let mut random = Random::new(seed);
         let specs: Vec<CronSpec> = (0..APPLICATIONS * CRONS_EACH)
             .map(|number| spec(number, &mut random))
@@ -76,8 +76,8 @@ impl Year {
         for (number, crons) in specs.chunks(CRONS_EACH).enumerate() {
             world.deploy(&with_crons(&format!("app{number}"), crons.to_vec()));
         }
-        world.takes = (0, 8 * SECOND);
-        world.grain = SECOND;
+        world.duration = (0, 8 * SECOND);
+        world.granularity = SECOND;
         world.failures = 50;
         let ledgers = vec![Ledger::default(); specs.len()];
         Self {
@@ -88,14 +88,14 @@ impl Year {
     }
 
     /// Decides and commits until nothing is due, and keeps a ledger of it.
-    fn lead(&mut self) {
+    fn run_leader(&mut self) {
         while let Some(command) = self.world.decisions() {
             let runs = self.world.commit(&command);
             let Command::DecideCrons(DecideCrons { decisions, .. }) = &command else {
                 panic!("decisions");
             };
             for decision in decisions {
-                self.note(decision);
+                self.record(decision);
             }
             for run in runs {
                 self.world.send(run);
@@ -104,7 +104,7 @@ impl Year {
         }
     }
 
-    fn note(&mut self, decision: &CronDecision) {
+    fn record(&mut self, decision: &CronDecision) {
         match decision {
             CronDecision::Fire {
                 application,
@@ -132,14 +132,14 @@ impl Year {
     }
 
     fn ledger(&mut self, application: ApplicationId, cron: &CronKey) -> &mut Ledger {
-        let own: usize = cron.name.as_str()[1..].parse().unwrap();
+        let cron_index: usize = cron.name.as_str()[1..].parse().unwrap();
         let application = usize::try_from(application.0 - 1).unwrap();
-        &mut self.ledgers[application * CRONS_EACH + own]
+        &mut self.ledgers[application * CRONS_EACH + cron_index]
     }
 
     fn run_until(&mut self, target: Timestamp) {
         loop {
-            self.lead();
+            self.run_leader();
             if self.world.real >= target {
                 return;
             }
@@ -164,8 +164,8 @@ impl Year {
                     .missed
                     .iter()
                     .any(|(first, last)| (*first..=*last).contains(&slot));
-                let ways = u32::from(is_fired) + u32::from(is_skipped) + u32::from(is_missed);
-                assert_eq!(ways, 1, "{slot} of {spec:?}: {ledger:?}");
+                let outcomes = u32::from(is_fired) + u32::from(is_skipped) + u32::from(is_missed);
+                assert_eq!(outcomes, 1, "{slot} of {spec:?}: {ledger:?}");
                 fired += usize::from(is_fired);
                 others += usize::from(!is_fired);
                 after = slot;
@@ -221,7 +221,7 @@ impl Year {
             panic!("decisions");
         };
         for decision in decisions {
-            self.note(decision);
+            self.record(decision);
         }
     }
 }

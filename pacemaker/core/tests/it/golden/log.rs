@@ -20,7 +20,7 @@ type Entry = (Command, ApplyContext, Digest);
 
 #[test]
 fn log_of_the_first_release_gives_the_states_that_it_gave() {
-    write_if_asked();
+    write_if_requested();
 
     let log: Vec<Entry> = rmp_serde::from_slice(LOG_1).unwrap();
 
@@ -43,7 +43,7 @@ fn digest_of(state: &State) -> Digest {
 }
 
 /// Much of what can happen, as this release does it.
-fn specimen() -> Vec<Entry> {
+fn sample_log() -> Vec<Entry> {
     let mut runner = TestRunner::deterministic();
     let ops = loop {
         let ops = ops(2 * OPS).new_tree(&mut runner).unwrap().current();
@@ -72,13 +72,13 @@ fn specimen() -> Vec<Entry> {
     clippy::disallowed_methods,
     reason = "the one file that a person asks this test to write"
 )]
-fn write_if_asked() {
+fn write_if_requested() {
     if std::env::var("GOLDEN_WRITE").is_ok() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/tests/it/golden/log-of-this-release.msgpack"
         );
-        let bytes = rmp_serde::to_vec_named(&specimen()).unwrap();
+        let bytes = rmp_serde::to_vec_named(&sample_log()).unwrap();
         std::fs::write(path, bytes).unwrap();
     }
 }

@@ -4,13 +4,15 @@ use common::api::recovery::ArchiveView;
 use common::digest::Digest;
 use common::manifest::service::POSTGRES;
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{Command, NoteArchive, NoteRecovery, OrderRecovery, RejectionCode};
+use pacemaker_core::command::{
+    Command, OrderRecovery, RecordArchive, RecordRecovery, RejectionCode,
+};
 use pacemaker_core::limits::{ARCHIVE_FILES_MAX, RECOVERY_WINDOW};
 use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::services::{ArchiveEvent, ArchiveGoal, BackupTask};
 
-use super::lost_data::{SHOP, lead_for, lose, name, order, shop};
+use super::lost_data::{SHOP, lead_for, lose_node, name, order_task, shop};
 use crate::world::{Behaviour, World};
 
 const MINUTE: Span = Span::seconds(60);
@@ -30,8 +32,8 @@ fn view(world: &World) -> ArchiveView {
     world.state.archive_view(SHOP, &name(), world.now).unwrap()
 }
 
-fn note(world: &mut World, event: ArchiveEvent) {
-    let command = Command::NoteArchive(NoteArchive {
+fn record_event(world: &mut World, event: ArchiveEvent) {
+    let command = Command::RecordArchive(RecordArchive {
         application: SHOP,
         service: name(),
         event: Box::new(event),
@@ -62,7 +64,7 @@ fn base(world: &mut World) {
         files: vec![base],
         unmerged: 0,
     };
-    note(world, ArchiveEvent::Base { chain, head });
+    record_event(world, ArchiveEvent::Base { chain, head });
 }
 
 fn log(world: &mut World) -> ArchiveEvent {
@@ -79,7 +81,7 @@ fn log(world: &mut World) -> ArchiveEvent {
 fn round(world: &mut World, after: Span) {
     world.now = world.now.after(after);
     let event = log(world);
-    note(world, event);
+    record_event(world, event);
     if archive(world).needs_base(world.now) {
         base(world);
     }
@@ -125,7 +127,7 @@ fn log_that_another_task_has_already_archived_is_ignored() {
     round(&mut world, MINUTE);
     let before = archive(&world).clone();
 
-    note(&mut world, late);
+    record_event(&mut world, late);
 
     assert_eq!(*archive(&world), before);
 }
@@ -138,7 +140,7 @@ fn gap_is_reported_and_its_times_are_refused() {
     let missing = world.now.after(Span(1));
     world.now = world.now.after(MINUTE);
 
-    note(&mut world, ArchiveEvent::Gap);
+    record_event(&mut world, ArchiveEvent::Gap);
     base(&mut world);
 
     let problems = world.state.problems_of_backups(world.now).join("\n");
@@ -151,24 +153,24 @@ fn gap_is_reported_and_its_times_are_refused() {
 #[test]
 fn recovered_time_can_be_restored_after_the_machine_is_lost() {
     let (mut world, spec) = shop(4, POSTGRES);
-    lose(&mut world, &spec);
+    lose_node(&mut world, &spec);
     base(&mut world);
     let wanted = recovery(world.now);
 
     world
         .apply(&Command::OrderRecovery(wanted.clone()))
         .unwrap();
-    let note = NoteRecovery {
+    let record = RecordRecovery {
         order: wanted,
         outcome: Ok(Box::new(file(&mut world, "dump").0)),
     };
-    world.apply(&Command::NoteRecovery(note)).unwrap();
+    world.apply(&Command::RecordRecovery(record)).unwrap();
     let number = view(&world).recovery.unwrap().backup;
-    order(&mut world, BackupTask::Restore(number));
+    order_task(&mut world, BackupTask::Restore(number));
     lead_for(&mut world, 10_000);
 
-    let mut kept = world.state.backups_of(SHOP, &name()).unwrap().kept.iter();
-    assert!(kept.any(|backup| Some(backup.number) == number));
+    let mut backups = world.state.backups_of(SHOP, &name()).unwrap().kept.iter();
+    assert!(backups.any(|backup| Some(backup.number) == number));
     let goal = world.state.archive_goal(SHOP, &name(), world.now);
     assert_eq!(goal, Some(ArchiveGoal::Wait), "its new server is empty");
 }
@@ -177,9 +179,9 @@ fn recovered_time_can_be_restored_after_the_machine_is_lost() {
 fn a_failing_archive_is_an_alert_until_it_works_again() {
     let mut world = running(199);
 
-    note(&mut world, ArchiveEvent::Status(Some("full".to_owned())));
+    record_event(&mut world, ArchiveEvent::Status(Some("full".to_owned())));
     let failing = world.state.alerts(world.now);
-    note(&mut world, ArchiveEvent::Status(None));
+    record_event(&mut world, ArchiveEvent::Status(None));
 
     let message = &failing[0].notification;
     assert!(message.title.contains("point-in-time") && message.text.starts_with("full"));
@@ -189,12 +191,12 @@ fn a_failing_archive_is_an_alert_until_it_works_again() {
 #[test]
 fn lost_data_comes_from_an_archive_that_is_newer_than_the_backup() {
     let (mut world, spec) = shop(9, POSTGRES);
-    lose(&mut world, &spec);
+    lose_node(&mut world, &spec);
     base(&mut world);
     let mut chains = archive(&world).chains.clone();
     let source_with = |world: &mut World, chains: &[Chain]| {
-        note(world, ArchiveEvent::Found(chains.to_vec()));
-        order(world, BackupTask::Restore(None));
+        record_event(world, ArchiveEvent::Found(chains.to_vec()));
+        order_task(world, BackupTask::Restore(None));
         let source = world
             .state
             .wanted_backups()
@@ -202,7 +204,7 @@ fn lost_data_comes_from_an_archive_that_is_newer_than_the_backup() {
             .order
             .restore
             .unwrap();
-        super::lost_data::note(world, Err("only a look".to_owned()));
+        super::lost_data::record_outcome(world, Err("only a look".to_owned()));
         (source.place, source.at)
     };
     assert_eq!(

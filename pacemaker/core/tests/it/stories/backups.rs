@@ -7,8 +7,8 @@ use common::id::{ApplicationId, ApplicationName, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptProtocol, Command, CommitPackage, DeleteBackup, NoteBackup, OrderBackup, Outcome,
-    PlanBackups, RecordCleanup, Rejection, RejectionCode,
+    AdoptProtocol, Command, CommitPackage, DeleteBackup, OrderBackup, Outcome, PlanBackups,
+    RecordBackup, RecordCleanup, Rejection, RejectionCode,
 };
 use pacemaker_core::services::{BackupTask, CleanupKind};
 
@@ -34,7 +34,7 @@ pub(super) fn service() -> ServiceName {
 }
 
 /// Orders something; a person, or a plan when there is none.
-pub(super) fn order(world: &mut World, task: BackupTask, by: Option<&str>) -> u64 {
+pub(super) fn order_task(world: &mut World, task: BackupTask, by: Option<&str>) -> u64 {
     let command = Command::OrderBackup(OrderBackup {
         application: ApplicationId(1),
         service: service(),
@@ -58,7 +58,11 @@ pub(super) fn apply_as(
     world.apply(&command.with_key(key).with_author(by.map(author)))
 }
 
-pub(super) fn note(world: &mut World, order: u64, outcome: Result<Option<BackupLocation>, String>) {
+pub(super) fn record_outcome(
+    world: &mut World,
+    order: u64,
+    outcome: Result<Option<BackupLocation>, String>,
+) {
     let content = PackageReference {
         digest: Digest::of(b"content"),
         size: 7,
@@ -67,8 +71,8 @@ pub(super) fn note(world: &mut World, order: u64, outcome: Result<Option<BackupL
     world
         .apply(&Command::CommitPackage(CommitPackage { package }))
         .unwrap();
-    let outcome = outcome.map(|place| place.map(|place| (content, place)));
-    let command = Command::NoteBackup(NoteBackup {
+    let outcome = outcome.map(|location| location.map(|location| (content, location)));
+    let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: ApplicationId(1),
         service: service(),
@@ -81,26 +85,26 @@ pub(super) fn note(world: &mut World, order: u64, outcome: Result<Option<BackupL
 }
 
 pub(super) fn back_up(world: &mut World, by: Option<&str>) {
-    let order = order(world, BackupTask::Make, by);
-    note(world, order, Ok(Some(BackupLocation::Pacemakers)));
+    let order = order_task(world, BackupTask::Make, by);
+    record_outcome(world, order, Ok(Some(BackupLocation::Pacemakers)));
 }
 
 /// Restores a backup, and keeps the replaced data beside the live data.
 pub(super) fn restore(world: &mut World, number: Option<u64>) -> u64 {
-    let order = order(world, BackupTask::Restore(number), Some("laura"));
-    let place = BackupLocation::Beside {
+    let order = order_task(world, BackupTask::Restore(number), Some("laura"));
+    let location = BackupLocation::Beside {
         order,
         is_part: false,
     };
-    note(world, order, Ok(Some(place)));
+    record_outcome(world, order, Ok(Some(location)));
     order
 }
 
 /// The numbers of all backups, as people see them.
 pub(super) fn numbers(world: &World) -> Vec<u64> {
     let backups = world.state.backups_of(ApplicationId(1), &service());
-    let kept = backups.iter().flat_map(|backups| &backups.kept);
-    kept.map(|backup| backup.number).collect()
+    let retained = backups.iter().flat_map(|backups| &backups.kept);
+    retained.map(|backup| backup.number).collect()
 }
 
 #[test]
@@ -142,12 +146,12 @@ fn replaced_data_is_kept_for_a_week_and_deleted_after_that_is_recorded() {
     let discarded = world.state.discarded_data();
     assert_eq!(discarded.len(), 1);
     assert_eq!(discarded[0].order.order, first);
-    let done = Command::RecordCleanup(RecordCleanup {
+    let cleanup = Command::RecordCleanup(RecordCleanup {
         application: ApplicationId(1),
         service: service(),
         task: CleanupKind::Discard(first),
     });
-    world.apply(&done).unwrap();
+    world.apply(&cleanup).unwrap();
     assert_eq!(world.state.discarded_data(), []);
 }
 
@@ -159,14 +163,14 @@ fn replaced_data_can_be_restored_once_and_is_live_afterwards() {
     let backups = world.state.backups_of(ApplicationId(1), &service());
     assert_eq!(backups.unwrap().kept[1].number, 2);
 
-    let order = order(&mut world, BackupTask::Restore(Some(2)), Some("laura"));
+    let order = order_task(&mut world, BackupTask::Restore(Some(2)), Some("laura"));
     let delete = Command::DeleteBackup(DeleteBackup {
         application: ApplicationId(1),
         service: service(),
         number: 2,
     });
     assert_eq!(world.apply(&delete).unwrap_err().code, RejectionCode::Busy);
-    note(&mut world, order, Err("the server is away".to_owned()));
+    record_outcome(&mut world, order, Err("the server is away".to_owned()));
     assert_eq!(numbers(&world), [1, 2], "a failure changes nothing");
     restore(&mut world, Some(2));
 
@@ -179,7 +183,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
     back_up(&mut world, None);
     restore(&mut world, None);
 
-    order(&mut world, BackupTask::Restore(None), None);
+    order_task(&mut world, BackupTask::Restore(None), None);
 
     let wanted = world.state.wanted_backups().remove(0).order;
     assert_eq!(wanted.restore.unwrap().number, 1);
@@ -187,7 +191,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
 
 #[test]
 fn nothing_is_kept_after_a_restore_while_a_pacemaker_does_not_know_how() {
-    let mut world = World::of_the_first_release(175, 1);
+    let mut world = World::with_first_protocol(175, 1);
     let protocol = ProtocolVersion::SECOND;
     world
         .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
@@ -196,10 +200,10 @@ fn nothing_is_kept_after_a_restore_while_a_pacemaker_does_not_know_how() {
     world.finish(job);
     back_up(&mut world, Some("laura"));
 
-    let number = order(&mut world, BackupTask::Restore(None), None);
+    let number = order_task(&mut world, BackupTask::Restore(None), None);
 
     assert_eq!(number, 2, "as that release counts them");
-    note(&mut world, number, Ok(None));
+    record_outcome(&mut world, number, Ok(None));
     assert_eq!(numbers(&world), [1]);
     assert_eq!(world.state.discarded_data(), []);
 }

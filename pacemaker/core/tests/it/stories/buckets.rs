@@ -9,12 +9,12 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptBackup, AdoptProtocol, Command, KeepBackups, NoteBackup, NoteClusterBackup,
-    NoteRemovedObjects, OrderBackup, OrderClusterBackup, PlanBackups, RejectionCode,
+    AdoptBackup, AdoptProtocol, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups,
+    RecordBackup, RecordClusterBackup, RecordRemovedObjects, RejectionCode,
 };
 use pacemaker_core::services::BackupTask;
 
-use super::files::{deploy, note};
+use super::files::{deploy, record_outcome};
 use crate::world::World;
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 use pacemaker_core::records::cluster::{ClusterBackup, LockedKey};
@@ -26,7 +26,7 @@ fn service() -> ServiceName {
     ServiceName::parse("uploads").unwrap()
 }
 
-fn keep_in(url: &str, same: &[u32]) -> Command {
+fn use_bucket(url: &str, same: &[u32]) -> Command {
     Command::KeepBackups(KeepBackups {
         bucket: Some(Bucket {
             keeps_versions: false,
@@ -40,7 +40,7 @@ fn keep_in(url: &str, same: &[u32]) -> Command {
     })
 }
 
-fn order(task: BackupTask) -> Command {
+fn order_task(task: BackupTask) -> Command {
     Command::OrderBackup(OrderBackup {
         application: APPLICATION,
         service: service(),
@@ -67,9 +67,9 @@ fn written(number: u32, key: &str) -> (PackageReference, BackupLocation) {
 }
 
 fn back_up(world: &mut World, key: &str) {
-    world.apply(&order(BackupTask::Make)).unwrap();
+    world.apply(&order_task(BackupTask::Make)).unwrap();
     let number = world.state.buckets().current.unwrap();
-    note(world, Ok(Some(written(number, key))));
+    record_outcome(world, Ok(Some(written(number, key))));
 }
 
 fn abandoned(world: &World) -> Vec<String> {
@@ -82,7 +82,7 @@ fn world() -> World {
     let mut world = World::new(77, 1);
     let job = deploy(&mut world);
     world.finish(job);
-    world.apply(&keep_in("s3://one", &[])).unwrap();
+    world.apply(&use_bucket("s3://one", &[])).unwrap();
     world
 }
 
@@ -93,17 +93,21 @@ fn object_is_deleted_once_no_backup_has_it_and_none_is_restored_from_it() {
     back_up(&mut world, "second");
     assert_eq!(abandoned(&world), [""; 0]);
 
-    world.apply(&order(BackupTask::Restore(Some(1)))).unwrap();
+    world
+        .apply(&order_task(BackupTask::Restore(Some(1))))
+        .unwrap();
     world.apply(&keep_only(1)).unwrap();
     assert_eq!(abandoned(&world), [""; 0], "the first is being restored");
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
 
     assert_eq!(abandoned(&world), ["first"]);
-    let removed = NoteRemovedObjects {
+    let removed = RecordRemovedObjects {
         bucket: 1,
         keys: BTreeSet::from(["first".to_owned()]),
     };
-    world.apply(&Command::NoteRemovedObjects(removed)).unwrap();
+    world
+        .apply(&Command::RecordRemovedObjects(removed))
+        .unwrap();
     assert_eq!(abandoned(&world), [""; 0]);
     assert_eq!(
         world.state.known_objects(),
@@ -114,10 +118,10 @@ fn object_is_deleted_once_no_backup_has_it_and_none_is_restored_from_it() {
 #[test]
 fn second_backup_of_an_order_that_two_leaders_carried_out_is_deleted() {
     let mut world = world();
-    world.apply(&order(BackupTask::Make)).unwrap();
+    world.apply(&order_task(BackupTask::Make)).unwrap();
     let order = world.state.wanted_backups()[0].order.order;
     let mut noted = |key: &str| {
-        world.apply(&Command::NoteBackup(NoteBackup {
+        world.apply(&Command::RecordBackup(RecordBackup {
             reading: None,
             application: APPLICATION,
             service: service(),
@@ -146,7 +150,7 @@ fn backup_made_after_the_copy_that_goes_on_is_unknown_and_stays() {
     world.apply(&keep_only(1)).unwrap();
     back_up(&mut world, "lost");
 
-    world.go_on_with(copy);
+    world.recover_from(copy);
     world.apply(&keep_only(1)).unwrap();
     back_up(&mut world, "next");
 
@@ -163,17 +167,17 @@ fn unknown_backup_is_adopted_in_the_order_of_time_and_replaces_none() {
     world.apply(&keep_only(2)).unwrap();
     back_up(&mut world, "third");
 
-    let (content, place) = written(1, "second");
+    let (content, location) = written(1, "second");
     let adopt = Command::AdoptBackup(AdoptBackup {
         application: APPLICATION,
         service: service(),
         object: UnknownObject {
-            place: place.clone(),
+            place: location.clone(),
             at,
         },
     });
     world.apply(&adopt).unwrap();
-    note(&mut world, Ok(Some((content, place))));
+    record_outcome(&mut world, Ok(Some((content, location))));
 
     let backups = world.state.backups_of(APPLICATION, &service()).unwrap();
     let numbers: Vec<u64> = backups.kept.iter().map(|backup| backup.number).collect();
@@ -187,10 +191,10 @@ fn unknown_backup_is_adopted_in_the_order_of_time_and_replaces_none() {
 fn known_bucket_at_another_address_keeps_its_number_and_gets_the_new_key() {
     let mut world = world();
     back_up(&mut world, "first");
-    world.apply(&keep_in("s3://two", &[])).unwrap();
+    world.apply(&use_bucket("s3://two", &[])).unwrap();
     back_up(&mut world, "second");
 
-    world.apply(&keep_in("s3://one/", &[1])).unwrap();
+    world.apply(&use_bucket("s3://one/", &[1])).unwrap();
 
     let buckets = world.state.buckets();
     let urls = buckets.known.iter();
@@ -201,13 +205,13 @@ fn known_bucket_at_another_address_keeps_its_number_and_gets_the_new_key() {
 
 #[test]
 fn backups_made_before_the_upgrade_are_deleted_when_they_are_given_up() {
-    let mut world = World::of_the_first_release(78, 1);
+    let mut world = World::with_first_protocol(78, 1);
     let protocol = ProtocolVersion::SECOND;
     let adopt = |protocol| Command::AdoptProtocol(AdoptProtocol { protocol });
     world.apply(&adopt(protocol)).unwrap();
     let job = deploy(&mut world);
     world.finish(job);
-    world.apply(&keep_in("s3://one", &[])).unwrap();
+    world.apply(&use_bucket("s3://one", &[])).unwrap();
     back_up(&mut world, "first");
     assert!(world.state.buckets().objects.is_empty());
 
@@ -222,8 +226,8 @@ fn backups_made_before_the_upgrade_are_deleted_when_they_are_given_up() {
 fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     let mut world = world();
     world.apply(&keep_only(2)).unwrap();
-    world.apply(&order(BackupTask::Make)).unwrap();
-    note(&mut world, Err("the disk is full\nand more".to_owned()));
+    world.apply(&order_task(BackupTask::Make)).unwrap();
+    record_outcome(&mut world, Err("the disk is full\nand more".to_owned()));
     let problems = |world: &World| world.state.problems_of_backups(world.now);
 
     let help = "To make one now, run `pm service backup hello uploads`.";
@@ -234,8 +238,8 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     assert_eq!(problems(&world), [""; 0], "its test is still to come");
 
     // Whoever restores is told himself.
-    world.apply(&order(BackupTask::Restore(None))).unwrap();
-    note(&mut world, Err("the disk is full".to_owned()));
+    world.apply(&order_task(BackupTask::Restore(None))).unwrap();
+    record_outcome(&mut world, Err("the disk is full".to_owned()));
     assert_eq!(problems(&world), [""; 0]);
     world.now = world.now.after(Span::seconds(49 * 3_600));
     let overdue =
@@ -256,9 +260,9 @@ fn the_cluster_is_backed_up_on_its_schedule_and_only_a_new_backup_replaces_the_o
         every: Some(DAY),
     });
     assert!(world.apply(&schedule).is_err(), "there is no bucket");
-    world.apply(&keep_in("s3://backups", &[])).unwrap();
+    world.apply(&use_bucket("s3://backups", &[])).unwrap();
     world.apply(&schedule).unwrap();
-    let note = |world: &mut World, object: Result<String, String>| {
+    let record = |world: &mut World, object: Result<String, String>| {
         let (order, at) = (world.state.cluster_backups().order, world.now);
         let result = object.map(|object| ClusterBackup {
             missing: usize::from(object.starts_with("partial")),
@@ -268,7 +272,7 @@ fn the_cluster_is_backed_up_on_its_schedule_and_only_a_new_backup_replaces_the_o
             size: 1,
         });
         world
-            .apply(&Command::NoteClusterBackup(NoteClusterBackup {
+            .apply(&Command::RecordClusterBackup(RecordClusterBackup {
                 order,
                 result,
             }))
@@ -277,11 +281,11 @@ fn the_cluster_is_backed_up_on_its_schedule_and_only_a_new_backup_replaces_the_o
 
     for day in 1..=7 {
         assert!(world.state.is_cluster_backup_due(world.now));
-        note(&mut world, Ok(format!("day-{day}")));
+        record(&mut world, Ok(format!("day-{day}")));
         assert!(!world.state.is_cluster_backup_due(world.now));
         world.now = world.now.after(DAY);
     }
-    note(&mut world, Err("the bucket is full".to_owned()));
+    record(&mut world, Err("the bucket is full".to_owned()));
 
     assert_eq!(abandoned(&world), [""; 0]);
     assert!(world.state.problems_of_backups(world.now)[0].contains("is full"));
@@ -291,12 +295,12 @@ fn the_cluster_is_backed_up_on_its_schedule_and_only_a_new_backup_replaces_the_o
             .state
             .is_cluster_backup_due(world.now.after(Span::seconds(3600)))
     );
-    note(&mut world, Ok("day-8".to_owned()));
+    record(&mut world, Ok("day-8".to_owned()));
     assert_eq!(abandoned(&world), ["day-1"]);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
 
     for hour in 1..=9 {
-        note(&mut world, Ok(format!("partial-{hour}")));
+        record(&mut world, Ok(format!("partial-{hour}")));
     }
     assert_eq!(world.state.cluster_backups().kept[0].object, "day-8");
     assert!(world.state.problems_of_backups(world.now)[0].contains("lacks 1"));

@@ -27,7 +27,7 @@ fn set_builds(world: &mut World, number: u64, builds: BuildCapacity) {
     );
 }
 
-fn built(name: &str) -> VersionSpec {
+fn spec_with_build(name: &str) -> VersionSpec {
     with_prepare(version_spec(name, vec![instance_type("web", 1)]))
 }
 
@@ -55,7 +55,7 @@ fn deploy(world: &mut World, spec: &VersionSpec) -> (u64, bool) {
 #[test]
 fn build_returns_to_its_cache_and_never_uses_an_older_one() {
     let mut world = World::new(1, 2);
-    let spec = built("shop");
+    let spec = spec_with_build("shop");
     assert_eq!(
         [deploy(&mut world, &spec), deploy(&mut world, &spec)],
         [(1, false); 2]
@@ -84,7 +84,7 @@ fn reserved_node_builds_everything_and_runs_nothing() {
         },
     );
 
-    let builders = ["shop", "blog"].map(|name| deploy(&mut world, &built(name)).0);
+    let builders = ["shop", "blog"].map(|name| deploy(&mut world, &spec_with_build(name)).0);
 
     assert_eq!(builders, [2, 2]);
     assert!(
@@ -105,12 +105,12 @@ fn excluded_node_builds_nothing() {
         is_reserved: false,
     };
     set_builds(&mut world, 1, none);
-    assert_eq!(deploy(&mut world, &built("shop")).0, 2);
+    assert_eq!(deploy(&mut world, &spec_with_build("shop")).0, 2);
 
     set_builds(&mut world, 2, none);
 
     let refusal = world
-        .deploy(&built("shop"), Behaviour::Good, true)
+        .deploy(&spec_with_build("shop"), Behaviour::Good, true)
         .unwrap_err();
     assert!(refusal.message.contains("`builds: 0`"), "{refusal}");
 }
@@ -126,23 +126,27 @@ fn why_names_the_job_that_a_build_waits_for() {
             is_reserved: false,
         },
     );
-    let [first, second] =
-        ["shop", "blog"].map(|name| world.deploy(&built(name), Behaviour::Good, true).unwrap().0);
+    let [first, second] = ["shop", "blog"].map(|name| {
+        world
+            .deploy(&spec_with_build(name), Behaviour::Good, true)
+            .unwrap()
+            .0
+    });
 
     world.eventually("both are assigned", 10_000, |world| {
         builder(world, second).is_some()
     });
 
-    let why = world
+    let reason = world
         .state
-        .explain_job(second, &world.sightings)
+        .explain_job(second, &world.reports)
         .unwrap()
         .lines
         .join("\n");
     assert!(
-        why.contains("waiting for another build on node 1")
-            && why.ends_with(&format!("job {first}")),
-        "{why}"
+        reason.contains("waiting for another build on node 1")
+            && reason.ends_with(&format!("job {first}")),
+        "{reason}"
     );
 }
 

@@ -3,7 +3,7 @@
 use common::id::{HostPattern, InstanceTypeName};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    AddDomain, Command, KeepCertificate, NoteCertificateFailure, RemoveDomain, SetAuthority,
+    AddDomain, Command, KeepCertificate, RecordCertificateFailure, RemoveDomain, SetAuthority,
 };
 
 use super::{MAIN, hello};
@@ -28,7 +28,7 @@ fn public() -> Authority {
     })
 }
 
-fn own(since: Timestamp) -> Authority {
+fn own_authority(since: Timestamp) -> Authority {
     Authority::Own(OwnAuthority {
         since,
         certificate: "root".to_owned(),
@@ -43,14 +43,14 @@ fn set(world: &mut World, authority: Option<Authority>, at: Timestamp) {
 }
 
 /// Has the authority sign for a hostname.
-fn sign(world: &mut World, name: &str, at: Timestamp, life: Span) {
+fn sign(world: &mut World, name: &str, at: Timestamp, lifetime: Span) {
     let authority = world.state.certificates().authority.as_ref();
     let certificate = KnownCertificate {
         names: [name.to_owned()].into(),
         chain: "chain".to_owned(),
         key: Sealed("key".to_owned()),
         from: at,
-        until: at.after(life),
+        until: at.after(lifetime),
         origin: Origin::Authority,
         signer: authority.map(Authority::name),
         is_due_early: false,
@@ -76,10 +76,10 @@ fn missing(world: &World, now: Timestamp) -> Vec<String> {
 #[test]
 fn certificates_go_by_the_time_of_day_though_a_clock_was_ahead() {
     let mut world = World::new(1, 1);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let now = world.now;
     let year = Span(365 * DAY.0);
-    set(&mut world, Some(own(now)), now);
+    set(&mut world, Some(own_authority(now)), now);
     // Signed while the clock was a year ahead, which is where the log stays.
     world.now = now.after(year);
     let ahead = world.now;
@@ -88,7 +88,7 @@ fn certificates_go_by_the_time_of_day_though_a_clock_was_ahead() {
 
     assert_eq!(due(&world, now), [MAIN], "its certificate has not begun");
     sign(&mut world, MAIN, now, Span(90 * DAY.0));
-    set(&mut world, Some(own(now)), now);
+    set(&mut world, Some(own_authority(now)), now);
 
     assert_eq!(due(&world, now), [""; 0]);
     assert_eq!(world.state.certificates().known.len(), 2);
@@ -101,13 +101,15 @@ fn pause_that_a_clock_ahead_has_noted_does_not_last() {
     set(&mut world, Some(public()), now);
     for (days, expected) in [(300, vec![API]), (0, vec![])] {
         world
-            .apply(&Command::NoteCertificateFailure(NoteCertificateFailure {
-                name: API.to_owned(),
-                why: "it leads nowhere".to_owned(),
-                again: now.after(Span(days * DAY.0 + 60_000)),
-                is_refusal: true,
-                is_unreachable: false,
-            }))
+            .apply(&Command::RecordCertificateFailure(
+                RecordCertificateFailure {
+                    name: API.to_owned(),
+                    why: "it leads nowhere".to_owned(),
+                    again: now.after(Span(days * DAY.0 + 60_000)),
+                    is_refusal: true,
+                    is_unreachable: false,
+                },
+            ))
             .unwrap();
         assert_eq!(due(&world, now), expected, "{days}");
     }
@@ -118,7 +120,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
     let mut world = World::new(3, 2);
     let names: Vec<String> = (10..40).map(|number| format!("t{number}")).collect();
     let types = names.iter().map(|name| instance_type(name, 1)).collect();
-    let application = world.deploy_well(&version_spec("many", types)).application;
+    let application = world.deploy_ok(&version_spec("many", types)).application;
     for number in 0..30 {
         let name = format!("shop{number}.example.com");
         world
@@ -131,7 +133,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
             .unwrap();
     }
     let now = world.now;
-    set(&mut world, Some(own(now)), now);
+    set(&mut world, Some(own_authority(now)), now);
     for name in due(&world, now) {
         sign(&mut world, &name, now, Span(90 * DAY.0));
     }
@@ -169,7 +171,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
 #[test]
 fn hostname_for_which_no_authority_signs_is_listed_with_the_reason() {
     let mut world = World::new(4, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let add = Command::AddDomain(AddDomain {
         application,
         name: HostPattern::parse("my_shop.example.com").unwrap(),
@@ -193,7 +195,7 @@ fn hostname_for_which_no_authority_signs_is_listed_with_the_reason() {
 #[test]
 fn removed_domain_is_missing_no_certificate() {
     let mut world = World::new(5, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let now = world.now;
     set(&mut world, Some(public()), now);
     let name = HostPattern::parse("shop.example.com").unwrap();
@@ -206,13 +208,15 @@ fn removed_domain_is_missing_no_certificate() {
     world.apply(&add).unwrap();
     for subject in ["shop.example.com", "https://ca.test"] {
         world
-            .apply(&Command::NoteCertificateFailure(NoteCertificateFailure {
-                name: subject.to_owned(),
-                why: "it is away".to_owned(),
-                again: now,
-                is_refusal: false,
-                is_unreachable: false,
-            }))
+            .apply(&Command::RecordCertificateFailure(
+                RecordCertificateFailure {
+                    name: subject.to_owned(),
+                    why: "it is away".to_owned(),
+                    again: now,
+                    is_refusal: false,
+                    is_unreachable: false,
+                },
+            ))
             .unwrap();
     }
     assert_eq!(
@@ -234,13 +238,15 @@ fn hostname_that_nobody_reached_is_looked_up_while_the_authority_is_left_alone()
     set(&mut world, Some(public()), now);
     let again = now.after(Span::seconds(3600));
     world
-        .apply(&Command::NoteCertificateFailure(NoteCertificateFailure {
-            name: API.to_owned(),
-            why: "the authority says: connection refused".to_owned(),
-            again,
-            is_refusal: true,
-            is_unreachable: true,
-        }))
+        .apply(&Command::RecordCertificateFailure(
+            RecordCertificateFailure {
+                name: API.to_owned(),
+                why: "the authority says: connection refused".to_owned(),
+                again,
+                is_refusal: true,
+                is_unreachable: true,
+            },
+        ))
         .unwrap();
 
     let paused = |at| world.state.due_certificate(API, at).unwrap().paused_until;
@@ -253,10 +259,10 @@ fn hostname_that_nobody_reached_is_looked_up_while_the_authority_is_left_alone()
 fn cluster_signs_with_the_same_root_after_another_authority_did() {
     let mut world = World::new(7, 1);
     let now = world.now;
-    let Authority::Own(root) = own(now) else {
+    let Authority::Own(root) = own_authority(now) else {
         panic!("it is the cluster's");
     };
-    for authority in [Some(own(now)), Some(public()), None] {
+    for authority in [Some(own_authority(now)), Some(public()), None] {
         set(&mut world, authority, now);
         assert_eq!(world.state.certificates().own_authority(), Some(&root));
     }

@@ -7,15 +7,15 @@ use common::job::JobState;
 use common::manifest::service::FILESYSTEM;
 use common::time::Span;
 use pacemaker_core::command::{
-    AbortJob, BackUpSet, Command, DrainNode, MoveFiles, NoteBackup, NoteLoaded, RemoveNode,
+    AbortJob, BackUpSet, Command, DrainNode, MoveFiles, RecordBackup, RecordLoaded, RemoveNode,
     RestoreSet, StartRun,
 };
 use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::backups::{BackupLocation, BackupReading};
+use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_core::services::BackupTask;
 
 use super::MAIN;
-use super::lost_data::{SHOP, lead_for, name, note, order, runs_on, shop};
+use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, runs_on, shop};
 use super::nodes::silence;
 use crate::world::{Behaviour, World};
 
@@ -43,15 +43,15 @@ fn back_up_set(world: &mut World, command: BackUpSet) {
     world.apply(&Command::BackUpSet(command)).unwrap();
     for _ in 0..2 {
         let package = world.upload("backup");
-        note(world, Ok(Some((package, BackupLocation::Pacemakers))));
+        record_outcome(world, Ok(Some((package, BackupLocation::Pacemakers))));
     }
 }
 
 /// Records that the pending order at this position has copied its data.
-pub(super) fn loaded(world: &mut World, position: usize) {
+pub(super) fn record_loaded(world: &mut World, position: usize) {
     let due = world.state.wanted_backups().remove(position);
     world
-        .apply(&Command::NoteLoaded(NoteLoaded::of(&due)))
+        .apply(&Command::RecordLoaded(RecordLoaded::of(&due)))
         .unwrap();
 }
 
@@ -77,17 +77,17 @@ fn a_set_replaces_nothing_until_all_is_loaded_and_needs_no_free_node() {
     restore_set(&mut world);
     let job = running_job(&world);
 
-    loaded(&mut world, 0);
+    record_loaded(&mut world, 0);
     lead_for(&mut world, 2_000);
     assert_eq!(runs_on(&world, SHOP), [node]);
     assert!(world.state.progress_of(job).unwrap().contains("of the set"));
-    loaded(&mut world, 1);
+    record_loaded(&mut world, 1);
     assert!(world.apply(&Command::AbortJob(AbortJob { job })).is_err());
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
     assert!(world.state.routes().lookup(MAIN).unwrap().hold);
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
 
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     assert_eq!(runs_on(&world, SHOP), [node]);
@@ -98,7 +98,7 @@ fn a_set_replaces_nothing_until_all_is_loaded_and_needs_no_free_node() {
 fn aborting_one_restore_ends_its_set_and_discards_what_was_loaded() {
     let (mut world, _) = backed_up();
     restore_set(&mut world);
-    loaded(&mut world, 1);
+    record_loaded(&mut world, 1);
     let (job, other) = (running_job(&world), world.state.wanted_backups().remove(1));
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
@@ -128,18 +128,18 @@ fn an_aborted_move_runs_where_it_was() {
         .unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [node], "during the first pass");
-    loaded(&mut world, 0);
+    record_loaded(&mut world, 0);
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
 
-    let again = NoteLoaded {
+    let again = RecordLoaded {
         is_undone: true,
-        ..NoteLoaded::of(&world.state.wanted_backups()[0])
+        ..RecordLoaded::of(&world.state.wanted_backups()[0])
     };
-    world.apply(&Command::NoteLoaded(again)).unwrap();
+    world.apply(&Command::RecordLoaded(again)).unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [node], "during another attempt");
-    loaded(&mut world, 0);
+    record_loaded(&mut world, 0);
 
     world
         .apply(&Command::AbortJob(AbortJob {
@@ -154,8 +154,8 @@ fn an_aborted_move_runs_where_it_was() {
 #[test]
 fn a_restore_on_a_dead_machine_says_what_to_do_and_that_works() {
     let (mut world, node) = backed_up();
-    order(&mut world, BackupTask::Restore(None));
-    loaded(&mut world, 0);
+    order_task(&mut world, BackupTask::Restore(None));
+    record_loaded(&mut world, 0);
     let job = running_job(&world);
     silence(&mut world, node);
     lead_for(&mut world, 10_000);
@@ -172,8 +172,8 @@ fn a_restore_on_a_dead_machine_says_what_to_do_and_that_works() {
         }))
         .unwrap();
     restore_set(&mut world);
-    note(&mut world, Ok(None));
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 5_000);
 
     assert_eq!(world.job(job).state, JobState::Failed);
@@ -194,9 +194,9 @@ fn backups_for_the_cluster_displace_no_others() {
         );
     }
 
-    let kept = &world.state.backups_of(SHOP, &name()).unwrap().kept;
+    let backups = &world.state.backups_of(SHOP, &name()).unwrap().kept;
     assert_eq!(
-        kept.iter().map(|one| one.number).collect::<Vec<_>>(),
+        backups.iter().map(|one| one.number).collect::<Vec<_>>(),
         [1, 9, 10]
     );
 }
@@ -219,9 +219,9 @@ fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
         command: None,
     });
     world.apply(&run).unwrap();
-    order(&mut world, BackupTask::Restore(None));
+    order_task(&mut world, BackupTask::Restore(None));
 
-    loaded(&mut world, 0);
+    record_loaded(&mut world, 0);
 
     assert!(world.state.applications()[&SHOP].runs.is_empty());
     assert!(world.apply(&run).is_err());
@@ -231,7 +231,7 @@ fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
         world.state.applications()[&SHOP].current,
         Some(current.number)
     );
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
 
@@ -241,16 +241,16 @@ fn backups_of_changing_files_do_not_displace_the_last_of_one_moment() {
     let live = std::iter::repeat_n(FileConsistency::Live("the disk is full".to_owned()), 9);
 
     for consistency in [FileConsistency::Frozen(Span(5))].into_iter().chain(live) {
-        order(&mut world, BackupTask::Make);
+        order_task(&mut world, BackupTask::Make);
         let stored = Ok(Some((world.upload("backup"), BackupLocation::Pacemakers)));
-        let reading = Some(BackupReading {
+        let reading = Some(BackupReadInfo {
             began: world.now,
             consistency: Some(consistency),
         });
         world
-            .apply(&Command::NoteBackup(NoteBackup {
+            .apply(&Command::RecordBackup(RecordBackup {
                 reading,
-                ..NoteBackup::of(&world.state.wanted_backups()[0], stored)
+                ..RecordBackup::of(&world.state.wanted_backups()[0], stored)
             }))
             .unwrap();
     }

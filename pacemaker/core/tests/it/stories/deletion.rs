@@ -14,7 +14,7 @@ use crate::generators::{exclusive_type, instance_type, node, version_spec, with_
 use crate::world::{Behaviour, World};
 use pacemaker_core::records::applications::VersionTarget;
 
-use super::nodes::{hear, silence};
+use super::nodes::{reconnect, silence};
 use super::{hello, job_of};
 
 fn delete(world: &mut World, target: VersionTarget) -> common::id::JobId {
@@ -32,9 +32,9 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
         let web = with_hostname(instance_type("web", 2), "shop.example.com");
         version_spec("shop", vec![web, exclusive_type("work", 1)])
     };
-    let other = world.deploy_well(&hello(1));
-    world.deploy_well(&shop());
-    let target = world.deploy_well(&shop());
+    let other = world.deploy_ok(&hello(1));
+    world.deploy_ok(&shop());
+    let target = world.deploy_ok(&shop());
     let others = |world: &World| {
         let mut routes = world.state.routes().routes;
         routes.retain(|_, route| route.application == other.application);
@@ -50,11 +50,11 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
         .unwrap_err();
     assert_eq!(refusal.code, RejectionCode::VersionState);
 
-    world.lead();
-    let why = world.state.explain_job(job, &world.sightings).unwrap();
+    world.run_leader();
+    let reason = world.state.explain_job(job, &world.reports).unwrap();
     assert!(
-        why.lines.iter().any(|line| line.contains("instance")),
-        "{why:?}"
+        reason.lines.iter().any(|line| line.contains("instance")),
+        "{reason:?}"
     );
     let ended = world.finish(job);
     assert_eq!(
@@ -68,7 +68,7 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
     let processes = world.hearts.values().map(|heart| heart.processes.len());
     assert_eq!(processes.sum::<usize>(), 1);
 
-    let again = world.deploy_well(&shop());
+    let again = world.deploy_ok(&shop());
     assert_ne!(again.application, target.application);
     assert_eq!(again.version.0, 1);
 }
@@ -76,7 +76,7 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
 #[test]
 fn deletion_does_not_wait_for_a_node_that_is_down() {
     let mut world = World::new(62, 2);
-    let target = world.deploy_well(&version_spec(
+    let target = world.deploy_ok(&version_spec(
         "hello",
         vec![instance_type("web", 2), exclusive_type("work", 1)],
     ));
@@ -92,7 +92,7 @@ fn deletion_does_not_wait_for_a_node_that_is_down() {
     assert!(world.state.instances().is_empty());
 
     // What its machine still had is removed when it comes back.
-    hear(&mut world, node);
+    reconnect(&mut world, node);
     world.eventually("the node is empty", 10_000, |world| {
         world.hearts[&node].processes.is_empty()
     });
@@ -101,7 +101,7 @@ fn deletion_does_not_wait_for_a_node_that_is_down() {
 #[test]
 fn deletion_does_not_wait_for_a_node_that_is_no_heart_any_more() {
     let mut world = World::new(66, 2);
-    let target = world.deploy_well(&hello(2));
+    let target = world.deploy_ok(&hello(2));
     let changed = world.state.instances().values().next().unwrap().node;
     world.hearts.get_mut(&changed).unwrap().is_connected = false;
     let description = node(changed.0, &[Role::Router]);
@@ -120,7 +120,7 @@ fn workspace_is_deleted_when_it_is_empty() {
     let mut world = World::new(63, 1);
     let workspace: WorkspaceStub = "default".parse().unwrap();
     let deletion = Command::DeleteWorkspace(DeleteWorkspace { workspace });
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let refusal = world.apply(&deletion).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
     assert!(refusal.message.contains("1 application"), "{refusal}");
@@ -137,5 +137,5 @@ fn workspace_is_deleted_when_it_is_empty() {
         tags: BTreeMap::new(),
     });
     world.apply(&create).unwrap();
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
 }

@@ -20,7 +20,7 @@ use super::{MAIN, current, hello, job_of, state_of, versions_in};
 fn first_deployment_becomes_current_and_is_routed() {
     let mut world = World::new(1, 1);
 
-    let target = world.deploy_well(&hello(2));
+    let target = world.deploy_ok(&hello(2));
 
     let application = world
         .state
@@ -61,7 +61,7 @@ fn second_request_while_a_job_runs_is_refused_as_busy() {
 fn prepare_commands_are_built_on_a_heart_and_the_package_runs() {
     let mut world = World::new(7, 2);
 
-    let target = world.deploy_well(&with_prepare(hello(1)));
+    let target = world.deploy_ok(&with_prepare(hello(1)));
 
     let version = &world.state.applications()[&target.application].versions[&target.version];
     assert_ne!(version.package.as_ref(), Some(&version.source));
@@ -71,7 +71,7 @@ fn prepare_commands_are_built_on_a_heart_and_the_package_runs() {
 #[test]
 fn failed_build_fails_the_job_and_says_why() {
     let mut world = World::new(8, 1);
-    let first = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
 
     let spec = with_prepare(hello(1));
     let (job, target) = world.deploy(&spec, Behaviour::FailsToBuild, true).unwrap();
@@ -93,7 +93,7 @@ fn failed_start_leaves_the_current_version_serving_and_no_debris() {
         (Behaviour::FailsToStart, StepName::Healthy),
     ] {
         let mut world = World::new(9, 2);
-        let first = world.deploy_well(&hello(2));
+        let first = world.deploy_ok(&hello(2));
 
         let (job, target) = world.deploy(&hello(2), behaviour, true).unwrap();
         let job = world.finish(job);
@@ -126,7 +126,7 @@ fn failed_start_leaves_the_current_version_serving_and_no_debris() {
 #[test]
 fn deployment_without_promotion_runs_beside_the_current_version() {
     let mut world = World::new(10, 1);
-    let first = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
 
     let (job, second) = world.deploy(&hello(1), Behaviour::Good, false).unwrap();
     let job = world.finish(job);
@@ -145,7 +145,7 @@ fn deployment_without_promotion_runs_beside_the_current_version() {
 #[test]
 fn aborted_deployment_is_undone() {
     let mut world = World::new(14, 1);
-    let first = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
     let (job, second) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
     world.step();
 
@@ -161,7 +161,7 @@ fn aborted_deployment_is_undone() {
 #[test]
 fn abort_after_the_version_became_current_is_refused() {
     let mut world = World::new(15, 1);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let (job, second) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
     world.eventually("it is current", 10_000, |world| {
         current(world, second.application) == Some(second.version)
@@ -200,7 +200,7 @@ fn standalone_instances_run_and_are_never_routed() {
     let mut world = World::new(19, 1);
     let spec = version_spec("worker", vec![standalone_type("work", 2)]);
 
-    let target = world.deploy_well(&spec);
+    let target = world.deploy_ok(&spec);
 
     assert_eq!(state_of(&world, target), VersionState::Running);
     assert!(world.state.routes().routes.is_empty());
@@ -279,9 +279,9 @@ fn an_application_keeps_where_it_was_deployed_from() {
 #[test]
 fn old_versions_and_jobs_age_out() {
     let mut world = World::new(26, 1);
-    let mut target = world.deploy_well(&hello(1));
+    let mut target = world.deploy_ok(&hello(1));
     for _ in 0..30 {
-        target = world.deploy_well(&hello(1));
+        target = world.deploy_ok(&hello(1));
     }
     world.run_for(SETTINGS.watch_window.0 + 5_000);
 
@@ -299,7 +299,7 @@ fn old_versions_and_jobs_age_out() {
 #[test]
 fn refusals_say_what_to_do() {
     let mut world = World::new(34, 1);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let application = target.application;
     let unknown = VersionTarget {
         application,

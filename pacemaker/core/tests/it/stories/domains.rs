@@ -3,7 +3,7 @@
 use common::id::{ApplicationId, Generation, HostPattern, InstanceTypeName};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    AddDomain, ApplyContext, Command, ForgetHostname, KeepCertificate, NoteCertificateFailure,
+    AddDomain, ApplyContext, Command, ForgetHostname, KeepCertificate, RecordCertificateFailure,
     RejectionCode, RemoveDomain, Rollback, SetAuthority, SetHostname,
 };
 
@@ -65,11 +65,11 @@ fn due(world: &World, now: Timestamp) -> Vec<String> {
 #[test]
 fn domain_is_routed_at_once_and_stays_when_a_release_is_gone_back_from() {
     let mut world = World::new(1, 2);
-    let first = world.deploy_well(&hello(1)).application;
+    let first = world.deploy_ok(&hello(1)).application;
     world.apply(&add(first, "shop.example.com")).unwrap();
     assert!(world.state.routes().lookup("shop.example.com").is_some());
 
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let rollback = Command::Rollback(Rollback { application: first });
     let job = job_of(&world.apply(&rollback).unwrap());
     world.finish(job);
@@ -79,7 +79,7 @@ fn domain_is_routed_at_once_and_stays_when_a_release_is_gone_back_from() {
     assert!(!route.backends.is_empty());
 
     let other = version_spec("other", vec![instance_type("web", 1)]);
-    let second = world.deploy_well(&other).application;
+    let second = world.deploy_ok(&other).application;
     let refusal = world.apply(&add(second, "shop.example.com")).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::HostnameTaken);
     world.apply(&remove(first, "shop.example.com")).unwrap();
@@ -91,7 +91,7 @@ fn domain_is_routed_at_once_and_stays_when_a_release_is_gone_back_from() {
 fn domains_of_a_manifest_are_removed_there() {
     let mut world = World::new(2, 2);
     let web = with_hostname(instance_type("web", 1), "shop.example.com");
-    let one = world.deploy_well(&version_spec("one", vec![web]));
+    let one = world.deploy_ok(&version_spec("one", vec![web]));
 
     world
         .apply(&add(one.application, "shop.example.com"))
@@ -113,7 +113,7 @@ fn domains_of_a_manifest_are_removed_there() {
 #[test]
 fn hostnames_get_certificates_once_and_again_before_they_end() {
     let mut world = World::new(3, 2);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     world.apply(&add(application, "shop.example.com")).unwrap();
     let now = world.now;
     assert_eq!(due(&world, now), [""; 0], "nobody signs them");
@@ -125,7 +125,7 @@ fn hostnames_get_certificates_once_and_again_before_they_end() {
     assert_eq!(due(&world, now), [API, "shop.example.com", MAIN]);
 
     let again = now.after(Span::seconds(600));
-    let failure = Command::NoteCertificateFailure(NoteCertificateFailure {
+    let failure = Command::RecordCertificateFailure(RecordCertificateFailure {
         name: API.to_owned(),
         why: "it leads nowhere".to_owned(),
         again,
@@ -151,28 +151,30 @@ fn hostnames_get_certificates_once_and_again_before_they_end() {
         customer: None,
         account: None,
     }));
-    let mut elsewhere = world.state.clone();
+    let mut other_state = world.state.clone();
     let ctx = ApplyContext {
         now,
-        index: Generation(elsewhere.applied().0 + 1),
+        index: Generation(other_state.applied().0 + 1),
     };
     let set = SetAuthority {
         authority: other,
         at: now,
     };
-    elsewhere.apply(&Command::SetAuthority(set), &ctx).unwrap();
-    let due_there = elsewhere.due_certificates(now).into_iter();
-    let due_there: Vec<String> = due_there.map(|one| one.name).collect();
-    assert_eq!(due_there, [API, "shop.example.com"], "another is to sign");
+    other_state
+        .apply(&Command::SetAuthority(set), &ctx)
+        .unwrap();
+    let other_due = other_state.due_certificates(now).into_iter();
+    let other_due: Vec<String> = other_due.map(|one| one.name).collect();
+    assert_eq!(other_due, [API, "shop.example.com"], "another is to sign");
 
     let day = |number: u64| now.after(Span::seconds(number * 24 * 3600));
-    assert_eq!(world.state.outlived_certificates(day(61)), []);
-    let mut without = world.state.clone();
-    without
+    assert_eq!(world.state.obsolete_certificates(day(61)), []);
+    let mut after_removal = world.state.clone();
+    after_removal
         .apply(&remove(application, "shop.example.com"), &ctx)
         .unwrap();
-    assert_eq!(without.outlived_certificates(now), []);
-    let outlived = without.outlived_certificates(day(61));
+    assert_eq!(after_removal.obsolete_certificates(now), []);
+    let outlived = after_removal.obsolete_certificates(day(61));
     assert_eq!(outlived, [("shop.example.com".to_owned(), day(90))]);
     assert_eq!(due(&world, day(61)), [API, "shop.example.com"]);
     assert_eq!(world.state.problems_of_certificates(day(61)), [""; 0]);
@@ -187,13 +189,13 @@ fn hostnames_get_certificates_once_and_again_before_they_end() {
 #[test]
 fn domain_leads_to_a_version_whose_type_has_another_name() {
     let mut world = World::new(4, 2);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     world.apply(&add(application, "shop.example.com")).unwrap();
-    let own = world.apply(&add(application, MAIN)).unwrap_err();
-    assert_eq!(own.code, RejectionCode::Invalid, "{own}");
+    let conflict = world.apply(&add(application, MAIN)).unwrap_err();
+    assert_eq!(conflict.code, RejectionCode::Invalid, "{conflict}");
 
     let renamed = version_spec("hello", vec![instance_type("app", 1)]);
-    world.deploy_well(&renamed);
+    world.deploy_ok(&renamed);
 
     let routes = world.state.routes();
     let route = routes.lookup("shop.example.com").unwrap();
@@ -205,8 +207,8 @@ fn domain_whose_type_is_gone_is_listed_with_the_reason() {
     let mut world = World::new(6, 2);
     let types = |names: [&str; 2]| Vec::from(names.map(|name| instance_type(name, 1)));
     let first = version_spec("hello", types(["web", "api"]));
-    let application = world.deploy_well(&first).application;
-    let of_type = |wanted: &str| {
+    let application = world.deploy_ok(&first).application;
+    let for_type = |wanted: &str| {
         Command::AddDomain(AddDomain {
             application,
             name: HostPattern::parse("shop.example.com").unwrap(),
@@ -214,16 +216,16 @@ fn domain_whose_type_is_gone_is_listed_with_the_reason() {
             redirect_to: None,
         })
     };
-    world.apply(&of_type("api")).unwrap();
+    world.apply(&for_type("api")).unwrap();
 
-    world.deploy_well(&version_spec("hello", types(["front", "back"])));
+    world.deploy_ok(&version_spec("hello", types(["front", "back"])));
 
     let domains = world.state.domains_view(application).unwrap();
     let mut domains = domains.iter();
     let shop = domains.find(|one| one.name == "shop.example.com").unwrap();
     assert!(shop.is_unanswered, "{shop:?}");
-    let why = shop.failure.as_deref().unwrap();
-    assert!(why.starts_with("no instance type answers"), "{why}");
+    let reason = shop.failure.as_deref().unwrap();
+    assert!(reason.starts_with("no instance type answers"), "{reason}");
 }
 
 #[test]
@@ -231,8 +233,8 @@ fn type_of_a_domain_that_the_manifest_leads_elsewhere_is_refused() {
     let mut world = World::new(7, 2);
     let web = with_hostname(instance_type("web", 1), "shop.example.com");
     let spec = version_spec("one", vec![web, instance_type("api", 1)]);
-    let application = world.deploy_well(&spec).application;
-    let of_type = |wanted: &str| {
+    let application = world.deploy_ok(&spec).application;
+    let for_type = |wanted: &str| {
         Command::AddDomain(AddDomain {
             application,
             name: HostPattern::parse("shop.example.com").unwrap(),
@@ -241,10 +243,10 @@ fn type_of_a_domain_that_the_manifest_leads_elsewhere_is_refused() {
         })
     };
 
-    let refusal = world.apply(&of_type("api")).unwrap_err();
+    let refusal = world.apply(&for_type("api")).unwrap_err();
 
     assert!(refusal.message.contains("manifest"), "{refusal}");
-    world.apply(&of_type("web")).unwrap();
+    world.apply(&for_type("web")).unwrap();
 }
 
 #[test]
@@ -252,7 +254,7 @@ fn certificate_that_is_brought_is_shown_for_its_names_whenever_others_end() {
     let mut world = World::new(5, 1);
     let now = world.now;
     let day = |number: u64| Timestamp(now.0 + number * 24 * 3600 * 1000);
-    let bring = |names: &[&str], from: Timestamp, chain: &str| {
+    let upload = |names: &[&str], from: Timestamp, chain: &str| {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
         Command::KeepCertificate(KeepCertificate {
             at: now,
@@ -270,10 +272,10 @@ fn certificate_that_is_brought_is_shown_for_its_names_whenever_others_end() {
     };
     let three = ["a.test", "b.test", "c.test"];
     let commands = [
-        bring(&three, day(300), "leaked"),
-        bring(&three[..2], day(0), "new"),
-        bring(&["*.shop.test"], day(300), "wildcard"),
-        bring(&["one.shop.test"], day(0), "one"),
+        upload(&three, day(300), "leaked"),
+        upload(&three[..2], day(0), "new"),
+        upload(&["*.shop.test"], day(300), "wildcard"),
+        upload(&["one.shop.test"], day(0), "one"),
     ];
     for command in &commands {
         world.apply(command).unwrap();
@@ -297,7 +299,7 @@ fn certificate_that_is_brought_is_shown_for_its_names_whenever_others_end() {
         used,
         expected.map(|(names, chain)| (names.to_owned(), chain))
     );
-    let outlived = world.state.outlived_certificates(day(90));
+    let outlived = world.state.obsolete_certificates(day(90));
     let ended = [("one.shop.test".to_owned(), day(90))];
     assert_eq!(outlived, ended, "what covers its name takes its place");
 }
@@ -305,9 +307,9 @@ fn certificate_that_is_brought_is_shown_for_its_names_whenever_others_end() {
 #[test]
 fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() {
     let mut world = World::new(4, 2);
-    let hello = world.deploy_well(&hello(1)).application;
+    let hello = world.deploy_ok(&hello(1)).application;
     let other = version_spec("other", vec![instance_type("web", 1)]);
-    let other = world.deploy_well(&other).application;
+    let other = world.deploy_ok(&other).application;
     let name = |text| HostPattern::parse(text).unwrap();
     let rename = |text| {
         Command::SetHostname(SetHostname {
@@ -350,7 +352,7 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
         MAIN,
         "the running version may accept no other"
     );
-    world.deploy_well(&super::hello(2));
+    world.deploy_ok(&super::hello(2));
     assert_eq!(checked(&world).unwrap(), moved);
     let hostname = name("cluster.test");
     world

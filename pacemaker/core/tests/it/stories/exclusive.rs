@@ -24,12 +24,12 @@ fn running(seed: u64, grace: Span) -> (World, NodeId) {
     let mut world = World::new(seed, 3);
     let mut single = exclusive_type("single", 1);
     single.stop.grace = grace;
-    world.deploy_well(&version_spec("hello", vec![single]));
+    world.deploy_ok(&version_spec("hello", vec![single]));
     let node = world.state.instances().values().next().unwrap().node;
     (world, node)
 }
 
-fn alive(world: &World) -> Vec<NodeId> {
+fn live_nodes(world: &World) -> Vec<NodeId> {
     let is_alive = |node: &NodeId| {
         let processes = world.hearts[node].processes.values();
         processes.into_iter().any(|process| process.is_alive)
@@ -38,16 +38,16 @@ fn alive(world: &World) -> Vec<NodeId> {
 }
 
 /// Cuts a node off and says when another runs the instance; two are never alive.
-fn replaced(world: &mut World, cut: NodeId, mut meanwhile: impl FnMut(&mut World)) -> Span {
+fn replaced(world: &mut World, isolated: NodeId, mut meanwhile: impl FnMut(&mut World)) -> Span {
     let since = world.now;
-    world.hearts.get_mut(&cut).unwrap().is_connected = false;
-    world.routers.get_mut(&cut).unwrap().is_connected = false;
+    world.hearts.get_mut(&isolated).unwrap().is_connected = false;
+    world.routers.get_mut(&isolated).unwrap().is_connected = false;
     loop {
         world.step();
         meanwhile(world);
-        let alive = alive(world);
+        let alive = live_nodes(world);
         assert!(alive.len() <= 1, "two are alive: {alive:?}");
-        if alive.iter().any(|node| *node != cut) {
+        if alive.iter().any(|node| *node != isolated) {
             return world.now.since(since);
         }
         assert!(
@@ -81,10 +81,10 @@ fn e5_clock_that_is_set_starts_no_second_exclusive_instance() {
 
     // The leader's clock is set by a day, which it takes for a pause: all nodes have time again.
     let set = world.now.after(Span::seconds(24 * 3_600));
-    world.sightings.elected = set;
+    world.reports.elected = set;
 
     let presumes = |at: Timestamp| {
-        plan(&world.state, &world.sightings, at)
+        plan(&world.state, &world.reports, at)
             .iter()
             .any(|action| matches!(action, Action::PresumeStopped { .. }))
     };
@@ -106,11 +106,11 @@ proptest! {
         elections in proptest::collection::vec(0..4_000_u64, 0..3),
     ) {
         let (mut world, node) = running(seed, Span(grace));
-        world.mail_delay = mail_delay;
+        world.report_delay = mail_delay;
         world.commit_delay = commit_delay;
         world.run_for(seed % 500);
-        let begin = world.now;
-        let mut at: Vec<Timestamp> = elections.iter().map(|after| begin.after(Span(*after))).collect();
+        let started = world.now;
+        let mut at: Vec<Timestamp> = elections.iter().map(|after| started.after(Span(*after))).collect();
 
         let waited = replaced(&mut world, node, |world| {
             let now = world.now;
@@ -142,7 +142,7 @@ fn lost_instance_and_its_replacement_are_never_both_told_to_run() {
         let mut instances = world.state.instances().values();
         instances.any(|one| one.node != node && one.seen.state == InstanceState::Registered)
     });
-    assert_eq!(alive(&world), [node]);
+    assert_eq!(live_nodes(&world), [node]);
 
     // No other node can take another: what is laid out is all that there is.
     let node_of_replacement = other.unwrap();

@@ -14,8 +14,8 @@ use common::job::JobState;
 use common::manifest::service::FILESYSTEM;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, NoteBackup,
-    OrderBackup, PlanBackups, RecordServices, RejectionCode, Restart,
+    AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, OrderBackup,
+    PlanBackups, RecordBackup, RecordServices, RejectionCode, Restart,
 };
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::backups::{BackupLocation, Bucket};
@@ -54,7 +54,7 @@ pub(super) fn deploy_spec(world: &mut World, spec: &VersionSpec) -> JobId {
 }
 
 /// Where instances of the only application are.
-fn places(world: &World) -> BTreeSet<NodeId> {
+fn placements(world: &World) -> BTreeSet<NodeId> {
     let instances = world.state.instances().values();
     instances
         .filter(|one| one.assigned)
@@ -68,7 +68,7 @@ fn all_versions_of_an_application_run_where_its_files_are() {
     for _ in 0..3 {
         let job = deploy(&mut world);
         assert_eq!(world.finish(job).state, JobState::Succeeded);
-        assert_eq!(places(&world), BTreeSet::from([NodeId(1)]));
+        assert_eq!(placements(&world), BTreeSet::from([NodeId(1)]));
     }
 
     world
@@ -77,17 +77,18 @@ fn all_versions_of_an_application_run_where_its_files_are() {
     world.run_for(5_000);
 
     assert_eq!(
-        places(&world),
+        placements(&world),
         BTreeSet::from([NodeId(1)]),
         "they cannot move"
     );
-    let why = world
+    let reason = world
         .state
-        .explain_application(ApplicationId(1), &world.sightings);
-    let why = why.unwrap().lines.join("\n");
+        .explain_application(ApplicationId(1), &world.reports);
+    let reason = reason.unwrap().lines.join("\n");
     assert!(
-        why.contains("its data is on node 1") && why.contains("pm service move hello uploads"),
-        "{why}"
+        reason.contains("its data is on node 1")
+            && reason.contains("pm service move hello uploads"),
+        "{reason}"
     );
     let refusal = world
         .deploy(&with_files(), Behaviour::Good, true)
@@ -100,17 +101,17 @@ fn all_versions_of_an_application_run_where_its_files_are() {
 }
 
 /// The type and the version of each process that is alive.
-fn alive(world: &World) -> Vec<(String, VersionNumber)> {
+fn live_processes(world: &World) -> Vec<(String, VersionNumber)> {
     let hearts = world.hearts.values();
     let processes = hearts.flat_map(|heart| heart.processes.values());
     let alive = processes.filter(|process| process.is_alive);
-    let named = alive.map(|process| {
+    let entries = alive.map(|process| {
         let assigned = &process.assigned;
         (assigned.instance_type.to_string(), assigned.subject.version)
     });
-    let mut named: Vec<_> = named.collect();
-    named.sort();
-    named
+    let mut entries: Vec<_> = entries.collect();
+    entries.sort();
+    entries
 }
 
 #[test]
@@ -118,8 +119,8 @@ fn application_with_files_outlives_all_pacemakers_and_its_successor_waits_for_it
     let mut world = World::new(79, 2);
     let job = deploy(&mut world);
     world.finish(job);
-    let node = *places(&world).first().unwrap();
-    let first = alive(&world);
+    let node = *placements(&world).first().unwrap();
+    let first = live_processes(&world);
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     let restart = Command::Restart(Restart {
@@ -127,11 +128,11 @@ fn application_with_files_outlives_all_pacemakers_and_its_successor_waits_for_it
     });
     world.apply(&restart).unwrap();
     world.run_for(60_000);
-    assert_eq!(alive(&world), first);
+    assert_eq!(live_processes(&world), first);
     world.hearts.get_mut(&node).unwrap().is_connected = true;
 
     world.eventually("the next version runs", 60_000, |world| {
-        let alive = alive(world);
+        let alive = live_processes(world);
         let types: BTreeSet<&String> = alive.iter().map(|(name, _)| name).collect();
         assert_eq!(types.len(), alive.len(), "two of a type: {alive:?}");
         alive.len() == first.len() && alive.iter().all(|one| !first.contains(one))
@@ -145,7 +146,7 @@ fn application_with_files_stops_with_the_pacemakers_if_its_manifest_says_exclusi
     spec.instance_types[0].leased = true;
     let job = deploy_spec(&mut world, &spec);
     world.finish(job);
-    let node = *places(&world).first().unwrap();
+    let node = *placements(&world).first().unwrap();
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.run_for(20_000);
@@ -159,12 +160,12 @@ fn application_with_files_stops_with_the_pacemakers_if_its_manifest_says_exclusi
 }
 
 /// Notes what came of the order that stands.
-pub(super) fn note(
+pub(super) fn record_outcome(
     world: &mut World,
     outcome: Result<Option<(PackageReference, BackupLocation)>, String>,
 ) {
     let due = world.state.wanted_backups().remove(0);
-    let command = Command::NoteBackup(NoteBackup {
+    let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: due.application,
         service: due.service,
@@ -186,9 +187,9 @@ fn move_to(node: NodeId) -> Command {
 /// Orders a move, and waits until the application stands still.
 fn begin_move(world: &mut World, to: NodeId) {
     world.apply(&move_to(to)).unwrap();
-    super::data_jobs::loaded(world, 0);
+    super::data_jobs::record_loaded(world, 0);
     world.eventually("nothing runs", 20_000, |world| {
-        world.state.is_still(ApplicationId(1))
+        world.state.is_stopped(ApplicationId(1))
     });
 }
 
@@ -205,11 +206,11 @@ fn packed() -> Result<Option<(PackageReference, BackupLocation)>, String> {
         digest: Digest::of(b"files"),
         size: 5,
     };
-    let place = BackupLocation::Bucket {
+    let location = BackupLocation::Bucket {
         number: 1,
         key: "files".to_owned(),
     };
-    Ok(Some((package, place)))
+    Ok(Some((package, location)))
 }
 
 fn keep_backups_in_a_bucket(world: &mut World) {
@@ -236,27 +237,30 @@ fn files_go_to_another_node_and_come_back_when_that_fails() {
     keep_backups_in_a_bucket(&mut world);
 
     begin_move(&mut world, NodeId(2));
-    note(&mut world, packed());
+    record_outcome(&mut world, packed());
     world.run_for(5_000);
     assert!(
-        world.state.is_still(ApplicationId(1)),
+        world.state.is_stopped(ApplicationId(1)),
         "its files are not there yet"
     );
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
     assert_eq!(
-        world.state.arrival(ApplicationId(1)),
+        world.state.arrival_progress(ApplicationId(1)),
         MoveProgress::Starting
     );
     runs_on(&mut world, NodeId(2));
-    assert_eq!(world.state.arrival(ApplicationId(1)), MoveProgress::Running);
-    note(&mut world, Ok(None));
+    assert_eq!(
+        world.state.arrival_progress(ApplicationId(1)),
+        MoveProgress::Running
+    );
+    record_outcome(&mut world, Ok(None));
     assert_eq!(world.state.wanted_backups(), []);
 
     begin_move(&mut world, NodeId(3));
-    note(&mut world, packed());
-    note(&mut world, Err("the disk is full".to_owned()));
+    record_outcome(&mut world, packed());
+    record_outcome(&mut world, Err("the disk is full".to_owned()));
     runs_on(&mut world, NodeId(2));
-    assert_eq!(places(&world), BTreeSet::from([NodeId(2)]));
+    assert_eq!(placements(&world), BTreeSet::from([NodeId(2)]));
 }
 
 #[test]
@@ -267,31 +271,31 @@ fn application_that_does_not_start_where_it_moved_to_runs_where_it_was() {
     let application = ApplicationId(1);
     keep_backups_in_a_bucket(&mut world);
     begin_move(&mut world, NodeId(2));
-    note(&mut world, packed());
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, packed());
+    record_outcome(&mut world, Ok(None));
     let version = world.state.applications()[&application].current.unwrap();
     let behaviour = world
         .behaviours
         .insert((application, version), Behaviour::FailsToStart);
 
-    let arrival = |world: &World| world.state.arrival(application);
+    let arrival = |world: &World| world.state.arrival_progress(application);
     world.eventually("it is known to fail", 120_000, |world| {
         matches!(arrival(world), MoveProgress::Failed(_))
     });
-    let MoveProgress::Failed(why) = arrival(&world) else {
+    let MoveProgress::Failed(reason) = arrival(&world) else {
         unreachable!("it does not recover");
     };
     world
         .behaviours
         .insert((application, version), behaviour.unwrap());
-    note(&mut world, Err(why));
+    record_outcome(&mut world, Err(reason));
 
     runs_on(&mut world, NodeId(1));
     let backups = &world.state.applications()[&application].backups;
     let ended = backups.values().next().unwrap().ended.as_ref().unwrap();
-    let why = ended.failure.as_ref().unwrap();
-    assert!(why.contains("does not start on node 2"), "{why}");
-    assert!(why.contains("runs on node 1"), "{why}");
+    let reason = ended.failure.as_ref().unwrap();
+    assert!(reason.contains("does not start on node 2"), "{reason}");
+    assert!(reason.contains("runs on node 1"), "{reason}");
 }
 
 #[test]
@@ -325,7 +329,7 @@ fn no_backup_is_ordered_while_the_files_of_an_application_move() {
     });
     let refusal = world.apply(&order).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
-    note(&mut world, Err("the disk is full".to_owned()));
+    record_outcome(&mut world, Err("the disk is full".to_owned()));
     world.apply(&order).unwrap();
 }
 
@@ -355,7 +359,7 @@ fn deleted_service_leaves_neither_files_nor_a_password_to_the_next_of_its_name()
     });
     let refusal = world.apply(&delete).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy, "it is in use");
-    world.deploy_well(&VersionSpec {
+    world.deploy_ok(&VersionSpec {
         services: Vec::new(),
         ..with_files()
     });
@@ -363,14 +367,14 @@ fn deleted_service_leaves_neither_files_nor_a_password_to_the_next_of_its_name()
     world.apply(&delete).unwrap();
 
     let assignment = world.state.assignment(NodeId(1), 1).unwrap();
-    let gone = [(application, "uploads".to_owned())];
-    assert_eq!(assignment.deleted_directories, gone);
+    let removed = [(application, "uploads".to_owned())];
+    assert_eq!(assignment.deleted_directories, removed);
     let job = deploy(&mut world);
     world.finish(job);
     let assignment = world.state.assignment(NodeId(1), 1).unwrap();
     let mut directories = assignment.instances.iter().map(|one| &one.directories);
     assert!(directories.any(|one| *one == ["uploads@1"]));
-    assert!(directories.all(|one| !one.contains(&gone[0].1)));
+    assert!(directories.all(|one| !one.contains(&removed[0].1)));
     let passwords = world.state.applications()[&application].passwords();
     assert_eq!(passwords.get(&service), Some(&1));
 }
@@ -402,11 +406,11 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
     let job = deploy(&mut world);
     world.finish(job);
     let application = ApplicationId(1);
-    world.deploy_well(&VersionSpec {
+    world.deploy_ok(&VersionSpec {
         services: Vec::new(),
         ..with_files()
     });
-    let here = world.state.applications()[&application].data_node.unwrap();
+    let data_node = world.state.applications()[&application].data_node.unwrap();
 
     let client = world
         .state
@@ -415,13 +419,15 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
 
     assert_eq!(
         (node, client.directories),
-        (here, vec!["uploads".to_owned()])
+        (data_node, vec!["uploads".to_owned()])
     );
     assert!(client.services.contains_key("uploads"));
-    let elsewhere =
-        world
-            .state
-            .one_off_client(application, ClientPurpose::Files, InstanceId(99), &[here]);
+    let elsewhere = world.state.one_off_client(
+        application,
+        ClientPurpose::Files,
+        InstanceId(99),
+        &[data_node],
+    );
     assert_eq!(elsewhere.unwrap_err().code, RejectionCode::NotOffered);
     let command = world.state.one_off(application, None, InstanceId(99), &[]);
     assert!(command.unwrap().1.directories.is_empty());

@@ -1,6 +1,6 @@
 //! The backups before a deletion, which outlive their service by a week.
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::BackupReason;
 use common::assignment::ServiceCredentials;
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, JobId};
@@ -13,7 +13,9 @@ use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::services::BackupTask;
 
-use super::backups::{WEEK, apply_as, back_up, note, numbers, order, service, world};
+use super::backups::{
+    WEEK, apply_as, back_up, numbers, order_task, record_outcome, service, world,
+};
 use super::files::{deploy_spec, with_files};
 use super::job_of;
 use crate::world::World;
@@ -73,7 +75,7 @@ fn only_an_application_of_the_same_name_gets_the_final_backup_even_after_another
         "it runs until the backup is made"
     );
 
-    note(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
+    record_outcome(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
     finish_deletion(&mut world, job);
 
     assert_eq!(deploy_again(&mut world, "other").1, 0);
@@ -106,12 +108,12 @@ fn nothing_is_deleted_if_the_final_backup_fails_or_is_aborted() {
     let routes = world.state.routes().routes;
 
     let (failed, order) = delete(&mut world);
-    note(&mut world, order, Err("the disk is full".to_owned()));
+    record_outcome(&mut world, order, Err("the disk is full".to_owned()));
     let (aborted, order) = delete(&mut world);
     world
         .apply(&Command::AbortJob(AbortJob { job: aborted }))
         .unwrap();
-    note(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
+    record_outcome(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
 
     let failure = world.job(failed).failure.clone().unwrap();
     assert_eq!(failure.step, StepName::Package);
@@ -130,12 +132,12 @@ fn backups_before_imports_only_displace_each_other() {
     back_up(&mut world, None);
 
     for _ in 0..9 {
-        let order = order(
+        let order = order_task(
             &mut world,
-            BackupTask::MakeFor(BackupOccasion::Import),
+            BackupTask::MakeFor(BackupReason::Import),
             Some("laura"),
         );
-        note(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
+        record_outcome(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
     }
 
     assert_eq!(numbers(&world), [1, 8, 9, 10]);
@@ -144,10 +146,10 @@ fn backups_before_imports_only_displace_each_other() {
 #[test]
 fn final_backup_replaces_a_scheduled_one_but_not_that_of_a_user() {
     let mut world = world(195);
-    let requested = order(&mut world, BackupTask::Make, Some("laura"));
+    let requested = order_task(&mut world, BackupTask::Make, Some("laura"));
     let refused = apply_as(&mut world, Command::DeleteApplication(HELLO), Some("laura"));
-    note(&mut world, requested, Ok(Some(BackupLocation::Pacemakers)));
-    let scheduled = order(&mut world, BackupTask::Make, None);
+    record_outcome(&mut world, requested, Ok(Some(BackupLocation::Pacemakers)));
+    let scheduled = order_task(&mut world, BackupTask::Make, None);
 
     let (_, last) = delete(&mut world);
 
@@ -162,7 +164,7 @@ fn service_that_the_manifest_dropped_many_versions_ago_gets_a_final_backup() {
     spec.services.clear();
 
     for _ in 0..=VERSIONS_PER_APPLICATION_MAX {
-        world.deploy_well(&spec);
+        world.deploy_ok(&spec);
     }
 
     assert!(world.state.needs_final_backup(ApplicationId(1), &service()));

@@ -10,7 +10,7 @@ use super::hello;
 #[test]
 fn failed_deployment_says_where_its_log_is() {
     let mut world = World::new(71, 2);
-    let first = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
     let (job, target) = world
         .deploy(&hello(1), Behaviour::FailsToStart, true)
         .unwrap();
@@ -31,11 +31,11 @@ fn failed_deployment_says_where_its_log_is() {
         .unwrap();
     let gone = view.gone.last().unwrap();
     assert_eq!((gone.id, gone.version), (failed, target.version));
-    let why = world
+    let reason = world
         .state
-        .explain_application(first.application, &world.sightings)
+        .explain_application(first.application, &world.reports)
         .unwrap();
-    let text = why.lines.join("\n");
+    let text = reason.lines.join("\n");
     let command =
         format!("| last words\n`pm logs hello --instance {failed}` shows the complete output");
     assert!(text.contains(&command), "{text}");
@@ -44,7 +44,7 @@ fn failed_deployment_says_where_its_log_is() {
 #[test]
 fn only_the_last_instances_are_remembered() {
     let mut world = World::new(72, 2);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let web = "web".parse::<common::id::InstanceTypeName>().unwrap();
     let scale = |world: &mut World, quantity: u32| {
         let command = Command::Scale(Scale {
@@ -66,15 +66,15 @@ fn only_the_last_instances_are_remembered() {
     scale(&mut world, many);
     scale(&mut world, 0);
 
-    let left = gone(&world);
-    assert_eq!(left.len(), GONE_INSTANCES_KEPT);
-    assert!(left.is_sorted_by_key(|gone| gone.at));
+    let remaining = gone(&world);
+    assert_eq!(remaining.len(), GONE_INSTANCES_KEPT);
+    assert!(remaining.is_sorted_by_key(|gone| gone.at));
 }
 
 #[test]
 fn deletion_is_told_to_the_nodes_that_have_logs() {
     let mut world = World::new(73, 2);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let (_, instance) = world.state.instances().first_key_value().unwrap();
     let (id, node) = (instance.id, instance.node);
     let before = world.state.assignment(node, 1).unwrap();

@@ -18,8 +18,8 @@ use super::{MAIN, current, hello, job_of, state_of};
 #[test]
 fn version_is_started_stopped_and_deregistered_by_hand() {
     let mut world = World::new(11, 1);
-    let first = world.deploy_well(&hello(1));
-    world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
+    world.deploy_ok(&hello(1));
     world.run_for(SETTINGS.watch_window.0 + 3_000);
 
     for (command, state) in [
@@ -50,7 +50,7 @@ fn version_is_started_stopped_and_deregistered_by_hand() {
 #[test]
 fn current_version_can_be_neither_stopped_nor_deregistered() {
     let mut world = World::new(12, 1);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
 
     for command in [
         Command::StopVersion(StopVersion(target)),
@@ -65,7 +65,7 @@ fn current_version_can_be_neither_stopped_nor_deregistered() {
 #[test]
 fn scaling_adds_and_removes_instances_of_the_current_version() {
     let mut world = World::new(13, 3);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let web = InstanceTypeName::parse("web").unwrap();
 
     for quantity in [4, 2, 0, 3] {
@@ -86,7 +86,7 @@ fn scaling_adds_and_removes_instances_of_the_current_version() {
 #[test]
 fn lost_node_moves_its_instances_and_gets_none_back() {
     let mut world = World::new(22, 2);
-    let target = world.deploy_well(&hello(2));
+    let target = world.deploy_ok(&hello(2));
     let (lost, _) = world.hearts.first_key_value().unwrap();
     let lost = *lost;
 
@@ -112,7 +112,7 @@ fn lost_node_moves_its_instances_and_gets_none_back() {
 #[test]
 fn silence_of_the_only_node_takes_no_route_away_and_moves_nothing() {
     let mut world = World::new(23, 1);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let routes = world.state.routes().routes;
     let (node, _) = world.hearts.first_key_value().unwrap();
     let node = *node;
@@ -142,7 +142,7 @@ fn silence_of_the_only_node_takes_no_route_away_and_moves_nothing() {
 #[test]
 fn crashed_instance_leaves_the_table_and_comes_back() {
     let mut world = World::new(33, 1);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let instance = *world.state.instances().first_key_value().unwrap().0;
     let now = world.now;
 
@@ -158,7 +158,7 @@ fn crashed_instance_leaves_the_table_and_comes_back() {
 #[test]
 fn node_that_registers_again_is_the_same_node_and_its_routes_follow_its_address() {
     let mut world = World::new(35, 1);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let mut description = world.state.nodes()[0].description.clone();
     description.address = "10.9.9.9".parse().unwrap();
 

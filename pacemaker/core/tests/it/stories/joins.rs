@@ -16,7 +16,7 @@ use pacemaker_core::command::{
 use crate::generators::node;
 use crate::world::SETTINGS;
 
-const BEGINNING: Timestamp = Timestamp(1_000_000);
+const START: Timestamp = Timestamp(1_000_000);
 
 /// A cluster with its founder, and what is said to it.
 struct Cluster {
@@ -29,7 +29,7 @@ impl Cluster {
     fn new() -> Self {
         let mut cluster = Self {
             state: State::default(),
-            now: BEGINNING,
+            now: START,
             index: 0,
         };
         let outcome = cluster.apply(&Command::InitializeCluster(InitializeCluster {
@@ -41,12 +41,12 @@ impl Cluster {
                 JoinTokenRecord {
                     hash: hash("first"),
                     roles: BTreeSet::from([Role::Heart]),
-                    expires: BEGINNING.after(Span(1_000)),
+                    expires: START.after(Span(1_000)),
                 },
                 JoinTokenRecord {
                     hash: hash("expired"),
                     roles: BTreeSet::from([Role::Heart]),
-                    expires: BEGINNING,
+                    expires: START,
                 },
             ],
             founder: Some(node(1, &[Role::Pacemaker, Role::Heart])),
@@ -93,7 +93,7 @@ fn token_lets_one_machine_join_and_answers_it_again() {
     assert_eq!(cluster.state.node_by_key("key-2"), Some(NodeId(2)));
 
     // The answer was lost; meanwhile the token has expired.
-    cluster.now = BEGINNING.after(Span(2_000));
+    cluster.now = START.after(Span(2_000));
     assert_eq!(cluster.join("first", 2, &[Role::Heart]), joined);
 
     let other = cluster.join("first", 3, &[Role::Heart]);
@@ -111,7 +111,7 @@ fn token_that_is_unknown_expired_or_grants_less_is_refused() {
         let refusal = cluster.join(secret, 2, roles);
         assert_eq!(code(refusal), RejectionCode::TokenRefused, "{secret}");
     }
-    cluster.now = BEGINNING.after(Span(1_000));
+    cluster.now = START.after(Span(1_000));
     let late = cluster.join("first", 2, &[Role::Heart]);
     assert_eq!(code(late), RejectionCode::TokenRefused);
     assert_eq!(cluster.state.nodes().len(), 1);
@@ -120,16 +120,16 @@ fn token_that_is_unknown_expired_or_grants_less_is_refused() {
 #[test]
 fn token_lives_as_long_as_it_should_though_the_logs_time_is_ahead_of_every_clock() {
     let mut cluster = Cluster::new();
-    let protocol = ProtocolVersion::THIS;
+    let protocol = ProtocolVersion::CURRENT;
     cluster
         .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
         .unwrap();
     // By the clocks on the wall it is an hour earlier.
-    cluster.now = BEGINNING.after(Span::seconds(3_600));
+    cluster.now = START.after(Span::seconds(3_600));
     let token = Command::CreateJoinToken(CreateJoinToken {
         hash: hash("second"),
         roles: BTreeSet::from([Role::Heart]),
-        expires: BEGINNING.after(Span::seconds(60)),
+        expires: START.after(Span::seconds(60)),
         ttl: Some(Span::seconds(60)),
     });
     cluster.apply(&token).unwrap();
@@ -162,11 +162,11 @@ fn node_never_does_more_than_its_token_granted() {
         description: node(2, &[Role::Heart, Role::Pacemaker]),
     }));
     assert_eq!(code(greedy), RejectionCode::TokenRefused);
-    let in_disguise = cluster.apply(&Command::DescribeNode(DescribeNode {
+    let spoofed = cluster.apply(&Command::DescribeNode(DescribeNode {
         node: NodeId(2),
         description: node(1, &[Role::Heart]),
     }));
-    assert_eq!(code(in_disguise), RejectionCode::Invalid);
+    assert_eq!(code(spoofed), RejectionCode::Invalid);
 }
 
 #[test]
@@ -218,12 +218,12 @@ fn tokens_are_bounded_and_forgotten_some_time_after_they_expire() {
     let endless = cluster.apply(&Command::CreateJoinToken(CreateJoinToken {
         hash: hash("endless"),
         roles: BTreeSet::from([Role::Heart]),
-        expires: BEGINNING.after(Span::seconds(8 * 24 * 3600)),
+        expires: START.after(Span::seconds(8 * 24 * 3600)),
         ttl: None,
     }));
     assert_eq!(code(endless), RejectionCode::LimitExceeded);
 
-    cluster.now = BEGINNING.after(Span::seconds(3_700));
+    cluster.now = START.after(Span::seconds(3_700));
     cluster.token("third", &[Role::Router]);
     assert_eq!(cluster.state.join_tokens().unwrap().len(), 1);
 }

@@ -19,25 +19,25 @@ fn data() -> Vec<KeptPath> {
     vec![KeptPath::try_from("data".to_owned()).unwrap()]
 }
 
-fn keeping(mut spec: VersionSpec) -> VersionSpec {
-    spec.keep_also(&data()).unwrap();
+fn with_kept_path(mut spec: VersionSpec) -> VersionSpec {
+    spec.add_kept_paths(&data()).unwrap();
     spec
 }
 
 /// The leader's part in making the service that stores kept paths.
 fn make_service(world: &mut World, job: JobId) {
-    let credentials = service_credentials(&keeping(hello(1)).services);
+    let credentials = service_credentials(&with_kept_path(hello(1)).services);
     let record = RecordServices { job, credentials };
     world.apply(&Command::RecordServices(record)).unwrap();
 }
 
 /// The node, version and process ID of each live process.
-fn alive(world: &World) -> BTreeSet<(NodeId, VersionNumber, u32)> {
-    let each = world.hearts.iter().flat_map(|(node, heart)| {
+fn live_processes(world: &World) -> BTreeSet<(NodeId, VersionNumber, u32)> {
+    let processes = world.hearts.iter().flat_map(|(node, heart)| {
         let alive = heart.processes.values().filter(|one| one.is_alive);
         alive.map(|one| (*node, one.assigned.subject.version, one.pid))
     });
-    each.collect()
+    processes.collect()
 }
 
 /// Checks that new processes of a version replace those from `before`, all on one node and with the kept path.
@@ -47,7 +47,7 @@ fn assert_replaced(
     version: u64,
 ) {
     world.run_for(120_000);
-    let now = alive(world);
+    let now = live_processes(world);
     assert_eq!(now.len(), before.len(), "{now:?}");
     assert!(now.is_disjoint(before), "{now:?}");
     let node = world.state.applications()[&APPLICATION].data_node.unwrap();
@@ -67,8 +67,8 @@ fn assert_replaced(
 #[test]
 fn keeping_a_path_gathers_all_versions_on_the_node_of_a_running_instance() {
     let mut world = World::new(411, 3);
-    world.deploy_well(&hello(2));
-    let before = alive(&world);
+    world.deploy_ok(&hello(2));
+    let before = live_processes(&world);
 
     let keep = Command::KeepPaths(KeepPaths {
         application: APPLICATION,
@@ -85,9 +85,9 @@ fn keeping_a_path_gathers_all_versions_on_the_node_of_a_running_instance() {
 #[test]
 fn the_previous_version_keeps_the_path_after_a_rollback() {
     let mut world = World::new(412, 3);
-    world.deploy_well(&hello(2));
-    let before = alive(&world);
-    let deployed = world.deploy(&keeping(hello(2)), Behaviour::Good, true);
+    world.deploy_ok(&hello(2));
+    let before = live_processes(&world);
+    let deployed = world.deploy(&with_kept_path(hello(2)), Behaviour::Good, true);
     let (job, _) = deployed.unwrap();
     make_service(&mut world, job);
     world.finish(job);
@@ -104,9 +104,9 @@ fn the_previous_version_keeps_the_path_after_a_rollback() {
 #[test]
 fn writers_restart_with_the_path_although_the_release_is_aborted() {
     let mut world = World::new(413, 3);
-    world.deploy_well(&hello(2));
-    let before = alive(&world);
-    let spec = keeping(with_release(hello(2)));
+    world.deploy_ok(&hello(2));
+    let before = live_processes(&world);
+    let spec = with_kept_path(with_release(hello(2)));
     let (job, _) = world.deploy(&spec, Behaviour::Good, true).unwrap();
     make_service(&mut world, job);
 

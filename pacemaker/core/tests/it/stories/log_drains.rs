@@ -35,13 +35,13 @@ fn drains_of_hearts(world: &mut World) -> Vec<usize> {
 #[test]
 fn a_drain_reaches_the_nodes_of_its_application_until_either_is_removed() {
     let mut world = World::new(301, 2);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
 
     for url in ["one", "two", "two"] {
         add(&mut world, application, url).unwrap();
     }
     assert_eq!(drains_of_hearts(&mut world), [0, 2]);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     assert_eq!(drains_of_hearts(&mut world), [2, 2]);
 
     let remove = Command::RemoveLogDrain(RemoveLogDrain {
@@ -59,7 +59,7 @@ fn a_drain_reaches_the_nodes_of_its_application_until_either_is_removed() {
 #[test]
 fn drains_are_limited_in_number() {
     let mut world = World::new(302, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     for number in 0..LOG_DRAINS_PER_APPLICATION_MAX {
         add(&mut world, application, &number.to_string()).unwrap();
     }
@@ -72,7 +72,7 @@ fn drains_are_limited_in_number() {
 #[test]
 fn reports_add_up_and_a_drain_that_keeps_failing_on_one_node_is_an_alert() {
     let mut world = World::new(303, 3);
-    let application = world.deploy_well(&hello(3)).application;
+    let application = world.deploy_ok(&hello(3)).application;
     add(&mut world, application, "one").unwrap();
     let report = |world: &mut World, node, failures| {
         let status = LogDrainStatus {
@@ -84,16 +84,16 @@ fn reports_add_up_and_a_drain_that_keeps_failing_on_one_node_is_an_alert() {
             }),
             ..LogDrainStatus::default()
         };
-        let heart = world.sightings.hearts.get_mut(&NodeId(node)).unwrap();
+        let heart = world.reports.hearts.get_mut(&NodeId(node)).unwrap();
         heart.report.log_drains.insert(FIRST, status);
-        world.state.alerts_of_log_drains(&world.sightings)
+        world.state.log_drain_alerts(&world.reports)
     };
 
     assert_eq!(report(&mut world, 2, 1), []);
     let alerts = report(&mut world, 1, 8);
 
     let drain = &world.state.log_drains(application)[0];
-    let view = world.state.log_drain_view(drain, &world.sightings);
+    let view = world.state.log_drain_view(drain, &world.reports);
     assert_eq!(
         (view.status.lost_bytes, view.silent_nodes),
         (20, vec![NodeId(3)])

@@ -12,7 +12,7 @@ use common::manifest::service::{FILESYSTEM, POSTGRES};
 use common::node::Role;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    Command, DrainNode, MakeServer, NoteBackup, OrderBackup, ReadmitNode, RecordServices,
+    Command, DrainNode, MakeServer, OrderBackup, ReadmitNode, RecordBackup, RecordServices,
     RegisterNode, RejectionCode, RemoveNode, RenewServices, StartEmpty,
 };
 use pacemaker_core::instances::ClientPurpose;
@@ -60,7 +60,7 @@ pub(super) fn name() -> ServiceName {
 pub(super) fn lead_for(world: &mut World, milliseconds: u64) {
     let end = world.now.after(common::time::Span(milliseconds));
     while world.now < end {
-        for application in world.state.misled(Generation(0)) {
+        for application in world.state.maybe_outdated(Generation(0)) {
             let renew = Command::RenewServices(RenewServices {
                 application,
                 rotate: None,
@@ -85,12 +85,12 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
     let Source::Own(_) = world.state.source_of(work.application, service) else {
         return Some(service_credentials(&work.services));
     };
-    match world.state.standing(work.application, &service.name) {
+    match world.state.server_state(work.application, &service.name) {
         ServerState::Running { address, port } => {
             let address = ("hostname".to_owned(), Value::from(address.to_string()));
             let port = ("port".to_owned(), Value::from(port));
-            let made = with_provider(service, Map::from_iter([address, port]));
-            Some(ServiceCredentials::from([made]))
+            let created = with_provider(service, Map::from_iter([address, port]));
+            Some(ServiceCredentials::from([created]))
         }
         ServerState::Absent => {
             let make = Command::MakeServer(MakeServer {
@@ -107,13 +107,13 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
 }
 
 /// Deploys, makes a backup, and loses the machine with the data. Answers which one that is.
-pub(super) fn lose(world: &mut World, spec: &VersionSpec) -> NodeId {
+pub(super) fn lose_node(world: &mut World, spec: &VersionSpec) -> NodeId {
     let (job, _) = world.deploy(spec, Behaviour::Good, true).unwrap();
     lead_for(world, 10_000);
     assert_eq!(world.job(job).state, JobState::Succeeded);
-    order(world, BackupTask::Make);
+    order_task(world, BackupTask::Make);
     let package = world.upload("backup");
-    note(world, Ok(Some((package, BackupLocation::Pacemakers))));
+    record_outcome(world, Ok(Some((package, BackupLocation::Pacemakers))));
     let owner = world.state.applications().values().last().unwrap();
     let node = owner.data_node.unwrap();
     silence(world, node);
@@ -132,7 +132,7 @@ pub(super) fn lose(world: &mut World, spec: &VersionSpec) -> NodeId {
     node
 }
 
-pub(super) fn order(world: &mut World, task: BackupTask) {
+pub(super) fn order_task(world: &mut World, task: BackupTask) {
     let command = Command::OrderBackup(OrderBackup {
         application: SHOP,
         service: name(),
@@ -146,9 +146,9 @@ pub(super) type Outcome =
     Result<Option<(common::assignment::PackageReference, BackupLocation)>, String>;
 
 /// Notes what came of the order that stands.
-pub(super) fn note(world: &mut World, outcome: Outcome) {
+pub(super) fn record_outcome(world: &mut World, outcome: Outcome) {
     let due = world.state.wanted_backups().remove(0);
-    let command = Command::NoteBackup(NoteBackup {
+    let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: due.application,
         service: due.service,
@@ -170,19 +170,19 @@ pub(super) fn runs_on(world: &World, application: ApplicationId) -> Vec<NodeId> 
 }
 
 /// The data is missing, and whoever looks is told so with the ways out.
-fn lacks_its_data(world: &mut World, spec: &VersionSpec) {
+fn assert_data_missing(world: &mut World, spec: &VersionSpec) {
     let [problem] = &world.state.problems_of_data()[..] else {
         panic!(
             "one service is missing: {:?}",
             world.state.problems_of_data()
         );
     };
-    for way_out in ["pm service restore hello db", "--empty", "pm node readmit"] {
-        assert!(problem.contains(way_out), "{problem}");
+    for remedy in ["pm service restore hello db", "--empty", "pm node readmit"] {
+        assert!(problem.contains(remedy), "{problem}");
     }
-    let why = world.state.explain_application(SHOP, &world.sightings);
-    let why = why.unwrap().lines.join("\n");
-    assert!(why.contains("the data of `db` is missing"), "{why}");
+    let reason = world.state.explain_application(SHOP, &world.reports);
+    let reason = reason.unwrap().lines.join("\n");
+    assert!(reason.contains("the data of `db` is missing"), "{reason}");
     let refusal = world.deploy(spec, Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::DataLost);
 }
@@ -190,10 +190,10 @@ fn lacks_its_data(world: &mut World, spec: &VersionSpec) {
 #[test]
 fn application_that_lost_its_directory_waits_until_somebody_starts_it_empty() {
     let (mut world, spec) = shop(81, FILESYSTEM);
-    let gone = lose(&mut world, &spec);
+    let lost_node = lose_node(&mut world, &spec);
     assert_eq!(runs_on(&world, SHOP), []);
     assert!(world.state.routes().lookup(MAIN).unwrap().lacks_data);
-    lacks_its_data(&mut world, &spec);
+    assert_data_missing(&mut world, &spec);
     world.add_node(4, &[Role::Heart]);
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [], "a new node changes nothing");
@@ -214,25 +214,25 @@ fn application_that_lost_its_directory_waits_until_somebody_starts_it_empty() {
     let refusal = world.apply(&empty).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid, "it has data again");
     // Its machine may still be used.
-    let readmit = Command::ReadmitNode(ReadmitNode { node: gone });
+    let readmit = Command::ReadmitNode(ReadmitNode { node: lost_node });
     world.apply(&readmit).unwrap();
-    assert_ne!(runs_on(&world, SHOP), [gone]);
+    assert_ne!(runs_on(&world, SHOP), [lost_node]);
 }
 
 #[test]
 fn directory_is_restored_before_anything_runs_with_it() {
     let (mut world, spec) = shop(82, FILESYSTEM);
-    lose(&mut world, &spec);
+    lose_node(&mut world, &spec);
 
-    order(&mut world, BackupTask::Restore(None));
+    order_task(&mut world, BackupTask::Restore(None));
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
-    note(&mut world, Err("the disk is full".to_owned()));
+    record_outcome(&mut world, Err("the disk is full".to_owned()));
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
-    lacks_its_data(&mut world, &spec);
-    order(&mut world, BackupTask::Restore(None));
-    note(&mut world, Ok(None));
+    assert_data_missing(&mut world, &spec);
+    order_task(&mut world, BackupTask::Restore(None));
+    record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 5_000);
 
     assert_eq!(runs_on(&world, SHOP).len(), 1);
@@ -243,7 +243,7 @@ fn directory_is_restored_before_anything_runs_with_it() {
 fn machine_that_comes_back_brings_its_data_back() {
     for plugin in [FILESYSTEM, POSTGRES] {
         let (mut world, spec) = shop(83, plugin);
-        let node = lose(&mut world, &spec);
+        let node = lose_node(&mut world, &spec);
         let owner = *world.state.applications().keys().last().unwrap();
 
         let readmit = Command::ReadmitNode(ReadmitNode { node });
@@ -264,23 +264,23 @@ fn machine_that_comes_back_brings_its_data_back() {
 #[test]
 fn lost_database_is_restored_without_a_release_and_then_the_application_follows() {
     let (mut world, spec) = shop(84, POSTGRES);
-    let gone = lose(&mut world, &spec);
+    let lost_node = lose_node(&mut world, &spec);
     let server = *world.state.applications().keys().last().unwrap();
     assert_eq!(runs_on(&world, server), []);
-    lacks_its_data(&mut world, &spec);
+    assert_data_missing(&mut world, &spec);
 
-    order(&mut world, BackupTask::Restore(None));
+    order_task(&mut world, BackupTask::Restore(None));
     let due = world.state.wanted_backups().remove(0);
     assert!(
         world
             .state
-            .obstacle_to(&due)
+            .blocker_of(&due)
             .unwrap()
             .contains("is starting")
     );
     lead_for(&mut world, 10_000);
-    assert_ne!(runs_on(&world, server), [gone]);
-    assert_eq!(world.state.obstacle_to(&due), None);
+    assert_ne!(runs_on(&world, server), [lost_node]);
+    assert_eq!(world.state.blocker_of(&due), None);
     assert_eq!(world.state.applications()[&SHOP].versions.len(), 1);
     assert!(world.state.problems_of_data()[0].contains("pm job follow"));
     let client = world
@@ -288,7 +288,7 @@ fn lost_database_is_restored_without_a_release_and_then_the_application_follows(
         .one_off_client(SHOP, ClientPurpose::Database, InstanceId(99), &[]);
     let address = client.unwrap().1.services["db"].reveal()["forwarded"].clone();
 
-    note(&mut world, Ok(None));
+    record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 10_000);
 
     let current = world.state.applications()[&SHOP].current_version().unwrap();

@@ -13,7 +13,7 @@ use super::hello;
 fn hostname_belongs_to_one_application() {
     let mut world = World::new(16, 1);
     let type_with = |hostname: &str| with_hostname(instance_type("web", 1), hostname);
-    world.deploy_well(&version_spec("one", vec![type_with("example.com")]));
+    world.deploy_ok(&version_spec("one", vec![type_with("example.com")]));
 
     for (taken, code) in [
         ("example.com", RejectionCode::HostnameTaken),
@@ -26,7 +26,7 @@ fn hostname_belongs_to_one_application() {
         assert_eq!(refusal.code, code, "{taken}");
         assert!(!refusal.message.contains("`one`"), "{refusal}");
     }
-    world.deploy_well(&version_spec("two", vec![type_with("*.example.com")]));
+    world.deploy_ok(&version_spec("two", vec![type_with("*.example.com")]));
     let table = world.state.routes();
     assert_eq!(table.lookup("example.com").unwrap().application_name, "one");
     assert_eq!(
@@ -37,10 +37,10 @@ fn hostname_belongs_to_one_application() {
 
 #[test]
 fn generated_hostnames_are_reserved_before_their_application_is_deployed() {
-    let mut world = World::of_the_first_release(19, 1);
+    let mut world = World::with_first_protocol(19, 1);
     let type_with = |hostname: &str| with_hostname(instance_type("web", 1), hostname);
     let early = version_spec("early", vec![type_with("web.shop.live.cluster.test")]);
-    world.deploy_well(&early);
+    world.deploy_ok(&early);
     world.adopt_protocol();
 
     for taken in [
@@ -58,17 +58,17 @@ fn generated_hostnames_are_reserved_before_their_application_is_deployed() {
         "www.one.cluster.test",
         "m.one.default.cluster.test",
     ] {
-        world.deploy_well(&version_spec("one", vec![type_with(free)]));
+        world.deploy_ok(&version_spec("one", vec![type_with(free)]));
     }
     // What was claimed before there was this rule stays.
-    world.deploy_well(&early);
+    world.deploy_ok(&early);
 }
 
 #[test]
 fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
     let deploy_below = |mut world: World| {
         let wildcard = with_hostname(instance_type("web", 1), "*.example.com");
-        world.deploy_well(&version_spec("one", vec![wildcard]));
+        world.deploy_ok(&version_spec("one", vec![wildcard]));
         let workspace = Command::CreateWorkspace(CreateWorkspace {
             name: "Other".to_owned(),
             stub: "other".parse().unwrap(),
@@ -93,7 +93,7 @@ fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
 
     let refusal = deploy_below(World::new(18, 1)).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::HostnameTaken, "{refusal}");
-    let before = deploy_below(World::of_the_first_release(18, 1));
+    let before = deploy_below(World::with_first_protocol(18, 1));
     assert!(before.is_ok(), "the first release allows it: {before:?}");
 }
 
@@ -101,7 +101,7 @@ fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
 fn generated_names_of_dotted_applications_do_not_collide() {
     let mut world = World::new(17, 1);
     // Release 1 of type `web` of `b` would be `1.web.b…`, and so would type `1` of `web.b`.
-    world.deploy_well(&version_spec("b", vec![instance_type("web", 1)]));
+    world.deploy_ok(&version_spec("b", vec![instance_type("web", 1)]));
 
     let spec = version_spec("web.b", vec![instance_type("1", 1)]);
     let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
@@ -112,17 +112,17 @@ fn generated_names_of_dotted_applications_do_not_collide() {
 #[test]
 fn explanation_names_the_router_that_is_waited_for() {
     let mut world = World::new(27, 2);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let (router, _) = world.routers.first_key_value().unwrap();
     let router = *router;
     world.routers.get_mut(&router).unwrap().is_stuck = true;
     let (job, _) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
     world.run_for(5_000);
 
-    let by_job = world.state.explain_job(job, &world.sightings).unwrap();
+    let by_job = world.state.explain_job(job, &world.reports).unwrap();
     let by_application = world
         .state
-        .explain_application(target.application, &world.sightings)
+        .explain_application(target.application, &world.reports)
         .unwrap();
 
     let line = format!("waiting for the router of node {router} (node1) to acknowledge");
@@ -140,7 +140,7 @@ fn explanation_names_the_router_that_is_waited_for() {
 #[test]
 fn explanation_of_a_missing_instance_goes_node_by_node() {
     let mut world = World::new(28, 1);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let (node, _) = world.hearts.first_key_value().unwrap();
     let node = *node;
     world.hearts.get_mut(&node).unwrap().is_connected = false;
@@ -148,7 +148,7 @@ fn explanation_of_a_missing_instance_goes_node_by_node() {
 
     let explanation = world
         .state
-        .explain_application(target.application, &world.sightings)
+        .explain_application(target.application, &world.reports)
         .unwrap();
 
     assert!(
@@ -161,7 +161,7 @@ fn explanation_of_a_missing_instance_goes_node_by_node() {
     let (instance, _) = world.state.instances().first_key_value().unwrap();
     let explanation = world
         .state
-        .explain_instance(*instance, &world.sightings)
+        .explain_instance(*instance, &world.reports)
         .unwrap();
     assert!(explanation.summary.contains("is lost"), "{explanation:#?}");
 }
@@ -169,7 +169,7 @@ fn explanation_of_a_missing_instance_goes_node_by_node() {
 #[test]
 fn explanation_of_many_instances_stays_short() {
     let mut world = World::new(29, 2);
-    let target = world.deploy_well(&hello(40));
+    let target = world.deploy_ok(&hello(40));
     for heart in world.hearts.values_mut() {
         heart.is_connected = false;
     }
@@ -177,7 +177,7 @@ fn explanation_of_many_instances_stays_short() {
 
     let explanation = world
         .state
-        .explain_application(target.application, &world.sightings)
+        .explain_application(target.application, &world.reports)
         .unwrap();
 
     let text = explanation.lines.join("\n");

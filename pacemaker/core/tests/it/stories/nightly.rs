@@ -6,11 +6,11 @@ use common::api::backups::{TestDepth, TestRestore};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName};
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{Command, NoteBackup, NoteTestRestore, OrderBackup, PlanBackups};
+use pacemaker_core::command::{Command, OrderBackup, PlanBackups, RecordBackup, RecordTestRestore};
 use pacemaker_core::records::backups::BackupLocation;
-use pacemaker_core::services::{BackupTask, NO_ROOM};
+use pacemaker_core::services::{BackupTask, NO_SPACE};
 
-use super::backups::{back_up, note, numbers, order, service, world};
+use super::backups::{back_up, numbers, order_task, record_outcome, service, world};
 use super::files::{deploy_spec, with_files};
 use crate::world::World;
 
@@ -27,15 +27,15 @@ fn next_due(world: &World, application: ApplicationId, utc_offset: i32) -> Optio
     })
 }
 
-fn pass(world: &mut World, milliseconds: u64) {
+fn advance(world: &mut World, milliseconds: u64) {
     world.now = world.now.after(Span(milliseconds));
 }
 
 /// Makes a backup of data that is too large for a full test each time.
 fn back_up_large(world: &mut World) {
-    let order = order(world, BackupTask::Make, None);
+    let order = order_task(world, BackupTask::Make, None);
     let content: PackageReference = world.upload("large");
-    let command = Command::NoteBackup(NoteBackup {
+    let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: ApplicationId(1),
         service: service(),
@@ -47,9 +47,9 @@ fn back_up_large(world: &mut World) {
 }
 
 /// Records the result of the test that is due.
-fn note_test(world: &mut World, failure: Option<&str>) {
+fn record_test(world: &mut World, failure: Option<&str>) {
     let due = world.state.due_tests(world.now).remove(0);
-    let command = Command::NoteTestRestore(NoteTestRestore {
+    let command = Command::RecordTestRestore(RecordTestRestore {
         application: due.application,
         service: due.service,
         test: TestRestore {
@@ -93,7 +93,10 @@ fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times
             }))
             .unwrap();
         let package = world.upload("first");
-        super::lost_data::note(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
+        super::lost_data::record_outcome(
+            &mut world,
+            Ok(Some((package, BackupLocation::Pacemakers))),
+        );
     }
     let times = (1..=4).map(|id| next_due(&world, ApplicationId(id), 7_200).unwrap());
     let times: BTreeSet<Timestamp> = times.collect();
@@ -109,7 +112,7 @@ fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times
 #[test]
 fn nightly_backup_is_made_once_a_day_until_it_is_turned_off() {
     let mut world = world(182);
-    pass(&mut world, 10 * MINUTE);
+    advance(&mut world, 10 * MINUTE);
     back_up(&mut world, None);
     let application = ApplicationId(1);
     let first = next_due(&world, application, 0).unwrap();
@@ -130,18 +133,21 @@ fn nightly_backup_is_made_once_a_day_until_it_is_turned_off() {
 
 #[test]
 fn failed_backup_is_repeated_in_an_hour_but_one_that_does_not_fit_in_the_next_night() {
-    for (why, pause) in [("the server is away", HOUR), (NO_ROOM, DAY)] {
+    for (reason, delay) in [("the server is away", HOUR), (NO_SPACE, DAY)] {
         let mut world = world(183);
-        pass(&mut world, 10 * MINUTE);
+        advance(&mut world, 10 * MINUTE);
         back_up(&mut world, None);
         world.now = next_due(&world, ApplicationId(1), 0).unwrap();
-        let order = order(&mut world, BackupTask::Make, None);
+        let order = order_task(&mut world, BackupTask::Make, None);
         let failed = world.now;
 
-        note(&mut world, order, Err(why.to_owned()));
+        record_outcome(&mut world, order, Err(reason.to_owned()));
 
         let next = next_due(&world, ApplicationId(1), 0).unwrap();
-        assert!(next.since(failed).0.abs_diff(pause) <= 2 * MINUTE, "{why}");
+        assert!(
+            next.since(failed).0.abs_diff(delay) <= 2 * MINUTE,
+            "{reason}"
+        );
     }
 }
 
@@ -173,15 +179,15 @@ fn small_backups_are_each_tested_in_full_and_a_large_directory_once_a_week() {
     let mut world = world(185);
     back_up(&mut world, None);
     assert_eq!(due_test(&world), Some((1, TestDepth::Full, false)));
-    note_test(&mut world, None);
+    record_test(&mut world, None);
     assert_eq!(due_test(&world), None);
 
     back_up_large(&mut world);
 
     assert_eq!(due_test(&world), None);
-    pass(&mut world, 6 * DAY);
+    advance(&mut world, 6 * DAY);
     assert_eq!(due_test(&world), Some((2, TestDepth::Full, true)));
-    pass(&mut world, DAY);
+    advance(&mut world, DAY);
     assert_eq!(due_test(&world), Some((2, TestDepth::Full, false)));
 }
 
@@ -189,11 +195,11 @@ fn small_backups_are_each_tested_in_full_and_a_large_directory_once_a_week() {
 fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() {
     let mut world = world(186);
     back_up(&mut world, None);
-    note_test(&mut world, None);
+    record_test(&mut world, None);
 
     for _ in 0..8 {
         back_up(&mut world, None);
-        note_test(&mut world, Some("a table is missing"));
+        record_test(&mut world, Some("a table is missing"));
     }
 
     assert_eq!(numbers(&world), [1, 3, 4, 5, 6, 7, 8, 9]);
@@ -203,8 +209,8 @@ fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() 
         "{problems:?}"
     );
     assert_eq!(due_test(&world), None);
-    pass(&mut world, 6 * HOUR);
-    note_test(&mut world, None);
+    advance(&mut world, 6 * HOUR);
+    record_test(&mut world, None);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
     assert_eq!(numbers(&world), [3, 4, 5, 6, 7, 8, 9]);
 }

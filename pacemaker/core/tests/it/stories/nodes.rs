@@ -18,7 +18,7 @@ use super::{MAIN, hello};
 #[test]
 fn drained_node_ends_empty_and_serves_until_its_replacements_do() {
     let mut world = World::new(41, 2);
-    world.deploy_well(&hello(4));
+    world.deploy_ok(&hello(4));
     let node = first_node(&world);
 
     world
@@ -68,14 +68,14 @@ fn router_that_serves_is_drained_before_it_is_removed() {
 #[test]
 fn undrained_node_keeps_what_still_runs_there() {
     let mut world = World::new(42, 2);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let before: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
     let node = first_node(&world);
 
     world
         .apply(&Command::DrainNode(DrainNode { node }))
         .unwrap();
-    world.lead();
+    world.run_leader();
     world
         .apply(&Command::UndrainNode(UndrainNode { node }))
         .unwrap();
@@ -89,7 +89,7 @@ fn undrained_node_keeps_what_still_runs_there() {
 #[test]
 fn drain_that_cannot_be_met_keeps_the_instances_and_says_why() {
     let mut world = World::new(43, 1);
-    let target = world.deploy_well(&hello(2));
+    let target = world.deploy_ok(&hello(2));
     let node = first_node(&world);
     let before = world.state.routes();
 
@@ -99,11 +99,11 @@ fn drain_that_cannot_be_met_keeps_the_instances_and_says_why() {
     world.run_for(5_000);
 
     assert_eq!(world.state.routes(), before);
-    let why = world
+    let reason = world
         .state
-        .explain_application(target.application, &world.sightings)
+        .explain_application(target.application, &world.reports)
         .unwrap();
-    let text = why.lines.join("\n");
+    let text = reason.lines.join("\n");
     assert!(text.contains("is being drained"), "{text}");
     assert!(text.contains("no other node can run"), "{text}");
 
@@ -117,7 +117,7 @@ fn drain_that_cannot_be_met_keeps_the_instances_and_says_why() {
 #[test]
 fn exclusive_type_is_laid_out_elsewhere_before_it_stops_on_a_drained_node() {
     let mut world = World::new(44, 2);
-    world.deploy_well(&version_spec("hello", vec![exclusive_type("single", 1)]));
+    world.deploy_ok(&version_spec("hello", vec![exclusive_type("single", 1)]));
     let old = world.state.instances().values().next().unwrap().clone();
 
     world
@@ -160,7 +160,7 @@ fn exclusive_type_is_laid_out_elsewhere_before_it_stops_on_a_drained_node() {
 #[test]
 fn node_with_instances_is_removed_only_when_it_is_down() {
     let mut world = World::new(45, 2);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let node = first_node(&world);
 
     let refusal = world
@@ -197,7 +197,7 @@ fn node_with_instances_is_removed_only_when_it_is_down() {
 #[test]
 fn node_is_not_removed_while_an_exclusive_instance_may_still_run_there() {
     let mut world = World::new(46, 2);
-    world.deploy_well(&version_spec("hello", vec![exclusive_type("single", 1)]));
+    world.deploy_ok(&version_spec("hello", vec![exclusive_type("single", 1)]));
     let node = world.state.instances().values().next().unwrap().node;
     silence(&mut world, node);
     world.eventually("nothing of it is heard", 10_000, |world| {
@@ -227,7 +227,7 @@ fn node_is_not_removed_while_an_exclusive_instance_may_still_run_there() {
 #[test]
 fn replacement_that_runs_stays_when_the_silent_node_comes_back() {
     let mut world = World::new(47, 2);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let old = world.state.instances().values().next().unwrap().clone();
     silence(&mut world, old.node);
     world.eventually("the replacement runs", 10_000, |world| {
@@ -238,7 +238,7 @@ fn replacement_that_runs_stays_when_the_silent_node_comes_back() {
             .find(|one| one.id != old.id);
         new.is_some_and(|new| new.seen.state == InstanceState::Running)
     });
-    hear(&mut world, old.node);
+    reconnect(&mut world, old.node);
 
     world.eventually("one remains", 5_000, |world| {
         world.state.instances().len() == 1
@@ -249,13 +249,13 @@ fn replacement_that_runs_stays_when_the_silent_node_comes_back() {
 #[test]
 fn returned_instance_stays_when_its_replacement_does_not_run_yet() {
     let mut world = World::new(48, 2);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let old = world.state.instances().values().next().unwrap().clone();
     silence(&mut world, old.node);
     world.eventually("a replacement is placed", 10_000, |world| {
         world.state.instances().len() == 2
     });
-    hear(&mut world, old.node);
+    reconnect(&mut world, old.node);
     // Its heart hears of it and no more: it takes long to lay out.
     for heart in world
         .hearts
@@ -280,14 +280,14 @@ fn returned_instance_stays_when_its_replacement_does_not_run_yet() {
 #[test]
 fn every_node_has_one_ttl_of_grace_after_a_change_of_leader() {
     let mut world = World::new(49, 2);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     world.elect();
 
     let just_before = world.now.after(Span(SETTINGS.node_ttl.0 - 1));
-    let early = plan(&world.state, &world.sightings, just_before);
+    let early = plan(&world.state, &world.reports, just_before);
     let late = plan(
         &world.state,
-        &world.sightings,
+        &world.reports,
         world.now.after(SETTINGS.node_ttl),
     );
 
@@ -301,7 +301,7 @@ fn every_node_has_one_ttl_of_grace_after_a_change_of_leader() {
 #[test]
 fn answered_probe_is_a_sign_of_life_but_not_for_ever() {
     let mut world = World::new(50, 2);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let node = first_node(&world);
     silence(&mut world, node);
     let since = world.now;
@@ -309,9 +309,9 @@ fn answered_probe_is_a_sign_of_life_but_not_for_ever() {
     world.eventually("it is down", 20_000, |world| {
         world.state.node(node).unwrap().state == NodeState::Down
     });
-    let without = world.now.since(since);
+    let without_probes = world.now.since(since);
 
-    hear(&mut world, node);
+    reconnect(&mut world, node);
     world.eventually("it is back", 5_000, |world| {
         world.state.node(node).unwrap().state == NodeState::Active
     });
@@ -319,18 +319,21 @@ fn answered_probe_is_a_sign_of_life_but_not_for_ever() {
     let since = world.now;
     while world.state.node(node).unwrap().state == NodeState::Active {
         let now = world.now;
-        world.sightings.probes.insert(node, now);
+        world.reports.probes.insert(node, now);
         world.step();
     }
-    let with = world.now.since(since);
-    assert!(without < Span(2_000), "{without:?}");
-    assert!(Span(9_000) < with && with < Span(11_000), "{with:?}");
+    let with_probes = world.now.since(since);
+    assert!(without_probes < Span(2_000), "{without_probes:?}");
+    assert!(
+        Span(9_000) < with_probes && with_probes < Span(11_000),
+        "{with_probes:?}"
+    );
 }
 
 #[test]
 fn instance_that_keeps_crashing_on_one_node_is_replaced_on_another() {
     let mut world = World::new(51, 2);
-    world.deploy_well(&version_spec("hello", vec![instance_type("web", 1)]));
+    world.deploy_ok(&version_spec("hello", vec![instance_type("web", 1)]));
     let old = world.state.instances().values().next().unwrap().clone();
 
     let end = world.now.after(Span(30_000));
@@ -363,7 +366,7 @@ pub(super) fn silence(world: &mut World, node: NodeId) {
     world.routers.get_mut(&node).unwrap().is_connected = false;
 }
 
-pub(super) fn hear(world: &mut World, node: NodeId) {
+pub(super) fn reconnect(world: &mut World, node: NodeId) {
     world.hearts.get_mut(&node).unwrap().is_connected = true;
     world.routers.get_mut(&node).unwrap().is_connected = true;
 }

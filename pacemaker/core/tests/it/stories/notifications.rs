@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use common::api::notifications::ChannelKind;
 use common::id::ChannelId;
-use pacemaker_core::command::{AddChannel, Command, NoteIncidents};
+use pacemaker_core::command::{AddChannel, Command, RecordIncidents};
 use pacemaker_core::limits::OUTBOX_MAX;
 use pacemaker_core::notifications::Traffic;
 use pacemaker_core::records::notifications::Subscription;
@@ -30,14 +30,17 @@ pub(super) fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
 }
 
 /// Records the present problems as the leader does, without its delays.
-pub(super) fn note(world: &mut World) {
-    let present = world.state.alerts(world.now);
+pub(super) fn record_alerts(world: &mut World) {
+    let active = world.state.alerts(world.now);
     let known = world.state.notifications().incidents.keys();
-    let over = known.filter(|cause| present.iter().all(|one| one.notification.cause != **cause));
-    let over = over.filter(|cause| !world.state.is_undecided(cause, &BTreeSet::new()));
-    let over = over.cloned().collect();
+    let resolved = known.filter(|cause| active.iter().all(|one| one.notification.cause != **cause));
+    let resolved = resolved.filter(|cause| !world.state.is_undecided(cause, &BTreeSet::new()));
+    let resolved = resolved.cloned().collect();
     world
-        .apply(&Command::NoteIncidents(NoteIncidents { present, over }))
+        .apply(&Command::RecordIncidents(RecordIncidents {
+            present: active,
+            over: resolved,
+        }))
         .unwrap();
 }
 
@@ -52,13 +55,13 @@ pub(super) fn fail_to_deploy(world: &mut World) {
         .deploy(&hello(1), Behaviour::FailsToStart, true)
         .unwrap();
     world.finish(job);
-    note(world);
+    record_alerts(world);
 }
 
 #[test]
 fn each_failed_deployment_is_told_once_and_only_to_channels_that_were_there() {
     let mut world = World::new(81, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let early = subscribe(&mut world, Scope::Application(application));
     let (job, _) = world
         .deploy(&hello(1), Behaviour::FailsToStart, true)
@@ -67,11 +70,11 @@ fn each_failed_deployment_is_told_once_and_only_to_channels_that_were_there() {
     world.run_for(100);
     let late = subscribe(&mut world, Scope::Cluster);
 
-    note(&mut world);
-    note(&mut world);
+    record_alerts(&mut world);
+    record_alerts(&mut world);
     fail_to_deploy(&mut world);
-    world.deploy_well(&hello(1));
-    note(&mut world);
+    world.deploy_ok(&hello(1));
+    record_alerts(&mut world);
 
     let all = [
         "the deployment of release 2 failed",
@@ -85,7 +88,7 @@ fn each_failed_deployment_is_told_once_and_only_to_channels_that_were_there() {
 #[test]
 fn an_application_on_a_lost_machine_is_down_until_it_runs_again() {
     let mut world = World::new(82, 1);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let channel = subscribe(&mut world, Scope::Cluster);
 
     for is_connected in [false, true] {
@@ -94,7 +97,7 @@ fn an_application_on_a_lost_machine_is_down_until_it_runs_again() {
             .values_mut()
             .for_each(|heart| heart.is_connected = is_connected);
         world.run_for(5_000);
-        note(&mut world);
+        record_alerts(&mut world);
     }
 
     assert_eq!(
@@ -106,7 +109,7 @@ fn an_application_on_a_lost_machine_is_down_until_it_runs_again() {
 #[test]
 fn a_full_outbox_drops_its_oldest_messages_and_counts_them() {
     let mut world = World::new(83, 1);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let id = subscribe(&mut world, Scope::Cluster);
 
     for _ in 0..OUTBOX_MAX + 2 {
@@ -120,9 +123,9 @@ fn a_full_outbox_drops_its_oldest_messages_and_counts_them() {
 #[test]
 fn requests_are_reported_if_many_fail_or_most_are_slow() {
     let mut world = World::new(84, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let title = |requests, errors, median_us| {
-        let alert = world.state.alert_of_traffic(
+        let alert = world.state.traffic_alert(
             application,
             Traffic {
                 requests,
@@ -147,7 +150,7 @@ fn requests_are_reported_if_many_fail_or_most_are_slow() {
 #[test]
 fn an_outage_is_told_after_a_milder_problem_but_not_the_reverse() {
     let mut world = World::new(85, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let channel = subscribe(&mut world, Scope::Cluster);
 
     for errors in [0, 50, 0, 50] {
@@ -156,16 +159,16 @@ fn an_outage_is_told_after_a_milder_problem_but_not_the_reverse() {
             errors,
             median_us: 4_000_000,
         };
-        let present = world
+        let active = world
             .state
-            .alert_of_traffic(application, traffic)
+            .traffic_alert(application, traffic)
             .into_iter()
             .collect();
-        let note = NoteIncidents {
-            present,
+        let record = RecordIncidents {
+            present: active,
             over: Vec::new(),
         };
-        world.apply(&Command::NoteIncidents(note)).unwrap();
+        world.apply(&Command::RecordIncidents(record)).unwrap();
     }
 
     assert_eq!(

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{ApplicationId, Generation, NodeId, WorkspaceStub};
 use common::repository::Fetched;
-use pacemaker_core::command::{Command, ConnectRepository, NoteFetch};
+use pacemaker_core::command::{Command, ConnectRepository, RecordFetch};
 use pacemaker_core::limits::{FETCHES_KEPT, JOBS_PER_APPLICATION_MAX};
 use pacemaker_core::notifications::Traffic;
 use pacemaker_core::records::repositories::{BRANCH, Repository};
@@ -12,7 +12,7 @@ use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
 use pacemaker_core::services::BackupTask;
 
-use super::notifications::{fail_to_deploy, note, subscribe, titles};
+use super::notifications::{fail_to_deploy, record_alerts, subscribe, titles};
 use super::{backups, hello, job_of, runs};
 use crate::world::World;
 
@@ -21,23 +21,23 @@ fn a_restore_does_not_resolve_a_failed_backup() {
     let mut world = backups::world(311);
     let channel = subscribe(&mut world, Scope::Cluster);
     backups::back_up(&mut world, None);
-    let order = backups::order(&mut world, BackupTask::Make, None);
-    backups::note(&mut world, order, Err("the disk is full".to_owned()));
-    note(&mut world);
+    let order = backups::order_task(&mut world, BackupTask::Make, None);
+    backups::record_outcome(&mut world, order, Err("the disk is full".to_owned()));
+    record_alerts(&mut world);
 
     backups::restore(&mut world, None);
-    note(&mut world);
+    record_alerts(&mut world);
     assert_eq!(titles(&world, channel).len(), 1);
 
     backups::back_up(&mut world, None);
-    note(&mut world);
+    record_alerts(&mut world);
     assert!(titles(&world, channel)[1].starts_with("Resolved"));
 }
 
 #[test]
 fn pruning_its_job_does_not_resolve_a_failed_deployment() {
     let mut world = World::new(312, 1);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let channel = subscribe(&mut world, Scope::Cluster);
     fail_to_deploy(&mut world);
 
@@ -45,25 +45,25 @@ fn pruning_its_job_does_not_resolve_a_failed_deployment() {
         let job = job_of(&world.apply(&runs::run(target, NodeId(1))).unwrap());
         world.finish(job);
     }
-    note(&mut world);
+    record_alerts(&mut world);
     assert_eq!(world.state.alerts(world.now), [], "the job is pruned");
     assert_eq!(titles(&world, channel).len(), 1);
 
-    world.deploy_well(&hello(1));
-    note(&mut world);
+    world.deploy_ok(&hello(1));
+    record_alerts(&mut world);
     assert!(titles(&world, channel)[1].starts_with("Resolved"));
 }
 
 #[test]
 fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
     let mut world = World::new(313, 2);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let traffic = Traffic {
         requests: 100,
         errors: 100,
         median_us: 1,
     };
-    let alert = world.state.alert_of_traffic(application, traffic).unwrap();
+    let alert = world.state.traffic_alert(application, traffic).unwrap();
     let (cause, nothing) = (&alert.notification.cause, BTreeSet::new());
     assert!(!world.state.is_undecided(cause, &nothing));
 
@@ -76,7 +76,7 @@ fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
 }
 
 fn fetch(world: &mut World, application: ApplicationId, pull_request: u64, failure: Option<&str>) {
-    let command = Command::NoteFetch(NoteFetch {
+    let command = Command::RecordFetch(RecordFetch {
         application,
         pull_request,
         asked: Generation(0),
@@ -84,13 +84,13 @@ fn fetch(world: &mut World, application: ApplicationId, pull_request: u64, failu
         failure: failure.map(str::to_owned),
     });
     world.apply(&command).unwrap();
-    note(world);
+    record_alerts(world);
 }
 
 #[test]
 fn a_failed_fetch_is_reported_until_the_branch_is_fetched_again() {
     let mut world = World::new(314, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let channel = subscribe(&mut world, Scope::Cluster);
     let repository = Repository {
         folder: common::repository::ProjectFolder::default(),

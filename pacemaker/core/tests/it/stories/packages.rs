@@ -25,15 +25,15 @@ fn needless_packages_are_forgotten_after_their_grace_and_needed_ones_never() {
     let forget = Command::ForgetPackages(ForgetPackages {
         digests: BTreeSet::from([source.digest.clone(), built.digest.clone()]),
     });
-    let begin = machine.now;
+    let started = machine.now;
     machine.apply(&deployment(&source.digest)).unwrap();
-    machine.now = begin.after(PACKAGE_GRACE);
+    machine.now = started.after(PACKAGE_GRACE);
     machine.apply(&forget).unwrap();
     assert!(machine.state.has_package(&built.digest), "within its grace");
 
     machine.now = later(machine.now);
     assert_eq!(
-        machine.state.needless_packages(machine.now),
+        machine.state.unused_packages(machine.now),
         BTreeSet::from([built.digest.clone()])
     );
     machine.apply(&forget).unwrap();
@@ -61,14 +61,14 @@ fn package_that_is_asked_for_again_has_its_grace_anew() {
 
     machine.now = machine.now.after(PACKAGE_GRACE);
 
-    let needless = machine.state.needless_packages(machine.now);
-    assert!(!needless.contains(&built.digest), "{needless:?}");
+    let unused = machine.state.unused_packages(machine.now);
+    assert!(!unused.contains(&built.digest), "{unused:?}");
 }
 
 #[test]
 fn packages_are_for_those_who_uploaded_them_or_may_read_their_application() {
     let mut world = World::new(30, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let versions = &world.state.applications()[&application].versions;
     let deployed = versions.values().next().unwrap().source.digest.clone();
     for (name, role, scope) in [

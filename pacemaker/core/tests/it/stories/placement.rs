@@ -30,7 +30,7 @@ fn world(zones: &[&str]) -> World {
     world
 }
 
-fn placed(quantity: u32, placement: PlacementSpec) -> InstanceTypeSpec {
+fn with_placement(quantity: u32, placement: PlacementSpec) -> InstanceTypeSpec {
     InstanceTypeSpec {
         placement,
         ..instance_type("web", quantity)
@@ -38,10 +38,10 @@ fn placed(quantity: u32, placement: PlacementSpec) -> InstanceTypeSpec {
 }
 
 /// The nodes of the instances that a deployment would place, sorted.
-fn places(world: &mut World, spec: InstanceTypeSpec) -> Vec<u64> {
+fn placements(world: &mut World, spec: InstanceTypeSpec) -> Vec<u64> {
     let spec = version_spec("hello", vec![spec]);
     world.deploy(&spec, Behaviour::Good, true).unwrap();
-    let mut nodes: Vec<u64> = plan(&world.state, &world.sightings, world.now)
+    let mut nodes: Vec<u64> = plan(&world.state, &world.reports, world.now)
         .into_iter()
         .filter_map(|action| match action {
             Action::Place { node, .. } => Some(node.0),
@@ -59,13 +59,16 @@ fn every_tag_and_the_zone_must_match() {
         tags: BTreeMap::from([("number".to_owned(), 2.into())]),
         ..PlacementSpec::default()
     };
-    assert_eq!(places(&mut world, placed(2, by_tag.clone())), [2, 2]);
+    assert_eq!(
+        placements(&mut world, with_placement(2, by_tag.clone())),
+        [2, 2]
+    );
 
     let both = PlacementSpec {
         zone: Some("b".to_owned()),
         ..by_tag
     };
-    let spec = version_spec("other", vec![placed(1, both)]);
+    let spec = version_spec("other", vec![with_placement(1, both)]);
     let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::NotOffered);
 }
@@ -73,9 +76,9 @@ fn every_tag_and_the_zone_must_match() {
 #[test]
 fn instances_are_spread_over_nodes_and_then_over_zones() {
     let mut world = world(&["a", "a", "a", "b"]);
-    let spec = placed(2, PlacementSpec::default());
+    let spec = with_placement(2, PlacementSpec::default());
     assert_eq!(
-        places(&mut world, spec),
+        placements(&mut world, spec),
         [1, 4],
         "another zone before an equal node"
     );
@@ -84,14 +87,14 @@ fn instances_are_spread_over_nodes_and_then_over_zones() {
 #[test]
 fn instances_are_spread_over_zones_first_where_the_manifest_asks_for_it() {
     let mut world = world(&["a", "a", "a", "b"]);
-    let spec = placed(
+    let spec = with_placement(
         4,
         PlacementSpec {
             spread_zones: true,
             ..PlacementSpec::default()
         },
     );
-    assert_eq!(places(&mut world, spec), [1, 2, 4, 4]);
+    assert_eq!(placements(&mut world, spec), [1, 2, 4, 4]);
 }
 
 #[test]
@@ -100,8 +103,8 @@ fn more_memory_free_comes_before_more_processor_and_unknown_counts_as_half() {
     world.run_for(500);
     let loads = [(1, 16, 0), (2, 48, 16_000), (3, 48, 1_000)];
     for (number, gibibytes_free, load_milli) in loads {
-        let sighting = world.sightings.hearts.get_mut(&NodeId(number)).unwrap();
-        sighting.report.load = Load {
+        let report = world.reports.hearts.get_mut(&NodeId(number)).unwrap();
+        report.report.load = Load {
             memory_total: 64 << 30,
             memory_available: gibibytes_free << 30,
             cpus: 16,
@@ -110,8 +113,8 @@ fn more_memory_free_comes_before_more_processor_and_unknown_counts_as_half() {
         };
     }
     let first = |world: &mut World, quantity: u32| {
-        let spec = placed(quantity, PlacementSpec::default());
-        places(world, spec)
+        let spec = with_placement(quantity, PlacementSpec::default());
+        placements(world, spec)
     };
     // The fourth has said nothing: it comes after those with more than half free.
     assert_eq!(first(&mut world, 3), [2, 3, 4]);
@@ -121,12 +124,12 @@ fn more_memory_free_comes_before_more_processor_and_unknown_counts_as_half() {
 fn a_node_without_room_on_its_disk_is_the_last_choice() {
     let mut world = world(&["a", "a", "b"]);
     world.run_for(500);
-    let spec = version_spec("hello", vec![placed(3, PlacementSpec::default())]);
+    let spec = version_spec("hello", vec![with_placement(3, PlacementSpec::default())]);
     world.deploy(&spec, Behaviour::Good, true).unwrap();
-    let mut places = |gigabytes_free: [u64; 3]| {
+    let mut placements = |gigabytes_free: [u64; 3]| {
         for (number, gigabytes) in (1..).zip(gigabytes_free) {
-            let sighting = world.sightings.hearts.get_mut(&NodeId(number)).unwrap();
-            sighting.report.load = Load {
+            let report = world.reports.hearts.get_mut(&NodeId(number)).unwrap();
+            report.report.load = Load {
                 memory_total: 64 << 30,
                 memory_available: 32 << 30,
                 cpus: 16,
@@ -134,7 +137,7 @@ fn a_node_without_room_on_its_disk_is_the_last_choice() {
                 ..Load::default()
             };
         }
-        let mut nodes: Vec<u64> = plan(&world.state, &world.sightings, world.now)
+        let mut nodes: Vec<u64> = plan(&world.state, &world.reports, world.now)
             .into_iter()
             .filter_map(|action| match action {
                 Action::Place { node, .. } => Some(node.0),
@@ -145,10 +148,10 @@ fn a_node_without_room_on_its_disk_is_the_last_choice() {
         nodes
     };
 
-    assert_eq!(places([9, 9, 9]), [1, 2, 3]);
-    assert_eq!(places([9, 0, 9]), [1, 1, 3]);
+    assert_eq!(placements([9, 9, 9]), [1, 2, 3]);
+    assert_eq!(placements([9, 0, 9]), [1, 1, 3]);
     // Where all are full, the hearts say so.
-    assert_eq!(places([0, 0, 0]), [1, 2, 3]);
+    assert_eq!(placements([0, 0, 0]), [1, 2, 3]);
 }
 
 #[test]
@@ -156,8 +159,8 @@ fn many_placed_at_once_do_not_pile_up_on_the_emptiest_node() {
     let mut world = world(&["a", "a"]);
     world.run_for(500);
     for (number, gibibytes_free) in [(1, 4), (2, 3)] {
-        let sighting = world.sightings.hearts.get_mut(&NodeId(number)).unwrap();
-        sighting.report.load = Load {
+        let report = world.reports.hearts.get_mut(&NodeId(number)).unwrap();
+        report.report.load = Load {
             memory_total: 8 << 30,
             memory_available: gibibytes_free << 30,
             cpus: 16,
@@ -168,7 +171,7 @@ fn many_placed_at_once_do_not_pile_up_on_the_emptiest_node() {
     let types = (0..20).map(|number| instance_type(&format!("web{number}"), 1));
     let spec = version_spec("hello", types.collect());
     world.deploy(&spec, Behaviour::Good, true).unwrap();
-    let plan = plan(&world.state, &world.sightings, world.now);
+    let plan = plan(&world.state, &world.reports, world.now);
     let on_first = plan
         .iter()
         .filter(|action| {
@@ -191,7 +194,7 @@ fn many_placed_at_once_do_not_pile_up_on_the_emptiest_node() {
 #[test]
 fn placement_that_cannot_be_met_is_explained_node_by_node() {
     let mut world = world(&["a", "b", "b"]);
-    let spec = placed(
+    let spec = with_placement(
         1,
         PlacementSpec {
             tags: BTreeMap::from([("number".to_owned(), 3.into())]),
@@ -208,7 +211,7 @@ fn placement_that_cannot_be_met_is_explained_node_by_node() {
 
     let text = world
         .state
-        .explain_job(job, &world.sightings)
+        .explain_job(job, &world.reports)
         .unwrap()
         .lines
         .join("\n");

@@ -44,7 +44,7 @@ fn after_days(world: &mut World, application: ApplicationId, days: u64) -> Optio
 #[test]
 fn an_application_is_deleted_only_after_a_whole_notice() {
     let mut world = World::new(1, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     expire_after(&mut world, 30);
 
     assert_eq!(after_days(&mut world, application, 22), None);
@@ -72,7 +72,7 @@ fn an_application_is_deleted_only_after_a_whole_notice() {
 #[test]
 fn a_release_or_a_new_policy_withdraws_the_notice() {
     let mut world = World::new(1, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     expire_after(&mut world, 30);
     assert!(after_days(&mut world, application, 23).is_some());
 
@@ -90,7 +90,7 @@ fn a_release_or_a_new_policy_withdraws_the_notice() {
 #[test]
 fn usage_counts_once_and_outlives_its_application_for_a_year() {
     let mut world = World::new(1, 1);
-    let application = world.deploy_well(&hello(1)).application;
+    let application = world.deploy_ok(&hello(1)).application;
     let record = |world: &mut World, from| {
         let amounts = [(
             application,

@@ -9,7 +9,7 @@ use crate::world::World;
 use super::{MAIN, hello};
 
 /// The nodes of the instances that requests go to.
-fn places(world: &World) -> Vec<NodeId> {
+fn placements(world: &World) -> Vec<NodeId> {
     let table = world.state.routes();
     let backends = &table.lookup(MAIN).unwrap().backends;
     let node = |instance: InstanceId| world.state.instances()[&instance].node;
@@ -52,9 +52,9 @@ fn unreachable(world: &World) -> Vec<(NodeId, Vec<NodeId>)> {
 #[test]
 fn instance_that_most_routers_cannot_reach_is_replaced_where_they_can() {
     let mut world = World::new(41, 3);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let all = nodes(&world);
-    let lost = places(&world)[0];
+    let lost = placements(&world)[0];
 
     part(&mut world, &all, &[lost]);
 
@@ -62,7 +62,7 @@ fn instance_that_most_routers_cannot_reach_is_replaced_where_they_can() {
     let others: Vec<NodeId> = all.iter().copied().filter(|node| *node != lost).collect();
     assert_eq!(unreachable(&world), [(lost, others)]);
     world.eventually("another serves in its place", 10_000, |world| {
-        let places = places(world);
+        let places = placements(world);
         // Until then the one that few reach stays.
         assert!(!places.is_empty());
         places.len() == 1 && places[0] != lost
@@ -72,14 +72,14 @@ fn instance_that_most_routers_cannot_reach_is_replaced_where_they_can() {
     });
 
     // The emptiest node is not the best while requests do not get there.
-    world.deploy_well(&hello(1));
-    assert_ne!(places(&world)[0], lost);
+    world.deploy_ok(&hello(1));
+    assert_ne!(placements(&world)[0], lost);
 }
 
 #[test]
 fn router_that_is_cut_off_itself_moves_nothing() {
     let mut world = World::new(42, 3);
-    world.deploy_well(&hello(3));
+    world.deploy_ok(&hello(3));
     let all = nodes(&world);
     let before: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
 
@@ -89,7 +89,7 @@ fn router_that_is_cut_off_itself_moves_nothing() {
     let after: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
     assert_eq!(before, after);
     assert_eq!(unreachable(&world), []);
-    let problems = world.state.reach_in_words(&world.sightings);
+    let problems = world.state.describe_network_faults(&world.reports);
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].contains("other machines"), "{problems:?}");
 }
@@ -97,7 +97,7 @@ fn router_that_is_cut_off_itself_moves_nothing() {
 #[test]
 fn nothing_is_stopped_where_no_node_can_be_reached_better() {
     let mut world = World::new(43, 2);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     let all = nodes(&world);
     let before: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
 
@@ -107,13 +107,13 @@ fn nothing_is_stopped_where_no_node_can_be_reached_better() {
     let after: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
     assert_eq!(before, after);
     assert_eq!(unreachable(&world).len(), 2);
-    assert_eq!(world.state.reach_in_words(&world.sightings).len(), 2);
+    assert_eq!(world.state.describe_network_faults(&world.reports).len(), 2);
 }
 
 #[test]
 fn what_is_known_outlives_a_change_of_the_leader() {
     let mut world = World::new(44, 1);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let node = nodes(&world)[0];
     let router = world.routers.get_mut(&node).unwrap();
     router.unreached = [node].into();

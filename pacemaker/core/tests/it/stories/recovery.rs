@@ -10,16 +10,16 @@ use super::{MAIN, current, hello, versions_in};
 #[test]
 fn what_was_changed_after_the_copy_gives_way_to_it() {
     let mut world = World::new(11, 3);
-    let first = world.deploy_well(&hello(2));
+    let first = world.deploy_ok(&hello(2));
     let copy = world.state.clone();
-    world.deploy_well(&hello(3));
+    world.deploy_ok(&hello(3));
     let other = version_spec("other", vec![instance_type("web", 2)]);
-    world.deploy_well(&other);
+    world.deploy_ok(&other);
     // What the copy takes for running has ended by then.
     world.run_for(SETTINGS.watch_window.0 + 2 * SETTINGS.drain_limit.0);
     let newest = *world.state.instances().keys().next_back().unwrap();
 
-    world.go_on_with(copy);
+    world.recover_from(copy);
 
     world.eventually("routers and hearts obey the copy", 60_000, |world| {
         let tables = world.routers.values().map(|router| &router.table);
@@ -35,9 +35,9 @@ fn what_was_changed_after_the_copy_gives_way_to_it() {
                 .iter()
                 .all(|id| world.state.instances().contains_key(id))
     });
-    let third = world.deploy_well(&hello(1));
+    let third = world.deploy_ok(&hello(1));
     assert_eq!(current(&world, first.application), Some(third.version));
-    let mut made = world.state.instances().values();
-    let made = made.find(|instance| instance.version == third.version);
-    assert!(made.unwrap().id > newest, "no number is given twice");
+    let mut created = world.state.instances().values();
+    let created = created.find(|instance| instance.version == third.version);
+    assert!(created.unwrap().id > newest, "no number is given twice");
 }

@@ -17,7 +17,7 @@ fn create(stub: &str) -> Command {
 
 #[test]
 fn what_came_with_a_release_is_refused_until_every_pacemaker_has_it() {
-    let mut world = World::of_the_first_release(71, 1);
+    let mut world = World::with_first_protocol(71, 1);
     let novel = create("one").with_key("key").with_fingerprint().unwrap();
     assert_eq!(novel.needs().unwrap().protocol, ProtocolVersion::SECOND);
 
@@ -31,7 +31,7 @@ fn what_came_with_a_release_is_refused_until_every_pacemaker_has_it() {
 
 #[test]
 fn timeouts_are_refused_while_a_pacemaker_would_drop_them() {
-    let mut world = World::of_the_first_release(73, 1);
+    let mut world = World::with_first_protocol(73, 1);
     let mut spec = hello(1);
     spec.instance_types[0].timeouts.answer = Some(Span::seconds(90));
 
@@ -40,21 +40,24 @@ fn timeouts_are_refused_while_a_pacemaker_would_drop_them() {
     assert_eq!(refusal.code, RejectionCode::ReleaseNotInForce);
     assert!(refusal.message.contains("`timeouts`"), "{refusal}");
     world.adopt_protocol();
-    world.deploy_well(&spec);
+    world.deploy_ok(&spec);
 }
 
 #[test]
 fn request_that_is_repeated_after_an_upgrade_is_the_same_request() {
-    let mut world = World::of_the_first_release(72, 1);
-    let made = world.apply(&create("one").with_key("key")).unwrap();
+    let mut world = World::with_first_protocol(72, 1);
+    let created = world.apply(&create("one").with_key("key")).unwrap();
 
     world.adopt_protocol();
 
     let again = create("one").with_key("key").with_fingerprint().unwrap();
-    assert_eq!(world.apply(&again).unwrap(), made);
+    assert_eq!(world.apply(&again).unwrap(), created);
     let other = create("two").with_key("key").with_fingerprint().unwrap();
     let Rejection { code, .. } = world.apply(&other).unwrap_err();
     assert_eq!(code, RejectionCode::Invalid);
     // A follower that had not heard of the release yet named nothing.
-    assert_eq!(world.apply(&create("one").with_key("key")).unwrap(), made);
+    assert_eq!(
+        world.apply(&create("one").with_key("key")).unwrap(),
+        created
+    );
 }

@@ -20,7 +20,7 @@ pub(super) fn run(target: VersionTarget, node: NodeId) -> Command {
 }
 
 /// The first node that has an instance.
-fn place(world: &World) -> NodeId {
+fn instance_node(world: &World) -> NodeId {
     world.state.instances().values().next().unwrap().node
 }
 
@@ -31,14 +31,14 @@ fn state(world: &World, job: JobId) -> JobState {
 #[test]
 fn command_runs_beside_a_deployment() {
     let mut world = World::new(1, 2);
-    let target = world.deploy_well(&hello(1));
-    let node = place(&world);
+    let target = world.deploy_ok(&hello(1));
+    let node = instance_node(&world);
 
     let job = job_of(&world.apply(&run(target, node)).unwrap());
     let assignment = world.state.assignment(node, 1).unwrap();
     assert!(assignment.builds[0].run.as_ref().unwrap().command.is_some());
     assert_eq!(state(&world, job), JobState::Running);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
 
     let ended = world.finish(job);
     assert_eq!(
@@ -49,7 +49,7 @@ fn command_runs_beside_a_deployment() {
     assert!(
         world
             .state
-            .jobs_seen(None, None, |kind| kind != JobKind::Run, 9, |_| true)
+            .visible_jobs(None, None, |kind| kind != JobKind::Run, 9, |_| true)
             .len()
             == 2
     );
@@ -58,8 +58,8 @@ fn command_runs_beside_a_deployment() {
 #[test]
 fn command_whose_node_is_lost_has_failed_and_is_not_run_again() {
     let mut world = World::new(2, 2);
-    let target = world.deploy_well(&hello(1));
-    let node = place(&world);
+    let target = world.deploy_ok(&hello(1));
+    let node = instance_node(&world);
     let job = job_of(&world.apply(&run(target, node)).unwrap());
     world.hearts.get_mut(&node).unwrap().is_connected = false;
 
@@ -77,8 +77,8 @@ fn command_whose_node_is_lost_has_failed_and_is_not_run_again() {
 #[test]
 fn commands_end_with_their_application_and_by_hand() {
     let mut world = World::new(3, 2);
-    let target = world.deploy_well(&hello(1));
-    let node = place(&world);
+    let target = world.deploy_ok(&hello(1));
+    let node = instance_node(&world);
     let job = job_of(&world.apply(&run(target, node)).unwrap());
     let other = job_of(&world.apply(&run(target, node)).unwrap());
 

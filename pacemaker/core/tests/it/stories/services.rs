@@ -62,8 +62,8 @@ fn version_runs_when_its_services_are_made_and_knows_their_credentials() {
     world.run_for(2_000);
     assert_eq!(world.job(job).steps[0].name, StepName::Services);
     assert_eq!(world.job(job).steps[0].state, JobState::Running);
-    let why = world.state.explain_job(job, &world.sightings).unwrap();
-    assert!(why.lines.iter().any(|line| line.contains("services")));
+    let reason = world.state.explain_job(job, &world.reports).unwrap();
+    assert!(reason.lines.iter().any(|line| line.contains("services")));
 
     let work = work_for(&world, job);
     assert_eq!(work.services, spec.services);
@@ -71,13 +71,13 @@ fn version_runs_when_its_services_are_made_and_knows_their_credentials() {
         (work.goal, work.application),
         (ServiceGoal::Present, target.application)
     );
-    let made = service_credentials(&with_database("made").services);
-    record(&mut world, job, made.clone());
+    let created = service_credentials(&with_database("made").services);
+    record(&mut world, job, created.clone());
 
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     let node = *world.hearts.keys().next().unwrap();
     let assignment = world.state.assignment(node, 1).unwrap();
-    assert_eq!(assignment.instances[0].services, made);
+    assert_eq!(assignment.instances[0].services, created);
     // A leader that was deposed comes late.
     let late = Command::RecordServices(RecordServices {
         job,
@@ -101,7 +101,7 @@ fn services_go_with_their_application_and_not_before() {
     let (job, _) = deploy(&mut world, &aborted);
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
     assert!(!world.state.waits_for_services(job));
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     assert_eq!(world.state.service_work(Generation(0)), []);
 
     let application = target.application;
@@ -220,7 +220,7 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
 #[test]
 fn service_can_be_detached_again_when_the_release_without_it_has_failed() {
     let mut world = World::new(76, 1);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let spec = with_database("small");
     let change = |service: Option<ServiceSpec>| {
         Command::AttachService(AttachService {

@@ -44,7 +44,7 @@ fn has_release(world: &World, job: JobId) -> bool {
 #[test]
 fn release_commands_run_for_each_release_but_a_rollback() {
     let mut world = World::new(1, 2);
-    let first = world.deploy_well(&with_release(hello(1)));
+    let first = world.deploy_ok(&with_release(hello(1)));
     let version = |world: &World, number| {
         world.state.applications()[&first.application].versions[&number].clone()
     };
@@ -62,14 +62,14 @@ fn release_commands_run_for_each_release_but_a_rollback() {
     let job = job_of(&world.apply(&rollback).unwrap());
     assert!(!has_release(&world, job));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
-    assert!(version(&world, first.version).settings.are_none());
+    assert!(version(&world, first.version).settings.is_empty());
     assert_eq!(current(&world, first.application), Some(first.version));
 }
 
 #[test]
 fn failed_migration_changes_nothing() {
     let mut world = World::new(2, 2);
-    let first = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
 
     let spec = with_release(hello(1));
     let (job, _) = world.deploy(&spec, Behaviour::FailsToBuild, true).unwrap();
@@ -84,7 +84,7 @@ fn failed_migration_changes_nothing() {
 #[test]
 fn commands_whose_node_is_lost_are_not_run_again() {
     let mut world = World::new(3, 3);
-    let first = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
     let spec = with_release(hello(1));
     let (job, _) = world.deploy(&spec, Behaviour::Good, true).unwrap();
     let runs = |world: &World| {
@@ -118,7 +118,7 @@ fn settings_are_kept_for_an_application_that_is_to_come() {
     assert!(world.state.applications().is_empty());
     world.apply(&set("LEVEL", Some("2"))).unwrap();
 
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
 
     let version = &world.state.applications()[&target.application].versions[&target.version];
     let values: Vec<_> = version.settings.all.values().collect();

@@ -24,7 +24,7 @@ fn boot(world: &mut World, node: NodeId) -> NodeState {
 #[test]
 fn node_is_emptied_for_its_shutdown_and_returns_with_its_agent() {
     let mut world = World::new(1, 2);
-    world.deploy_well(&hello(4));
+    world.deploy_ok(&hello(4));
     assert_eq!(world.state.movable_instances_on(ONE), 2);
 
     shut_down(&mut world, ONE);
@@ -65,7 +65,7 @@ fn shutdown_does_not_wait_for_instances_with_data_on_the_machine() {
 #[test]
 fn machines_that_shut_down_together_do_not_wait_for_each_other() {
     let mut world = World::new(4, 2);
-    world.deploy_well(&hello(4));
+    world.deploy_ok(&hello(4));
 
     shut_down(&mut world, ONE);
     assert!(world.state.has_other_serving_node(TWO));

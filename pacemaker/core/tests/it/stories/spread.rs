@@ -31,12 +31,12 @@ fn counts(world: &World) -> Vec<usize> {
 #[test]
 fn planned_moves_spread_a_type_and_never_leave_it_with_fewer_backends() {
     let mut world = World::new(71, 1);
-    world.deploy_well(&hello(5));
+    world.deploy_ok(&hello(5));
     assert_eq!(world.state.crowded_types(), [], "there is no other node");
     add_nodes(&mut world, &[2, 3]);
     assert_eq!(world.state.crowded_types().len(), 1);
 
-    for planned in world.state.rebalancing(&world.sightings) {
+    for planned in world.state.rebalancing(&world.reports) {
         let (instance, to) = (planned.instance, planned.to);
         world
             .apply(&Command::MoveInstance(MoveInstance { instance, to }))
@@ -48,17 +48,17 @@ fn planned_moves_spread_a_type_and_never_leave_it_with_fewer_backends() {
     }
 
     assert_eq!(counts(&world), [2, 2, 1]);
-    assert_eq!(world.state.rebalancing(&world.sightings), []);
+    assert_eq!(world.state.rebalancing(&world.reports), []);
     assert_eq!(world.state.crowded_types(), []);
 }
 
 #[test]
 fn an_instance_stays_if_its_replacement_does_not_start() {
     let mut world = World::new(72, 1);
-    let target = world.deploy_well(&hello(2));
+    let target = world.deploy_ok(&hello(2));
     add_nodes(&mut world, &[2]);
     let before: Vec<_> = world.state.instances().keys().copied().collect();
-    let planned = world.state.rebalancing(&world.sightings).remove(0);
+    let planned = world.state.rebalancing(&world.reports).remove(0);
     let (instance, to) = (planned.instance, planned.to);
     world.behaviours.insert(
         (target.application, target.version),
@@ -85,7 +85,7 @@ fn exclusive_instances_never_move() {
     let mut world = World::new(73, 1);
     let mut spec = hello(2);
     spec.instance_types[0].exclusive = true;
-    world.deploy_well(&spec);
+    world.deploy_ok(&spec);
     add_nodes(&mut world, &[2]);
     let instance = *world.state.instances().keys().next().unwrap();
 
@@ -95,9 +95,9 @@ fn exclusive_instances_never_move() {
     }));
 
     assert!(moved.unwrap_err().message.contains("exclusive"));
-    assert_eq!(world.state.rebalancing(&world.sightings), []);
+    assert_eq!(world.state.rebalancing(&world.reports), []);
     assert_eq!(world.state.crowded_types(), []);
-    let problems = world.state.problems_of_instances(&world.sightings);
+    let problems = world.state.problems_of_instances(&world.reports);
     assert!(problems[0].contains("`pm restart "), "{problems:?}");
 }
 
@@ -106,12 +106,12 @@ fn the_loss_of_a_node_is_planned_with_its_memory_and_without_a_change() {
     let mut world = World::new(74, 1);
     let mut spec = hello(2);
     spec.instance_types[0].limits.memory = Some(300_000_000);
-    world.deploy_well(&spec);
+    world.deploy_ok(&spec);
     let voters = BTreeSet::from([7, 8, 9].map(NodeId));
     let lose = |world: &World| {
         let loss = world
             .state
-            .consequences_of_losing(NodeId(1), &world.sightings, 3, &voters);
+            .consequences_of_losing(NodeId(1), &world.reports, 3, &voters);
         loss.unwrap()
     };
     let alone = lose(&world);
@@ -122,7 +122,7 @@ fn the_loss_of_a_node_is_planned_with_its_memory_and_without_a_change() {
     );
     add_nodes(&mut world, &[2]);
     let load = &mut world
-        .sightings
+        .reports
         .hearts
         .get_mut(&NodeId(2))
         .unwrap()
@@ -139,7 +139,7 @@ fn the_loss_of_a_node_is_planned_with_its_memory_and_without_a_change() {
     );
     assert!(loss.short_of_memory[0].contains("lack 350 MB"), "{loss:?}");
     assert_eq!(
-        world.state.rebalancing(&world.sightings),
+        world.state.rebalancing(&world.reports),
         [],
         "nothing fits there"
     );
@@ -148,23 +148,23 @@ fn the_loss_of_a_node_is_planned_with_its_memory_and_without_a_change() {
 #[test]
 fn instances_that_may_have_written_files_stay() {
     let mut world = World::new(75, 1);
-    world.deploy_well(&hello(2));
+    world.deploy_ok(&hello(2));
     add_nodes(&mut world, &[2]);
 
-    let report = &mut world.sightings.hearts.get_mut(&NodeId(1)).unwrap().report;
+    let report = &mut world.reports.hearts.get_mut(&NodeId(1)).unwrap().report;
     for instance in &mut report.instances {
         instance.usage = None;
     }
 
-    assert_eq!(world.state.rebalancing(&world.sightings), []);
-    let problems = world.state.problems_of_instances(&world.sightings);
+    assert_eq!(world.state.rebalancing(&world.reports), []);
+    let problems = world.state.problems_of_instances(&world.reports);
     assert!(problems[0].contains("`pm keep "), "{problems:?}");
 }
 
 #[test]
 fn an_instance_keeps_its_requests_while_routers_cannot_reach_its_replacement() {
     let mut world = World::new(76, 3);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let old = world.state.instances().values().next().unwrap().clone();
     let closed = *world
         .routers

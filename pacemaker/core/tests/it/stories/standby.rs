@@ -9,7 +9,7 @@ use pacemaker_core::command::{
     Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby, StepReplication,
     UpgradeServer,
 };
-use pacemaker_core::services::standby::{ReplicationStep, ServerSightings};
+use pacemaker_core::services::standby::{ReplicationStep, ServerNodeReports};
 
 use super::lost_data::{SHOP, lead_for, name, shop};
 use super::nodes::silence;
@@ -19,15 +19,15 @@ use crate::world::{Behaviour, World};
 const SERVER: ApplicationId = ApplicationId(2);
 
 /// A cluster whose database wants a standby, and what its leader has seen of the servers.
-struct Watch {
+struct Fixture {
     world: World,
-    seen: ServerSightings,
+    seen: ServerNodeReports,
     primary: NodeId,
     /// The other two nodes.
     others: Vec<NodeId>,
 }
 
-impl Watch {
+impl Fixture {
     fn new() -> Self {
         let (mut world, spec) = shop(1, POSTGRES);
         world.deploy(&spec, Behaviour::Good, true).unwrap();
@@ -43,23 +43,24 @@ impl Watch {
             .map(NodeId)
             .filter(|node| *node != primary)
             .collect();
-        let mut watch = Self {
+        let mut fixture = Self {
             world,
-            seen: ServerSightings::default(),
+            seen: ServerNodeReports::default(),
             primary,
             others,
         };
         for node in (1..=3).map(NodeId) {
-            watch.describe(node, "a", ["15", "icu-72"]);
+            fixture.describe(node, "a", ["15", "icu-72"]);
         }
-        watch
+        fixture
     }
 
     /// The same with a standby that is in sync, which is returned too.
     fn paired() -> (Self, NodeId) {
-        let mut watch = Self::new();
-        let primary = watch.primary;
-        let Some(ReplicationStep::Place(standby)) = watch.round(&[(primary, ServerStage::Serving)])
+        let mut fixture = Self::new();
+        let primary = fixture.primary;
+        let Some(ReplicationStep::Place(standby)) =
+            fixture.round(&[(primary, ServerStage::Serving)])
         else {
             panic!("no standby was placed");
         };
@@ -68,11 +69,11 @@ impl Watch {
             (ServerStage::InSync, ReplicationStep::Confirm),
         ] {
             assert_eq!(
-                watch.round(&[(primary, stage), (standby, ServerStage::Streaming)]),
+                fixture.round(&[(primary, stage), (standby, ServerStage::Streaming)]),
                 Some(step)
             );
         }
-        (watch, standby)
+        (fixture, standby)
     }
 
     fn describe(&mut self, id: NodeId, zone: &str, versions: [&str; 2]) {
@@ -123,13 +124,15 @@ impl Watch {
             change(&mut status);
             Some(status)
         };
-        let asked = self
+        let instructions = self
             .world
             .state
             .instructions(SERVER, &self.seen)
             .into_iter();
-        let responses = asked.map(|one| (one.node, status(one.node))).collect();
-        self.seen.note(self.world.now, responses);
+        let responses = instructions
+            .map(|one| (one.node, status(one.node)))
+            .collect();
+        self.seen.record(self.world.now, responses);
         let command = self.world.state.replication_step(SERVER, &self.seen)?;
         self.world
             .apply(&Command::StepReplication(command.clone()))
@@ -153,10 +156,10 @@ impl Watch {
 #[test]
 fn standby_goes_to_another_zone_but_only_with_the_same_postgresql_and_icu() {
     let placed = |versions| {
-        let mut watch = Watch::new();
-        let (near, far) = (watch.others[0], watch.others[1]);
-        watch.describe(far, "b", versions);
-        let step = watch.round(&[(watch.primary, ServerStage::Serving)]);
+        let mut fixture = Fixture::new();
+        let (near, far) = (fixture.others[0], fixture.others[1]);
+        fixture.describe(far, "b", versions);
+        let step = fixture.round(&[(fixture.primary, ServerStage::Serving)]);
         [near, far].map(|node| step == Some(ReplicationStep::Place(node)))
     };
 
@@ -167,74 +170,76 @@ fn standby_goes_to_another_zone_but_only_with_the_same_postgresql_and_icu() {
 
 #[test]
 fn standby_is_promoted_only_when_it_no_longer_hears_from_the_primary() {
-    let (mut watch, standby) = Watch::paired();
+    let (mut fixture, standby) = Fixture::paired();
 
-    watch.round_with(&[(standby, ServerStage::Streaming)], |status| {
+    fixture.round_with(&[(standby, ServerStage::Streaming)], |status| {
         status.has_granted_lease = true;
     });
-    assert_eq!(watch.data_node(), Some(watch.primary));
-    watch.round(&[(standby, ServerStage::Waiting)]);
+    assert_eq!(fixture.data_node(), Some(fixture.primary));
+    fixture.round(&[(standby, ServerStage::Waiting)]);
 
-    assert_eq!(watch.data_node(), Some(standby));
+    assert_eq!(fixture.data_node(), Some(standby));
     assert!(matches!(
-        watch.duty_of(watch.primary),
+        fixture.duty_of(fixture.primary),
         Some(ServerDuty::Standby(_))
     ));
 }
 
 #[test]
 fn standby_that_was_dropped_is_never_promoted() {
-    let (mut watch, standby) = Watch::paired();
+    let (mut fixture, standby) = Fixture::paired();
     let outdated = StepReplication {
         server: SERVER,
-        epoch: watch.epoch(),
+        epoch: fixture.epoch(),
         step: ReplicationStep::Promote(String::new()),
     };
 
     assert_eq!(
-        watch.round(&[(watch.primary, ServerStage::Fenced)]),
+        fixture.round(&[(fixture.primary, ServerStage::Fenced)]),
         Some(ReplicationStep::Unpair)
     );
     for _ in 0..40 {
-        watch.round(&[(standby, ServerStage::Waiting)]);
+        fixture.round(&[(standby, ServerStage::Waiting)]);
     }
 
     assert!(
-        watch
+        fixture
             .world
             .apply(&Command::StepReplication(outdated))
             .is_err()
     );
-    assert_eq!(watch.data_node(), Some(watch.primary));
-    assert!(watch.world.state.problems_of_standbys()[0].contains("does not respond"));
-    assert_eq!(watch.world.state.only_copies(watch.primary).len(), 1);
+    assert_eq!(fixture.data_node(), Some(fixture.primary));
+    assert!(fixture.world.state.problems_of_standbys()[0].contains("does not respond"));
+    assert_eq!(fixture.world.state.only_copies(fixture.primary).len(), 1);
 }
 
 #[test]
 fn failed_standby_is_replaced_and_keeps_its_data_until_its_successor_is_in_sync() {
-    let (mut watch, failed) = Watch::paired();
-    let primary = watch.primary;
-    watch.round(&[(primary, ServerStage::Fenced)]);
+    let (mut fixture, failed) = Fixture::paired();
+    let primary = fixture.primary;
+    fixture.round(&[(primary, ServerStage::Fenced)]);
 
-    let placed = (0..40).find_map(|_| match watch.round(&[(primary, ServerStage::Serving)])? {
-        ReplicationStep::Place(node) => Some(node),
-        _ => None,
-    });
+    let placed = (0..40).find_map(
+        |_| match fixture.round(&[(primary, ServerStage::Serving)])? {
+            ReplicationStep::Place(node) => Some(node),
+            _ => None,
+        },
+    );
     let standby = placed.unwrap();
-    watch.round(&[
+    fixture.round(&[
         (primary, ServerStage::Joinable),
         (standby, ServerStage::Streaming),
     ]);
-    assert_eq!(watch.duty_of(failed), None);
-    watch.round(&[
+    assert_eq!(fixture.duty_of(failed), None);
+    fixture.round(&[
         (primary, ServerStage::InSync),
         (standby, ServerStage::Streaming),
     ]);
     assert!(matches!(
-        watch.duty_of(failed),
+        fixture.duty_of(failed),
         Some(ServerDuty::Retired(_))
     ));
-    let step = watch.round(&[
+    let step = fixture.round(&[
         (primary, ServerStage::InSync),
         (failed, ServerStage::Deleted),
     ]);
@@ -244,16 +249,16 @@ fn failed_standby_is_replaced_and_keeps_its_data_until_its_successor_is_in_sync(
 
 #[test]
 fn removing_the_machine_of_a_primary_loses_nothing_if_its_standby_is_in_sync() {
-    let (mut watch, standby) = Watch::paired();
-    let node = watch.primary;
-    silence(&mut watch.world, node);
-    lead_for(&mut watch.world, 20_000);
+    let (mut fixture, standby) = Fixture::paired();
+    let node = fixture.primary;
+    silence(&mut fixture.world, node);
+    lead_for(&mut fixture.world, 20_000);
 
-    watch
+    fixture
         .world
         .apply(&Command::DrainNode(DrainNode { node }))
         .unwrap();
-    watch
+    fixture
         .world
         .apply(&Command::RemoveNode(RemoveNode {
             node,
@@ -261,29 +266,29 @@ fn removing_the_machine_of_a_primary_loses_nothing_if_its_standby_is_in_sync() {
         }))
         .unwrap();
 
-    assert_eq!(watch.data_node(), Some(standby));
-    assert_eq!(watch.duty_of(standby), Some(ServerDuty::Alone(None)));
-    assert_eq!(watch.world.state.problems_of_data(), [] as [&str; 0]);
+    assert_eq!(fixture.data_node(), Some(standby));
+    assert_eq!(fixture.duty_of(standby), Some(ServerDuty::Alone(None)));
+    assert_eq!(fixture.world.state.problems_of_data(), [] as [&str; 0]);
 }
 
 #[test]
 fn cluster_from_an_old_backup_learns_of_a_later_failover() {
-    let (mut watch, standby) = Watch::paired();
-    let later = watch.epoch() + 1_000;
+    let (mut fixture, standby) = Fixture::paired();
+    let later = fixture.epoch() + 1_000;
 
     let stages = [
-        (watch.primary, ServerStage::Streaming),
+        (fixture.primary, ServerStage::Streaming),
         (standby, ServerStage::InSync),
     ];
-    watch.round_with(&stages, |status| status.epoch = later);
+    fixture.round_with(&stages, |status| status.epoch = later);
 
-    assert_eq!(watch.data_node(), Some(standby));
-    assert!(watch.epoch() > later);
+    assert_eq!(fixture.data_node(), Some(standby));
+    assert!(fixture.epoch() > later);
 }
 
 #[test]
 fn upgrade_is_refused_until_the_standby_is_gone() {
-    let (mut watch, standby) = Watch::paired();
+    let (mut fixture, standby) = Fixture::paired();
     let upgrade = UpgradeServer {
         application: SHOP,
         service: name(),
@@ -292,7 +297,7 @@ fn upgrade_is_refused_until_the_standby_is_gone() {
     let upgrade = Command::UpgradeServer(upgrade);
 
     assert!(
-        watch
+        fixture
             .world
             .apply(&upgrade)
             .unwrap_err()
@@ -304,9 +309,9 @@ fn upgrade_is_refused_until_the_standby_is_gone() {
         service: name(),
         is_wanted: false,
     };
-    watch.world.apply(&Command::SetStandby(unwanted)).unwrap();
+    fixture.world.apply(&Command::SetStandby(unwanted)).unwrap();
     assert!(
-        watch
+        fixture
             .world
             .apply(&upgrade)
             .unwrap_err()
@@ -314,41 +319,41 @@ fn upgrade_is_refused_until_the_standby_is_gone() {
             .contains("being removed")
     );
     for _ in 0..2 {
-        watch.round(&[
-            (watch.primary, ServerStage::Serving),
+        fixture.round(&[
+            (fixture.primary, ServerStage::Serving),
             (standby, ServerStage::Deleted),
         ]);
     }
-    assert!(watch.world.apply(&upgrade).is_ok());
+    assert!(fixture.world.apply(&upgrade).is_ok());
 }
 
 #[test]
 fn standby_without_data_is_not_promoted() {
-    let (mut watch, standby) = Watch::paired();
+    let (mut fixture, standby) = Fixture::paired();
 
-    watch.round_with(&[(standby, ServerStage::Waiting)], |status| {
+    fixture.round_with(&[(standby, ServerStage::Waiting)], |status| {
         status.major = None;
     });
 
-    assert_eq!(watch.data_node(), Some(watch.primary));
+    assert_eq!(fixture.data_node(), Some(fixture.primary));
 }
 
 #[test]
 fn shutdown_waits_only_until_the_servers_have_changed_places() {
-    let (mut watch, standby) = Watch::paired();
-    let node = watch.primary;
-    watch
+    let (mut fixture, standby) = Fixture::paired();
+    let node = fixture.primary;
+    fixture
         .world
         .apply(&Command::DrainForShutdown(DrainForShutdown { node }))
         .unwrap();
-    lead_for(&mut watch.world, 60_000);
-    assert_eq!(watch.world.state.movable_instances_on(node), 1);
+    lead_for(&mut fixture.world, 60_000);
+    assert_eq!(fixture.world.state.movable_instances_on(node), 1);
 
-    watch.round(&[
+    fixture.round(&[
         (node, ServerStage::InSync),
         (standby, ServerStage::Streaming),
     ]);
 
-    assert_eq!(watch.data_node(), Some(standby));
-    assert_eq!(watch.world.state.movable_instances_on(node), 0);
+    assert_eq!(fixture.data_node(), Some(standby));
+    assert_eq!(fixture.world.state.movable_instances_on(node), 0);
 }

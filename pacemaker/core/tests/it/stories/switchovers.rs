@@ -21,9 +21,9 @@ use super::{MAIN, current, hello, job_of, state_of, versions_in};
 #[test]
 fn second_version_takes_over_and_the_first_stays_warm_for_the_watch_window() {
     let mut world = World::new(2, 2);
-    let first = world.deploy_well(&hello(2));
+    let first = world.deploy_ok(&hello(2));
 
-    let second = world.deploy_well(&hello(2));
+    let second = world.deploy_ok(&hello(2));
 
     assert_eq!(current(&world, first.application), Some(second.version));
     assert_eq!(
@@ -44,8 +44,8 @@ fn second_version_takes_over_and_the_first_stays_warm_for_the_watch_window() {
 /// An instance that has a long request of a cron is left alone until it has ended, or its time is over.
 #[test]
 fn retired_version_is_stopped_only_when_its_cron_has_ended() {
-    let (mut world, first, run) = world_with_a_cron_under_way();
-    world.deploy_well(&hello(1));
+    let (mut world, first, run) = world_with_running_cron();
+    world.deploy_ok(&hello(1));
 
     world.run_for(SETTINGS.watch_window.0 + 3 * SETTINGS.drain_limit.0);
 
@@ -77,7 +77,7 @@ fn retired_version_is_stopped_only_when_its_cron_has_ended() {
 
 #[test]
 fn node_that_is_drained_waits_for_a_cron_only_so_long() {
-    let (mut world, target, _) = world_with_a_cron_under_way();
+    let (mut world, target, _) = world_with_running_cron();
     let instances = world.state.instances().values();
     let node = instances.map(|instance| instance.node).next().unwrap();
     let old: Vec<_> = world.state.instances().keys().copied().collect();
@@ -100,11 +100,11 @@ fn node_that_is_drained_waits_for_a_cron_only_so_long() {
     assert_eq!(current(&world, target.application), Some(target.version));
 }
 
-fn world_with_a_cron_under_way() -> (World, VersionTarget, RunId) {
+fn world_with_running_cron() -> (World, VersionTarget, RunId) {
     let mut world = World::new(2, 2);
     let mut web = instance_type("web", 1);
     web.crons = vec![cron("long", "@yearly")];
-    let first = world.deploy_well(&version_spec("hello", vec![web]));
+    let first = world.deploy_ok(&version_spec("hello", vec![web]));
     let started = world.apply(&Command::StartCronRun(StartCronRun {
         application: first.application,
         cron: "web/long".parse().unwrap(),
@@ -125,8 +125,8 @@ fn world_with_a_cron_under_way() -> (World, VersionTarget, RunId) {
 #[test]
 fn rollback_within_the_window_starts_nothing() {
     let mut world = World::new(3, 1);
-    let first = world.deploy_well(&hello(1));
-    world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
+    world.deploy_ok(&hello(1));
     let placed = world.state.instances().len();
     let before = world.now;
 
@@ -145,8 +145,8 @@ fn rollback_within_the_window_starts_nothing() {
 #[test]
 fn rollback_after_the_window_starts_the_old_version_again() {
     let mut world = World::new(4, 1);
-    let first = world.deploy_well(&hello(1));
-    let second = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
+    let second = world.deploy_ok(&hello(1));
     world.run_for(SETTINGS.watch_window.0 + 3_000);
     assert_eq!(state_of(&world, first), VersionState::Ready);
 
@@ -167,7 +167,7 @@ fn rollback_after_the_window_starts_the_old_version_again() {
 #[test]
 fn rollback_without_an_earlier_version_is_refused() {
     let mut world = World::new(5, 1);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
 
     let refusal = world
         .apply(&Command::Rollback(Rollback {
@@ -185,7 +185,7 @@ fn exclusive_type_stops_before_its_successor_starts_and_requests_are_held() {
         "single",
         vec![exclusive_type("one", 1), instance_type("web", 1)],
     );
-    world.deploy_well(&spec);
+    world.deploy_ok(&spec);
     let name = "one.single.default.cluster.test";
     let mut was_held = false;
 
@@ -212,7 +212,7 @@ fn exclusive_type_that_does_not_start_gives_way_to_the_old_version() {
         "single",
         vec![exclusive_type("one", 1), instance_type("web", 1)],
     );
-    let first = world.deploy_well(&spec);
+    let first = world.deploy_ok(&spec);
 
     let (job, _) = world
         .deploy(&spec, Behaviour::FailsExclusively, true)
@@ -243,7 +243,7 @@ fn alive_versions(world: &World, instance_type: &str) -> Vec<u64> {
 #[test]
 fn switch_waits_for_every_live_router_and_for_no_dead_one() {
     let mut world = World::new(24, 2);
-    let first = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
     let (router, _) = world.routers.first_key_value().unwrap();
     let router = *router;
     // It reports, but never takes a newer table.
@@ -269,7 +269,7 @@ fn switch_waits_for_every_live_router_and_for_no_dead_one() {
 #[test]
 fn new_version_that_loses_a_node_while_it_is_routed_is_not_promoted_yet() {
     let mut world = World::new(29, 2);
-    let first = world.deploy_well(&hello(2));
+    let first = world.deploy_ok(&hello(2));
     let nodes: Vec<_> = world.routers.keys().copied().collect();
     // The switch waits for this router while the other node is lost.
     world.routers.get_mut(&nodes[0]).unwrap().is_stuck = true;
@@ -294,12 +294,12 @@ fn new_version_that_loses_a_node_while_it_is_routed_is_not_promoted_yet() {
 #[test]
 fn version_that_is_being_started_keeps_its_instances_when_a_window_ends() {
     let mut world = World::new(30, 1);
-    let oldest = world.deploy_well(&hello(1));
+    let oldest = world.deploy_ok(&hello(1));
     for _ in 0..5 {
-        world.deploy_well(&hello(1));
+        world.deploy_ok(&hello(1));
         world.run_for(SETTINGS.watch_window.0 + 3_000);
     }
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
 
     let outcome = world
         .apply(&Command::StartVersion(StartVersion(oldest)))
@@ -314,7 +314,7 @@ fn version_that_is_being_started_keeps_its_instances_when_a_window_ends() {
 #[test]
 fn started_version_is_promoted_without_another_start() {
     let mut world = World::new(31, 1);
-    world.deploy_well(&hello(1));
+    world.deploy_ok(&hello(1));
     let (job, second) = world.deploy(&hello(1), Behaviour::Good, false).unwrap();
     world.finish(job);
     let instances = world.state.instances().len();
@@ -332,9 +332,9 @@ fn started_version_is_promoted_without_another_start() {
 #[test]
 fn third_version_stops_the_first_at_once() {
     let mut world = World::new(32, 1);
-    let first = world.deploy_well(&hello(1));
-    let second = world.deploy_well(&hello(1));
-    world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
+    let second = world.deploy_ok(&hello(1));
+    world.deploy_ok(&hello(1));
 
     assert_eq!(state_of(&world, first), VersionState::Ready);
     assert_eq!(state_of(&world, second), VersionState::Running);
@@ -343,8 +343,8 @@ fn third_version_stops_the_first_at_once() {
 #[test]
 fn restart_is_a_switch_to_the_same_and_a_rollback_after_it_goes_further_back() {
     let mut world = World::new(61, 2);
-    let first = world.deploy_well(&hello(1));
-    let second = world.deploy_well(&hello(1));
+    let first = world.deploy_ok(&hello(1));
+    let second = world.deploy_ok(&hello(1));
     let application = first.application;
     let scale = Command::Scale(Scale {
         application,
@@ -393,7 +393,7 @@ fn restart_is_a_switch_to_the_same_and_a_rollback_after_it_goes_further_back() {
 #[test]
 fn restart_that_does_not_come_up_changes_nothing() {
     let mut world = World::new(62, 1);
-    let target = world.deploy_well(&hello(1));
+    let target = world.deploy_ok(&hello(1));
     let application = target.application;
     let routes = world.state.routes();
     let outcome = world
@@ -416,8 +416,8 @@ fn restart_that_does_not_come_up_changes_nothing() {
 fn version_that_keeps_crashing_gives_way_unless_the_one_before_was_restarted_too() {
     for is_restarted in [false, true] {
         let mut world = World::new(63, 1);
-        let first = world.deploy_well(&hello(1));
-        let second = world.deploy_well(&hello(1));
+        let first = world.deploy_ok(&hello(1));
+        let second = world.deploy_ok(&hello(1));
         if is_restarted {
             crash(&mut world, first);
         }

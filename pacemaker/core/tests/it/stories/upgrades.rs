@@ -3,13 +3,13 @@
 use common::id::ApplicationId;
 use common::manifest::service::POSTGRES;
 use common::time::Span;
-use pacemaker_core::command::{Command, NoteUpgrade, RejectionCode, UpgradeServer};
+use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, UpgradeServer};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::upgrades::MajorVersions;
 use pacemaker_core::services::UpgradeOutcome;
 
-use super::lost_data::{SHOP, lead_for, name, note, shop};
+use super::lost_data::{SHOP, lead_for, name, record_outcome, shop};
 use crate::world::{Behaviour, World};
 
 const SERVER: ApplicationId = ApplicationId(2);
@@ -25,7 +25,7 @@ fn upgrade(undo: bool) -> Command {
 
 fn step(world: &World, outcome: UpgradeOutcome) -> Command {
     let (_, upgrade) = world.state.upgrade_of(SERVER).unwrap();
-    Command::NoteUpgrade(NoteUpgrade {
+    Command::RecordUpgrade(RecordUpgrade {
         server: SERVER,
         order: upgrade.order,
         step: upgrade.step,
@@ -33,7 +33,7 @@ fn step(world: &World, outcome: UpgradeOutcome) -> Command {
     })
 }
 
-fn take(world: &mut World, outcome: UpgradeOutcome) {
+fn apply_step(world: &mut World, outcome: UpgradeOutcome) {
     world.apply(&step(world, outcome)).unwrap();
 }
 
@@ -53,15 +53,15 @@ fn backing_up() -> World {
     lead_for(&mut world, 10_000);
     world.apply(&upgrade(false)).unwrap();
     let versions = MajorVersions { from: 15, to: 17 };
-    take(&mut world, UpgradeOutcome::Possible(versions));
+    apply_step(&mut world, UpgradeOutcome::Possible(versions));
     world
 }
 
 fn switching() -> World {
     let mut world = backing_up();
     let package = world.upload("backup");
-    note(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
-    take(&mut world, UpgradeOutcome::Done);
+    record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
+    apply_step(&mut world, UpgradeOutcome::Done);
     world
 }
 
@@ -71,14 +71,14 @@ fn server_is_not_stopped_without_a_backup() {
     let early = world.apply(&step(&world, UpgradeOutcome::Done));
     let second = world.apply(&upgrade(false));
 
-    note(&mut world, Err("no space".to_owned()));
-    take(&mut world, UpgradeOutcome::Done);
+    record_outcome(&mut world, Err("no space".to_owned()));
+    apply_step(&mut world, UpgradeOutcome::Done);
 
     assert_eq!(early.unwrap_err().code, RejectionCode::Busy);
     assert_eq!(second.unwrap_err().code, RejectionCode::Busy);
     assert!(!server(&world).is_held && server(&world).upgrade.is_none());
-    let why = "could not make a backup first: no space";
-    assert_eq!(failure(&world).as_deref(), Some(why));
+    let reason = "could not make a backup first: no space";
+    assert_eq!(failure(&world).as_deref(), Some(reason));
 }
 
 #[test]
@@ -86,9 +86,9 @@ fn old_data_is_kept_for_a_week_even_if_the_swap_was_not_reported() {
     let mut world = switching();
     assert!(server(&world).is_held);
 
-    take(&mut world, UpgradeOutcome::Failed("killed".to_owned()));
+    apply_step(&mut world, UpgradeOutcome::Failed("killed".to_owned()));
     assert!(!server(&world).is_held);
-    take(&mut world, UpgradeOutcome::Serving(17));
+    apply_step(&mut world, UpgradeOutcome::Serving(17));
 
     assert!(server(&world).upgrade.is_none() && failure(&world).is_none());
     let expired = |days| {
@@ -102,8 +102,8 @@ fn old_data_is_kept_for_a_week_even_if_the_swap_was_not_reported() {
 fn failed_upgrade_leaves_nothing_to_go_back_to() {
     let mut world = switching();
 
-    take(&mut world, UpgradeOutcome::Failed("no space".to_owned()));
-    take(&mut world, UpgradeOutcome::Serving(15));
+    apply_step(&mut world, UpgradeOutcome::Failed("no space".to_owned()));
+    apply_step(&mut world, UpgradeOutcome::Serving(15));
 
     assert!(failure(&world).unwrap().ends_with("because no space"));
     assert_eq!(world.state.expired_old_data(world.now).len(), 1);

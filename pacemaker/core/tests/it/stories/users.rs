@@ -10,8 +10,8 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::workspace::WorkspaceLimits;
 use pacemaker_core::command::{
-    ChangeSettings, Command, CreateToken, DeleteApplication, InvitePerson, LimitWorkspace, LogIn,
-    RejectionCode, RemovePerson, RevokeToken, Scale, SetRole, SetSecondFactor,
+    ChangeSettings, Command, CreateToken, DeleteApplication, InviteUser, LimitWorkspace, LogIn,
+    RejectionCode, RemoveUser, RevokeToken, Scale, SetRole, SetSecondFactor,
 };
 use pacemaker_core::users::{Claims, Grantee, Proof};
 
@@ -31,7 +31,7 @@ fn token(name: &str, role: UserRole, scope: Scope) -> Command {
     })
 }
 
-fn by(name: &str, key: &str, command: Command) -> Command {
+fn authored_by(name: &str, key: &str, command: Command) -> Command {
     let author = Author {
         name: name.to_owned(),
         address: None,
@@ -44,8 +44,8 @@ fn somebody_is_always_left_who_may_make_tokens() {
     let mut world = World::new(1, 1);
     let revoke = |token| Command::RevokeToken(RevokeToken { token });
     for name in ["laura", "omar"] {
-        let made = token(name, UserRole::Admin, Scope::Cluster);
-        world.apply(&made).unwrap();
+        let create = token(name, UserRole::Admin, Scope::Cluster);
+        world.apply(&create).unwrap();
     }
     let (tokens, _) = world.state.access_tokens();
 
@@ -64,34 +64,36 @@ fn somebody_is_always_left_who_may_make_tokens() {
 #[test]
 fn what_was_done_to_an_application_is_known_to_its_workspace_after_its_end() {
     let mut world = World::new(1, 1);
-    let target = world.deploy_well(&version_spec("hello", vec![instance_type("web", 1)]));
+    let target = world.deploy_ok(&version_spec("hello", vec![instance_type("web", 1)]));
     let application = target.application;
     let workspace = Scope::Workspace(world.state.applications()[&application].workspace);
     let scale = Command::Scale(Scale {
         application,
         quantities: [(instance_type("web", 1).name, 3)].into(),
     });
-    world.apply(&by("laura", "1", scale.clone())).unwrap();
+    world
+        .apply(&authored_by("laura", "1", scale.clone()))
+        .unwrap();
     // Repeated, it is done once, and told once.
-    world.apply(&by("laura", "1", scale)).unwrap();
+    world.apply(&authored_by("laura", "1", scale)).unwrap();
     let delete = Command::DeleteApplication(DeleteApplication { application });
-    world.apply(&by("omar", "2", delete)).unwrap();
+    world.apply(&authored_by("omar", "2", delete)).unwrap();
     world.eventually("it is gone", 60_000, |world| {
         !world.state.applications().contains_key(&application)
     });
     world
-        .apply(&by(
+        .apply(&authored_by(
             "laura",
             "3",
             token("ina", UserRole::Viewer, Scope::Cluster),
         ))
         .unwrap();
 
-    let told = |role: UserRole, scope: Scope| {
-        let sees = |state: &pacemaker_core::State, needed, place| {
-            role >= needed && state.covers(scope, place)
+    let audit_lines = |role: UserRole, scope: Scope| {
+        let can_see = |state: &pacemaker_core::State, needed, location| {
+            role >= needed && state.covers(scope, location)
         };
-        let changes = world.state.changes(ChangeFilter::default(), 10, sees);
+        let changes = world.state.changes(ChangeFilter::default(), 10, can_see);
         let lines = changes.into_iter().map(|change| {
             let name = change.application.unwrap_or_default();
             format!("{} {} {name}", change.by, change.text)
@@ -102,9 +104,9 @@ fn what_was_done_to_an_application_is_known_to_its_workspace_after_its_end() {
         "omar deleted; release 1 was current hello",
         "laura scaled `web` from 1 to 3 hello",
     ];
-    assert_eq!(told(UserRole::Viewer, workspace), both);
-    assert_eq!(told(UserRole::Operator, Scope::Cluster), both);
-    assert_eq!(told(UserRole::Admin, Scope::Cluster).len(), 3);
+    assert_eq!(audit_lines(UserRole::Viewer, workspace), both);
+    assert_eq!(audit_lines(UserRole::Operator, Scope::Cluster), both);
+    assert_eq!(audit_lines(UserRole::Admin, Scope::Cluster).len(), 3);
 }
 
 #[test]
@@ -117,7 +119,7 @@ fn change_that_creates_an_application_names_it() {
         changes: vec![(None, [("KEY".parse().unwrap(), value)].into())],
     });
 
-    world.apply(&by("laura", "1", set)).unwrap();
+    world.apply(&authored_by("laura", "1", set)).unwrap();
 
     let application = *world.state.applications().keys().next().unwrap();
     let filter = ChangeFilter {
@@ -129,9 +131,9 @@ fn change_that_creates_an_application_names_it() {
     assert_eq!(names.collect::<Vec<_>>(), [Some("shpo")]);
 }
 
-fn log_in(person: &str, secret: &str, proof: Proof, password: Option<&str>) -> Command {
+fn log_in(user: &str, secret: &str, proof: Proof, password: Option<&str>) -> Command {
     Command::LogIn(LogIn {
-        person: person.parse().unwrap(),
+        person: user.parse().unwrap(),
         hash: Digest::of(secret.as_bytes()),
         expires: Timestamp(u64::MAX),
         address: None,
@@ -141,17 +143,17 @@ fn log_in(person: &str, secret: &str, proof: Proof, password: Option<&str>) -> C
     })
 }
 
-fn invite(person: &str, grant: Option<Grant>) -> Command {
-    Command::InvitePerson(InvitePerson {
-        person: person.parse().unwrap(),
-        hash: Digest::of(person.as_bytes()),
+fn invite(user: &str, grant: Option<Grant>) -> Command {
+    Command::InviteUser(InviteUser {
+        person: user.parse().unwrap(),
+        hash: Digest::of(user.as_bytes()),
         ttl: Span::seconds(60),
         grant,
     })
 }
 
-fn invited(person: &str) -> Proof {
-    Proof::Invitation(Digest::of(person.as_bytes()))
+fn invited(user: &str) -> Proof {
+    Proof::Invitation(Digest::of(user.as_bytes()))
 }
 
 fn password(hash: &str) -> Proof {
@@ -166,8 +168,8 @@ fn person_who_leaves_takes_all_logins_and_tokens_along() {
         scope: Scope::Cluster,
     };
     world.apply(&invite("ada", Some(developer))).unwrap();
-    let chosen = log_in("ada", "one", invited("ada"), Some("hash"));
-    world.apply(&chosen).unwrap();
+    let first_login = log_in("ada", "one", invited("ada"), Some("hash"));
+    world.apply(&first_login).unwrap();
     let again = log_in("ada", "two", invited("ada"), Some("other hash"));
     assert_eq!(
         world.apply(&again).unwrap_err().code,
@@ -176,11 +178,11 @@ fn person_who_leaves_takes_all_logins_and_tokens_along() {
     world
         .apply(&log_in("ada", "two", password("hash"), None))
         .unwrap();
-    let Command::CreateToken(mut own) = token("ci", UserRole::Admin, Scope::Cluster) else {
+    let Command::CreateToken(mut own_token) = token("ci", UserRole::Admin, Scope::Cluster) else {
         panic!("it makes a token");
     };
-    own.owner = Some("ada".parse().unwrap());
-    world.apply(&Command::CreateToken(own)).unwrap();
+    own_token.owner = Some("ada".parse().unwrap());
+    world.apply(&Command::CreateToken(own_token)).unwrap();
 
     // A token allows no more than who made it, now and later.
     let ci = Digest::of(b"ci");
@@ -189,15 +191,15 @@ fn person_who_leaves_takes_all_logins_and_tokens_along() {
         world.state.allows(&rights, role, Scope::Cluster)
     };
     assert!(allows(&world, UserRole::Developer) && !allows(&world, UserRole::Operator));
-    let less = Command::SetRole(SetRole {
+    let demote = Command::SetRole(SetRole {
         of: Grantee::Person("ada".parse().unwrap()),
         role: Some(UserRole::Viewer),
         scope: Scope::Cluster,
     });
-    world.apply(&less).unwrap();
+    world.apply(&demote).unwrap();
     assert!(allows(&world, UserRole::Viewer) && !allows(&world, UserRole::Developer));
 
-    let remove = Command::RemovePerson(RemovePerson {
+    let remove = Command::RemoveUser(RemoveUser {
         person: "ada".parse().unwrap(),
         keeps_tokens: false,
     });
@@ -290,7 +292,7 @@ fn another_password_ends_what_was_logged_in() {
 #[test]
 fn provider_lets_in_whom_it_knows_once_with_what_it_says() {
     let mut world = World::new(1, 1);
-    let says = |subject: &str, is_verified, groups: &[&str], said: &str| {
+    let claims = |subject: &str, is_verified, groups: &[&str], output: &str| {
         Proof::Provider(Claims {
             subject: subject.to_owned(),
             is_verified,
@@ -298,7 +300,7 @@ fn provider_lets_in_whom_it_knows_once_with_what_it_says() {
                 .iter()
                 .map(|&group| group.to_owned())
                 .collect::<BTreeSet<_>>(),
-            said: Digest::of(said.as_bytes()),
+            said: Digest::of(output.as_bytes()),
         })
     };
     let group = Command::SetRole(SetRole {
@@ -311,52 +313,52 @@ fn provider_lets_in_whom_it_knows_once_with_what_it_says() {
         .apply(&invite("omar@example.com", Some(Grant::ALL)))
         .unwrap();
 
-    for (person, secret, proof, lets_in) in [
+    for (user, secret, proof, is_allowed) in [
         (
             "ada@example.com",
             "1",
-            says("1", true, &["developers"], "a"),
+            claims("1", true, &["developers"], "a"),
             true,
         ),
         // The same token of the provider again, from a thief.
         (
             "ada@example.com",
             "2",
-            says("1", true, &["developers"], "a"),
+            claims("1", true, &["developers"], "a"),
             false,
         ),
         (
             "ada@example.com",
             "3",
-            says("1", true, &["developers"], "b"),
+            claims("1", true, &["developers"], "b"),
             true,
         ),
         // Somebody else with the same address.
         (
             "ada@example.com",
             "4",
-            says("2", true, &["developers"], "c"),
+            claims("2", true, &["developers"], "c"),
             false,
         ),
         (
             "eve@example.com",
             "5",
-            says("3", true, &["guests"], "d"),
+            claims("3", true, &["guests"], "d"),
             false,
         ),
         // An address that the provider has not made sure of is nobody's.
         (
             "omar@example.com",
             "6",
-            says("4", false, &["developers"], "e"),
+            claims("4", false, &["developers"], "e"),
             false,
         ),
-        ("omar@example.com", "7", says("5", true, &[], "f"), true),
+        ("omar@example.com", "7", claims("5", true, &[], "f"), true),
     ] {
-        let done = world.apply(&log_in(person, secret, proof, None));
-        assert_eq!(done.is_ok(), lets_in, "{secret}: {done:?}");
+        let result = world.apply(&log_in(user, secret, proof, None));
+        assert_eq!(result.is_ok(), is_allowed, "{secret}: {result:?}");
     }
-    assert_eq!(world.state.people().persons.len(), 2);
+    assert_eq!(world.state.users().persons.len(), 2);
 }
 
 #[test]
@@ -377,16 +379,16 @@ fn last_administrator_stays() {
         .unwrap();
     world.apply(&revoke).unwrap();
 
-    let remove = Command::RemovePerson(RemovePerson {
+    let remove = Command::RemoveUser(RemoveUser {
         person: "ada".parse().unwrap(),
         keeps_tokens: false,
     });
-    let less = Command::SetRole(SetRole {
+    let demote = Command::SetRole(SetRole {
         of: Grantee::Person("ada".parse().unwrap()),
         role: None,
         scope: Scope::Cluster,
     });
-    for command in [remove, less] {
+    for command in [remove, demote] {
         assert_eq!(world.apply(&command).unwrap_err().code, RejectionCode::Busy);
     }
 }
@@ -394,7 +396,7 @@ fn last_administrator_stays() {
 #[test]
 fn workspace_has_no_more_than_it_may() {
     let mut world = World::new(1, 1);
-    let target = world.deploy_well(&version_spec("hello", vec![instance_type("web", 2)]));
+    let target = world.deploy_ok(&version_spec("hello", vec![instance_type("web", 2)]));
     let workspace = world.state.workspaces()[0].stub.clone();
     let limit = |instances, services| {
         Command::LimitWorkspace(LimitWorkspace {
@@ -425,7 +427,7 @@ fn workspace_has_no_more_than_it_may() {
     world.apply(&limit(Some(1), None)).unwrap();
     world.apply(&scale(2)).unwrap();
     // A new version takes the place of the one before.
-    world.deploy_well(&version_spec("hello", vec![instance_type("web", 2)]));
+    world.deploy_ok(&version_spec("hello", vec![instance_type("web", 2)]));
     assert_eq!(world.state.used_in(&workspace).unwrap().instances, Some(2));
 }
 

@@ -15,13 +15,13 @@ use crate::world::{Behaviour, World};
 /// Deploys a version twice, and promotes only the first.
 fn two_releases(spec: &VersionSpec) -> (World, VersionTarget, VersionTarget) {
     let mut world = World::new(490, 2);
-    let first = world.deploy_well(spec);
+    let first = world.deploy_ok(spec);
     let (job, second) = world.deploy(spec, Behaviour::Good, false).unwrap();
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     (world, first, second)
 }
 
-fn weigh(target: VersionTarget) -> Command {
+fn set_weight(target: VersionTarget) -> Command {
     Command::WeighVersion(WeighVersion { target, percent: 5 })
 }
 
@@ -43,7 +43,7 @@ fn has_weight(world: &World) -> bool {
 fn workers_of_a_release_with_a_weight_wait_for_its_promotion() {
     let (mut world, first, second) = two_releases(&with_worker());
 
-    complete(&mut world, &weigh(second));
+    complete(&mut world, &set_weight(second));
     work_only(&mut world, first.version);
     assert!(has_weight(&world));
 
@@ -68,7 +68,7 @@ fn a_release_gets_no_visitors_before_its_migration() {
         ..with_worker()
     });
 
-    let job = job_of(&world.apply(&weigh(second)).unwrap());
+    let job = job_of(&world.apply(&set_weight(second)).unwrap());
     assert!(!has_weight(&world));
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
     assert_eq!(
@@ -76,16 +76,16 @@ fn a_release_gets_no_visitors_before_its_migration() {
         None
     );
 
-    complete(&mut world, &weigh(second));
+    complete(&mut world, &set_weight(second));
     assert!(has_weight(&world));
 }
 
 #[test]
 fn another_deployment_stops_the_release_with_a_weight() {
     let (mut world, _, second) = two_releases(&with_worker());
-    complete(&mut world, &weigh(second));
+    complete(&mut world, &set_weight(second));
 
-    world.deploy_well(&with_worker());
+    world.deploy_ok(&with_worker());
 
     assert!(!has_weight(&world));
     assert_eq!(state_of(&world, second), VersionState::Ready);
@@ -96,7 +96,7 @@ fn an_exclusive_type_cannot_have_a_weight() {
     let (mut world, _, second) =
         two_releases(&version_spec("shop", vec![exclusive_type("web", 1)]));
 
-    let refused = world.apply(&weigh(second)).unwrap_err();
+    let refused = world.apply(&set_weight(second)).unwrap_err();
 
     assert!(
         refused.to_string().contains("`web` is exclusive"),
@@ -107,7 +107,7 @@ fn an_exclusive_type_cannot_have_a_weight() {
 #[test]
 fn a_release_with_a_weight_is_scaled_with_the_current_one() {
     let (mut world, _, second) = two_releases(&with_worker());
-    complete(&mut world, &weigh(second));
+    complete(&mut world, &set_weight(second));
 
     let quantities = [("web".parse().unwrap(), 3)].into();
     world

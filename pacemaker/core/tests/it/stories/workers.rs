@@ -21,7 +21,7 @@ pub(super) fn with_worker() -> VersionSpec {
 }
 
 /// The versions of which a worker is alive.
-fn working(world: &World) -> Vec<VersionNumber> {
+fn worker_versions(world: &World) -> Vec<VersionNumber> {
     let processes = world
         .hearts
         .values()
@@ -36,18 +36,18 @@ fn working(world: &World) -> Vec<VersionNumber> {
 
 pub(super) fn work_only(world: &mut World, version: VersionNumber) {
     world.eventually("one version works", 5_000, |world| {
-        working(world) == [version]
+        worker_versions(world) == [version]
     });
 }
 
 #[test]
 fn old_workers_go_on_until_the_new_version_is_current_and_stop_then() {
     let mut world = World::new(80, 2);
-    let first = world.deploy_well(&with_worker());
+    let first = world.deploy_ok(&with_worker());
 
     let (job, second) = world.deploy(&with_worker(), Behaviour::Good, true).unwrap();
     while current(&world, first.application) == Some(first.version) {
-        assert!(working(&world).contains(&first.version));
+        assert!(worker_versions(&world).contains(&first.version));
         world.step();
     }
 
@@ -67,8 +67,8 @@ fn old_workers_go_on_until_the_new_version_is_current_and_stop_then() {
 #[test]
 fn rollback_waits_for_no_worker_and_starts_the_old_ones_again() {
     let mut world = World::new(81, 1);
-    let first = world.deploy_well(&with_worker());
-    let second = world.deploy_well(&with_worker());
+    let first = world.deploy_ok(&with_worker());
+    let second = world.deploy_ok(&with_worker());
     work_only(&mut world, second.version);
     let (before, placed) = (world.now, world.state.instances().len());
 
@@ -91,7 +91,7 @@ fn rollback_waits_for_no_worker_and_starts_the_old_ones_again() {
     while current(&world, application) == Some(first.version) {
         world.step();
     }
-    assert!(working(&world).contains(&second.version));
+    assert!(worker_versions(&world).contains(&second.version));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     work_only(&mut world, second.version);
 }
@@ -100,12 +100,12 @@ fn rollback_waits_for_no_worker_and_starts_the_old_ones_again() {
 fn failed_deployment_leaves_the_old_workers_alone() {
     for behaviour in [Behaviour::FailsToRegister, Behaviour::FailsToStart] {
         let mut world = World::new(82, 1);
-        let first = world.deploy_well(&with_worker());
+        let first = world.deploy_ok(&with_worker());
 
         let (job, _) = world.deploy(&with_worker(), behaviour, true).unwrap();
         while !world.job(job).state.is_final() {
             world.step();
-            assert!(working(&world).contains(&first.version));
+            assert!(worker_versions(&world).contains(&first.version));
         }
 
         assert_eq!(world.job(job).state, JobState::Failed);
@@ -116,8 +116,8 @@ fn failed_deployment_leaves_the_old_workers_alone() {
 #[test]
 fn version_that_somebody_starts_works_beside_the_current_one() {
     let mut world = World::new(83, 1);
-    let first = world.deploy_well(&with_worker());
-    let second = world.deploy_well(&with_worker());
+    let first = world.deploy_ok(&with_worker());
+    let second = world.deploy_ok(&with_worker());
 
     let refusal = world
         .apply(&Command::StartVersion(StartVersion(first)))
@@ -136,13 +136,13 @@ fn version_that_somebody_starts_works_beside_the_current_one() {
     }
 
     world.run_for(SETTINGS.watch_window.0 + 3_000);
-    assert_eq!(working(&world), [first.version, second.version]);
+    assert_eq!(worker_versions(&world), [first.version, second.version]);
 }
 
 #[test]
 fn restart_replaces_workers_at_the_switch() {
     let mut world = World::new(84, 1);
-    let VersionTarget { application, .. } = world.deploy_well(&with_worker());
+    let VersionTarget { application, .. } = world.deploy_ok(&with_worker());
 
     let outcome = world
         .apply(&Command::Restart(Restart { application }))
@@ -155,11 +155,11 @@ fn restart_replaces_workers_at_the_switch() {
 
 #[test]
 fn old_workers_stay_for_the_watch_window_while_a_pacemaker_has_the_first_release() {
-    let mut world = World::of_the_first_release(85, 1);
-    let first = world.deploy_well(&with_worker());
-    let second = world.deploy_well(&with_worker());
+    let mut world = World::with_first_protocol(85, 1);
+    let first = world.deploy_ok(&with_worker());
+    let second = world.deploy_ok(&with_worker());
     world.run_for(SETTINGS.watch_window.0 / 2);
-    assert_eq!(working(&world), [first.version, second.version]);
+    assert_eq!(worker_versions(&world), [first.version, second.version]);
 
     world.adopt_protocol();
 

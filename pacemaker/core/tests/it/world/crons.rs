@@ -21,7 +21,7 @@ pub(crate) struct Crons {
     planner: CronPlanner,
     /// As of which change of crons there was nothing to decide.
     rested: Option<Generation>,
-    under_way: BTreeSet<(Timestamp, RunId, u32)>,
+    in_flight: BTreeSet<(Timestamp, RunId, u32)>,
     /// How many first attempts each slot of each cron had.
     pub(crate) fired: BTreeMap<(common::id::ApplicationId, String, Timestamp), u32>,
 }
@@ -32,14 +32,14 @@ impl Crons {
             random: Random::new(seed ^ 0xC0),
             planner: CronPlanner::default(),
             rested: None,
-            under_way: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
             fired: BTreeMap::new(),
         }
     }
 
     /// True when no request is under way, also none of an application that was deleted.
-    pub(crate) fn is_calm(&self) -> bool {
-        self.under_way.is_empty()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
     }
 }
 
@@ -54,7 +54,7 @@ impl World {
         self.crons.rested = None;
         let has_running = self.state.cron_runs_of(NodeId(1)).next().is_some();
         if has_running && self.crons.random.one_in(2) {
-            self.crons.under_way.clear();
+            self.crons.in_flight.clear();
             self.apply(&Command::AbandonCronRuns(AbandonCronRuns {
                 runner: NodeId(1),
             }))
@@ -111,15 +111,15 @@ impl World {
             assert!(instance.wants_process(), "{target:?}");
         }
         let ends = self.now.after(Span(self.crons.random.below(3_000)));
-        self.crons.under_way.insert((ends, call.run, call.attempt));
+        self.crons.in_flight.insert((ends, call.run, call.attempt));
     }
 
     fn report_crons(&mut self) {
         let mut reports = Vec::new();
-        while let Some((ends, run, attempt)) = self.crons.under_way.first().copied()
+        while let Some((ends, run, attempt)) = self.crons.in_flight.first().copied()
             && ends <= self.now
         {
-            self.crons.under_way.pop_first();
+            self.crons.in_flight.pop_first();
             let call = self.state.cron_call(CronGrant { run, attempt }, NodeId(1));
             let is_served = call.is_some_and(|call| {
                 let targets = self.state.cron_targets(call.application, &call.cron);

@@ -59,7 +59,7 @@ pub(crate) struct Heart {
     /// By job, and whether it is for the release commands.
     pub(crate) builds: BTreeMap<(JobId, bool), (Timestamp, BuildState)>,
     /// The last time that a pacemaker answered.
-    contact: Timestamp,
+    last_contact: Timestamp,
     /// False after a loss of contact or a boot, until an assignment has been fetched again.
     may_run_exclusive: bool,
     ports: VecDeque<u16>,
@@ -78,7 +78,7 @@ impl Heart {
             assignment: None,
             processes: BTreeMap::new(),
             builds: BTreeMap::new(),
-            contact: now,
+            last_contact: now,
             may_run_exclusive: false,
             // Few, so that they are used again soon.
             ports: (20_000..20_040).collect(),
@@ -154,7 +154,7 @@ impl Heart {
                     state: state.clone(),
                 })
                 .collect(),
-            protocol: ProtocolVersion::THIS,
+            protocol: ProtocolVersion::CURRENT,
             ..HeartReport::default()
         }
     }
@@ -199,13 +199,13 @@ impl World {
             // A node that was removed is refused.
             return;
         };
-        heart.contact = self.now;
+        heart.last_contact = self.now;
         heart.may_run_exclusive = true;
-        let held = heart
+        let applied = heart
             .assignment
             .as_ref()
-            .map_or(Generation(0), |held| held.generation);
-        if newest <= held {
+            .map_or(Generation(0), |applied| applied.generation);
+        if newest <= applied {
             return;
         }
         let assignment = self.state.assignment(heart.node, 1).unwrap();
@@ -244,7 +244,7 @@ impl World {
 
     /// A heart that is cut off stops its exclusive instances by itself.
     fn fence(&mut self, heart: &mut Heart) {
-        if self.now.since(heart.contact) < SETTINGS.node_ttl {
+        if self.now.since(heart.last_contact) < SETTINGS.node_ttl {
             return;
         }
         heart.may_run_exclusive = false;
@@ -262,7 +262,7 @@ impl World {
 
     fn run_builds(&mut self, heart: &mut Heart) {
         // A build that a crash interrupted begins again.
-        let assigned = heart.assignment.iter().flat_map(|held| &held.builds);
+        let assigned = heart.assignment.iter().flat_map(|applied| &applied.builds);
         for build in assigned {
             let due = self.now.after(Span(self.random.between(50, 300)));
             heart
@@ -418,7 +418,7 @@ impl World {
             sequence: heart.sequence,
             ..report
         };
-        self.post(Report {
+        self.send_report(Report {
             cluster: String::new(),
             node: heart.node,
             heart: Some(report),

@@ -72,7 +72,7 @@ impl Router {
     }
 
     fn report(&self) -> RouterReport {
-        let named: BTreeSet<InstanceId> = self
+        let routed: BTreeSet<InstanceId> = self
             .table
             .routes
             .values()
@@ -81,7 +81,7 @@ impl Router {
             .collect();
         let mut in_flight: BTreeMap<InstanceId, u64> = BTreeMap::new();
         for request in &self.requests {
-            if !named.contains(&request.backend.instance) {
+            if !routed.contains(&request.backend.instance) {
                 *in_flight.entry(request.backend.instance).or_default() += 1;
             }
         }
@@ -90,7 +90,7 @@ impl Router {
             sequence: 0,
             routes: self.table.generation,
             in_flight,
-            protocol: ProtocolVersion::THIS,
+            protocol: ProtocolVersion::CURRENT,
             ..RouterReport::default()
         }
     }
@@ -114,7 +114,7 @@ impl World {
                 }
             }
             if router.is_up {
-                self.follow(&mut router, is_silent);
+                self.sync_table(&mut router, is_silent);
                 self.send_requests(&mut router);
                 self.report_router(&mut router);
             }
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    fn follow(&mut self, router: &mut Router, is_silent: bool) {
+    fn sync_table(&mut self, router: &mut Router, is_silent: bool) {
         if !router.is_connected || router.is_stuck || self.random.one_in(3) {
             return;
         }
@@ -220,19 +220,19 @@ impl World {
             .hearts
             .values()
             .find(|heart| format!("10.0.0.{}", heart.node.0) == address.ip().to_string());
-        let stranger = node
-            .into_iter()
-            .flat_map(|heart| &heart.processes)
-            .find(|(id, process)| {
-                **id != backend.instance
-                    && process.port == Some(address.port())
-                    && process.is_alive
-                    && process.state == InstanceState::Running
-            });
+        let other_process =
+            node.into_iter()
+                .flat_map(|heart| &heart.processes)
+                .find(|(id, process)| {
+                    **id != backend.instance
+                        && process.port == Some(address.port())
+                        && process.is_alive
+                        && process.state == InstanceState::Running
+                });
         let is_excused = self.routers.values().any(|router| router.is_excused);
         assert!(
-            stranger.is_none() || is_excused,
-            "{address} of instance {} belongs to {stranger:?}",
+            other_process.is_none() || is_excused,
+            "{address} of instance {} belongs to {other_process:?}",
             backend.instance
         );
     }
@@ -244,9 +244,9 @@ impl World {
 
     /// The backends that a router can reach. All are asked while any router misses one, or an instance is moving.
     fn reached(&self, router: &Router) -> BTreeMap<InstanceId, bool> {
-        let is_whole = |router: &Router| router.unreached.is_empty();
+        let reaches_all = |router: &Router| router.unreached.is_empty();
         let is_moving = self.state.instances().values().any(|one| one.is_moving);
-        if is_whole(router) && self.routers.values().all(is_whole) && !is_moving {
+        if reaches_all(router) && self.routers.values().all(reaches_all) && !is_moving {
             return BTreeMap::new();
         }
         let backends = router
@@ -280,7 +280,7 @@ impl World {
             sequence: router.sequence,
             ..report
         };
-        self.post(Report {
+        self.send_report(Report {
             cluster: String::new(),
             node: router.node,
             heart: None,

@@ -15,28 +15,28 @@ use crate::consensus::peer::{CallError, Request, headers};
 use crate::raft::tests::initialize;
 
 const MEMBER: u64 = 2;
-const PATIENCE: Duration = Duration::from_secs(10);
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[tokio::test]
 async fn link_in_use_follows_its_peer_though_the_group_did_not_have_it_for_a_moment() {
-    let (former, present) = (listen().await, listen().await);
+    let (old, new) = (listen().await, listen().await);
     let peers = peers();
-    let link = peers.link(MEMBER, &place(&former), Lane::Large);
+    let link = peers.link(MEMBER, &address_of(&old), Lane::Large);
     // The task that follows the group may be a step behind openraft, which has just begun to replicate.
-    peers.keep(&BTreeMap::new());
-    let _at_the_former = accept(&former, "former").await;
+    peers.set_members(&BTreeMap::new());
+    let _old_stream = accept(&old, "former").await;
 
-    peers.keep(&BTreeMap::from([(MEMBER, place(&present))]));
+    peers.set_members(&BTreeMap::from([(MEMBER, address_of(&new))]));
 
     let accepting = async {
         let mut connections = Vec::new();
         loop {
-            connections.push(accept(&present, "present").await);
+            connections.push(accept(&new, "present").await);
         }
     };
     let following = async {
-        let mut interval = tokio::time::interval(LOOK_INTERVAL);
+        let mut interval = tokio::time::interval(POLL_INTERVAL);
         while link
             .hello()
             .is_none_or(|hello| hello.incarnation != "present")
@@ -46,22 +46,22 @@ async fn link_in_use_follows_its_peer_though_the_group_did_not_have_it_for_a_mom
     };
     tokio::select! {
         () = accepting => unreachable!("it accepts forever"),
-        followed = timeout(PATIENCE, following) => followed.unwrap(),
+        followed = timeout(TIMEOUT, following) => followed.unwrap(),
     }
 }
 
 #[tokio::test]
 async fn who_waits_for_an_answer_is_told_when_the_peer_has_moved() {
-    let (former, present) = (listen().await, listen().await);
+    let (old, new) = (listen().await, listen().await);
     let peers = peers();
-    let link = peers.link(MEMBER, &place(&former), Lane::Quick);
-    let _silent = accept(&former, "former").await;
-    link.connected(Instant::now() + PATIENCE).await.unwrap();
-    let asked = link.begin(&Request::Ping).unwrap();
+    let link = peers.link(MEMBER, &address_of(&old), Lane::Quick);
+    let _silent = accept(&old, "former").await;
+    link.wait_connected(Instant::now() + TIMEOUT).await.unwrap();
+    let request = link.start_call(&Request::Ping).unwrap();
 
-    peers.keep(&BTreeMap::from([(MEMBER, place(&present))]));
+    peers.set_members(&BTreeMap::from([(MEMBER, address_of(&new))]));
 
-    let answer = timeout(PATIENCE, asked).await.unwrap();
+    let answer = timeout(TIMEOUT, request).await.unwrap();
     assert!(matches!(answer, Err(CallError::Lost(MEMBER))), "{answer:?}");
 }
 
@@ -69,14 +69,14 @@ async fn who_waits_for_an_answer_is_told_when_the_peer_has_moved() {
 async fn link_that_nobody_has_any_more_ends() {
     let listener = listen().await;
     let peers = peers();
-    peers.keep(&BTreeMap::from([(MEMBER, place(&listener))]));
+    peers.set_members(&BTreeMap::from([(MEMBER, address_of(&listener))]));
     let mut connection = accept(&listener, "here").await;
-    assert!(peers.quick(MEMBER).is_some());
+    assert!(peers.quick_link(MEMBER).is_some());
 
-    peers.keep(&BTreeMap::new());
+    peers.set_members(&BTreeMap::new());
 
-    assert!(peers.quick(MEMBER).is_none());
-    let ended = timeout(PATIENCE, connection.read_to_end(&mut Vec::new())).await;
+    assert!(peers.quick_link(MEMBER).is_none());
+    let ended = timeout(TIMEOUT, connection.read_to_end(&mut Vec::new())).await;
     assert!(ended.is_ok(), "the connection stays open");
 }
 
@@ -84,25 +84,25 @@ async fn link_that_nobody_has_any_more_ends() {
 async fn peer_with_an_old_program_is_left_when_a_later_release_comes_into_force() {
     let listener = listen().await;
     let peers = peers();
-    let link = peers.link(MEMBER, &place(&listener), Lane::Quick);
+    let link = peers.link(MEMBER, &address_of(&listener), Lane::Quick);
     let mut connection = accept(&listener, "old").await;
-    link.connected(Instant::now() + PATIENCE).await.unwrap();
+    link.wait_connected(Instant::now() + TIMEOUT).await.unwrap();
     assert_eq!(link.hello().unwrap().protocol, ProtocolVersion::FIRST);
 
     let replica = &peers.credentials().replica;
     let adoption = Command::AdoptProtocol(AdoptProtocol {
-        protocol: ProtocolVersion::THIS,
+        protocol: ProtocolVersion::CURRENT,
     });
     for (index, command) in (1..).zip([initialize(), adoption]) {
         let applied = replica.apply(&command, Timestamp(index), Generation(index));
         applied.unwrap().unwrap();
-        replica.tell(Generation(index));
+        replica.notify(Generation(index));
     }
 
-    let ended = timeout(PATIENCE, connection.read_to_end(&mut Vec::new())).await;
+    let ended = timeout(TIMEOUT, connection.read_to_end(&mut Vec::new())).await;
     assert!(ended.is_ok(), "the connection stays open");
     let _again = accept(&listener, "old").await;
-    let refused = link.connected(Instant::now() + PATIENCE).await;
+    let refused = link.wait_connected(Instant::now() + TIMEOUT).await;
     let refused = refused.unwrap_err().to_string();
     assert!(
         refused.contains("its pm has protocol version 1"),
@@ -115,7 +115,7 @@ fn peers() -> Peers {
     let credentials = Credentials {
         member: 1,
         incarnation: "first".to_owned(),
-        protocol: ProtocolVersion::THIS,
+        protocol: ProtocolVersion::CURRENT,
         cluster: None,
         tls: None,
         node_token: "token".to_owned(),
@@ -128,13 +128,13 @@ async fn listen() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").await.unwrap()
 }
 
-fn place(listener: &TcpListener) -> PeerAddress {
+fn address_of(listener: &TcpListener) -> PeerAddress {
     PeerAddress::new(&listener.local_addr().unwrap().to_string())
 }
 
 /// Accepts a connection and answers its handshake, but nothing after it.
 async fn accept(listener: &TcpListener, incarnation: &str) -> TcpStream {
-    let (mut stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+    let (mut stream, _) = timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());

@@ -10,7 +10,7 @@ use super::{Change, Record, TTL, Zone, refusal};
 const API: &str = "https://api.cloudflare.com/client/v4";
 
 pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::Result<()> {
-    let zones = ask(
+    let zones = call_api(
         zone,
         Method::GET,
         &format!("/zones?name={}", zone.name),
@@ -21,8 +21,8 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
         io::Error::other(format!("the token has no access to a zone `{}`", zone.name))
     })?;
     let records = format!("/zones/{id}/dns_records");
-    let named = format!("{records}?type=TXT&name={}", record.name);
-    let found = ask(zone, Method::GET, &named, None).await?;
+    let query = format!("{records}?type=TXT&name={}", record.name);
+    let found = call_api(zone, Method::GET, &query, None).await?;
     let mut found = found.as_array().into_iter().flatten();
     let existing = found.find(|one| {
         let content = one["content"].as_str().unwrap_or_default();
@@ -31,10 +31,10 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     match (change, existing.and_then(|one| one["id"].as_str())) {
         (Change::Add, None) => {
             let new = json!({ "type": "TXT", "name": record.name, "content": record.quoted(), "ttl": TTL });
-            ask(zone, Method::POST, &records, Some(new)).await?;
+            call_api(zone, Method::POST, &records, Some(new)).await?;
         }
         (Change::Remove, Some(id)) => {
-            ask(zone, Method::DELETE, &format!("{records}/{id}"), None).await?;
+            call_api(zone, Method::DELETE, &format!("{records}/{id}"), None).await?;
         }
         (Change::Add, Some(_)) | (Change::Remove, None) => {}
     }
@@ -42,7 +42,12 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
 }
 
 /// Sends a request, and returns the `result` of its response.
-async fn ask(zone: &Zone, method: Method, path: &str, body: Option<Value>) -> io::Result<Value> {
+async fn call_api(
+    zone: &Zone,
+    method: Method,
+    path: &str,
+    body: Option<Value>,
+) -> io::Result<Value> {
     let (status, response) = zone.request(method, zone.url(API, path), body).await?;
     if !status.is_success() || response["success"] == false {
         return Err(refusal(status, &response["errors"][0]["message"]));

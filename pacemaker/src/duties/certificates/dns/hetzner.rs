@@ -24,18 +24,18 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     let path = format!("/zones/{}/rrsets/{name}/TXT/actions/{verb}", zone.name);
     // Without a TTL, because one that differs from that of existing values is refused.
     let body = json!({ "records": [{ "value": record.quoted() }] });
-    let mut action = ask(zone, Method::POST, &path, Some(body)).await?;
+    let mut action = call_api(zone, Method::POST, &path, Some(body)).await?;
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     for _ in 0..POLLS_MAX {
         match action["status"].as_str() {
             Some("success") => return Ok(()),
             Some("running") => polls.tick().await,
             Some(_) | None => {
-                let why = action["error"]["message"].as_str();
-                return Err(io::Error::other(why.unwrap_or("the change failed")));
+                let reason = action["error"]["message"].as_str();
+                return Err(io::Error::other(reason.unwrap_or("the change failed")));
             }
         };
-        action = ask(
+        action = call_api(
             zone,
             Method::GET,
             &format!("/actions/{}", action["id"]),
@@ -47,7 +47,12 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
 }
 
 /// Sends a request, and returns the `action` of its response.
-async fn ask(zone: &Zone, method: Method, path: &str, body: Option<Value>) -> io::Result<Value> {
+async fn call_api(
+    zone: &Zone,
+    method: Method,
+    path: &str,
+    body: Option<Value>,
+) -> io::Result<Value> {
     let (status, response) = zone.request(method, zone.url(API, path), body).await?;
     if !status.is_success() {
         return Err(refusal(status, &response["error"]["message"]));

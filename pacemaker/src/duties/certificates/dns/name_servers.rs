@@ -19,9 +19,9 @@ use super::{Record, Zone};
 
 const PORT: u16 = 53;
 /// The longest wait for one response.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a record may take to reach all name servers. Providers promise a minute or two.
-const SPREAD_MAX: Duration = Duration::from_secs(240);
+const PROPAGATION_MAX: Duration = Duration::from_secs(240);
 /// How long to wait if a firewall keeps this machine from asking the name servers.
 const BLIND_WAIT: Duration = Duration::from_secs(90);
 /// How long to wait for the other sites of a large provider, which share the address of the nearest one.
@@ -37,13 +37,13 @@ pub(super) async fn wait_for(zone: &Zone, record: &Record) {
         tracing::info!(zone = zone.name, %error, "could not find the name servers of a zone");
         Vec::new()
     });
-    let begun = Instant::now();
-    while begun.elapsed() < SPREAD_MAX {
-        let asked = servers.iter().map(|server| has(*server, record));
-        let answers: Vec<bool> = join_all(asked).await.into_iter().flatten().collect();
-        let has_heard_all = !answers.is_empty() && answers.len() == servers.len();
-        if (has_heard_all || begun.elapsed() >= BLIND_WAIT) && answers.iter().all(|has| *has) {
-            if has_heard_all && !matches!(zone.provider, DnsProvider::Rfc2136 { .. }) {
+    let started = Instant::now();
+    while started.elapsed() < PROPAGATION_MAX {
+        let queries = servers.iter().map(|server| has(*server, record));
+        let answers: Vec<bool> = join_all(queries).await.into_iter().flatten().collect();
+        let all_answered = !answers.is_empty() && answers.len() == servers.len();
+        if (all_answered || started.elapsed() >= BLIND_WAIT) && answers.iter().all(|has| *has) {
+            if all_answered && !matches!(zone.provider, DnsProvider::Rfc2136 { .. }) {
                 tokio::time::sleep_until(Instant::now() + ANYCAST_WAIT).await;
             }
             return;
@@ -126,7 +126,7 @@ pub(super) async fn exchange(server: SocketAddr, message: &Message) -> io::Resul
         stream.read_exact(&mut response).await?;
         Ok(response)
     };
-    let response: io::Result<_> = timeout(PATIENCE, exchanging)
+    let response: io::Result<_> = timeout(TIMEOUT, exchanging)
         .await
         .unwrap_or_else(|late| Err(late.into()));
     response.map_err(|error| io::Error::other(format!("could not reach {server}: {error}")))

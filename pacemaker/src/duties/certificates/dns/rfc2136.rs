@@ -48,7 +48,7 @@ pub(super) async fn change(
     let verifier = verifier.map_err(io::Error::other)?;
     let response = exchange(address_of(server).await?, &update).await?;
     let message = Message::from_vec(&response).map_err(io::Error::other)?;
-    let why = match message.metadata.response_code {
+    let reason = match message.metadata.response_code {
         ResponseCode::NoError => match verifier.map(|mut one| one.verify(&response)) {
             Some(Ok(_)) => return Ok(()),
             Some(Err(_)) | None => "its response is not signed with the key".to_owned(),
@@ -60,7 +60,7 @@ pub(super) async fn change(
         code => code.to_string(),
     };
     Err(io::Error::other(format!(
-        "{server} refused the update: {why}"
+        "{server} refused the update: {reason}"
     )))
 }
 
@@ -70,8 +70,9 @@ fn signer(zone: &Zone, key_id: &str, algorithm: &str) -> io::Result<TSigner> {
         "hmac-sha384" => TsigAlgorithm::HmacSha384,
         "hmac-sha512" => TsigAlgorithm::HmacSha512,
         other => {
-            let why = format!("`{other}` is not one of hmac-sha256, hmac-sha384 and hmac-sha512");
-            return Err(io::Error::other(why));
+            let reason =
+                format!("`{other}` is not one of hmac-sha256, hmac-sha384 and hmac-sha512");
+            return Err(io::Error::other(reason));
         }
     };
     let key = STANDARD.decode(zone.secret.reveal());

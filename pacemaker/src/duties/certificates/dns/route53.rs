@@ -20,26 +20,26 @@ pub(super) async fn change(
     change: Change,
     record: &Record,
 ) -> io::Result<()> {
-    let ask = async |method, path: String, body| {
+    let call_api = async |method, path: String, body| {
         let request = AwsRequest {
             service: "route53",
             region: REGION,
             method,
             url: zone.url(API, &format!("/{VERSION}{path}")),
             body,
-            fine: "",
+            ignored_code: "",
         };
         request.send(&zone.client, key_id, &zone.secret).await
     };
     let by_name = format!("/hostedzonesbyname?dnsname={}", zone.name);
-    let zones = ask(Method::GET, by_name, String::new()).await?;
+    let zones = call_api(Method::GET, by_name, String::new()).await?;
     let id = public_zone(&zones, &zone.name).ok_or_else(|| {
         io::Error::other(format!("the account has no public zone `{}`", zone.name))
     })?;
-    let named = format!("{id}/rrset?maxitems=1&name={}&type=TXT", record.name);
-    let existing = ask(Method::GET, named, String::new()).await?;
+    let record_query = format!("{id}/rrset?maxitems=1&name={}&type=TXT", record.name);
+    let existing = call_api(Method::GET, record_query, String::new()).await?;
     match change_request(&existing, change, record) {
-        Some(body) => ask(Method::POST, format!("{id}/rrset/"), body)
+        Some(body) => call_api(Method::POST, format!("{id}/rrset/"), body)
             .await
             .map(drop),
         None => Ok(()),
@@ -68,14 +68,14 @@ fn change_request(list: &str, change: Change, record: &Record) -> Option<String>
         Vec::new()
     };
     let ttl = texts(list, "TTL").pop().filter(|_| exists);
-    let own = record.quoted();
-    let (action, values) = match (change, old.contains(&own)) {
+    let quoted = record.quoted();
+    let (action, values) = match (change, old.contains(&quoted)) {
         (Change::Add, true) | (Change::Remove, false) => return None,
-        (Change::Add, false) => ("UPSERT", [old, vec![own]].concat()),
+        (Change::Add, false) => ("UPSERT", [old, vec![quoted]].concat()),
         (Change::Remove, true) if old.len() == 1 => ("DELETE", old),
         (Change::Remove, true) => (
             "UPSERT",
-            old.into_iter().filter(|one| *one != own).collect(),
+            old.into_iter().filter(|one| *one != quoted).collect(),
         ),
     };
     let value = |value| {

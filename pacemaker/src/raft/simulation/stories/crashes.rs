@@ -7,7 +7,7 @@ pub(super) async fn kill_leader(world: &World) {
     for _ in 0..4 {
         let leader = world.some_leader().await;
         world.restart(leader, Stop::Process, 50..2_000).await;
-        world.pass(0..1_500).await;
+        world.advance(0..1_500).await;
     }
 }
 
@@ -17,10 +17,10 @@ pub(super) async fn kill_all(world: &World) {
             world.machine(id).stop(Stop::Process);
         }
         for id in world.ids() {
-            world.pass(0..700).await;
+            world.advance(0..700).await;
             world.machine(id).start().await;
         }
-        world.pass(200..2_000).await;
+        world.advance(200..2_000).await;
     }
 }
 
@@ -37,21 +37,21 @@ pub(super) async fn power_loss(world: &World) {
         let first = world.machine(ids[0]);
         first.disk.fail(world.random.within(1..20), Failure::Power);
         for _ in 0..100 {
-            world.pass(5..10).await;
+            world.advance(5..10).await;
             if first.running().is_none() {
                 break;
             }
         }
         for &id in &ids {
-            let how = world.random.pick(&[Stop::Power, Stop::PowerTorn]);
-            world.machine(id).stop(how);
+            let mode = world.random.pick(&[Stop::Power, Stop::PowerTorn]);
+            world.machine(id).stop(mode);
         }
-        world.pass(0..800).await;
+        world.advance(0..800).await;
         for &id in &ids {
             world.machine(id).start().await;
-            world.pass(0..500).await;
+            world.advance(0..500).await;
         }
-        world.pass(300..2_000).await;
+        world.advance(300..2_000).await;
     }
 }
 
@@ -59,8 +59,8 @@ pub(super) async fn pause_leader(world: &World) {
     for _ in 0..2 {
         let leader = world.some_leader().await;
         world.machine(leader).pause();
-        world.pass(3_000..6_000).await;
+        world.advance(3_000..6_000).await;
         world.machine(leader).resume();
-        world.pass(200..2_000).await;
+        world.advance(200..2_000).await;
     }
 }

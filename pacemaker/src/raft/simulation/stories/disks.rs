@@ -6,7 +6,7 @@ use crate::raft::simulation::disk::{Failure, Stop};
 use crate::raft::simulation::world::World;
 
 /// Writes must not take longer than this: a follower's slow disk affects only that follower.
-const WRITES_BESIDE_A_SLOW_FOLLOWER: Duration = Duration::from_millis(1_500);
+const SLOW_FOLLOWER_WRITE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// After a failed flush, the process must end, and then continue with what is really on disk.
 pub(super) async fn flush_fails(world: &World) {
@@ -14,11 +14,11 @@ pub(super) async fn flush_fails(world: &World) {
         let leader = world.some_leader().await;
         let id = world.random.pick(&[leader, world.others(&[leader])[0]]);
         let machine = world.machine(id);
-        let how = world.random.pick(&[Failure::Error, Failure::Kept]);
-        machine.disk.fail(world.random.within(1..10), how);
+        let mode = world.random.pick(&[Failure::Error, Failure::Kept]);
+        machine.disk.fail(world.random.within(1..10), mode);
         let mut is_running = true;
         for _ in 0..200 {
-            world.pass(5..15).await;
+            world.advance(5..15).await;
             is_running = machine.running().is_some();
             if !is_running {
                 break;
@@ -26,40 +26,40 @@ pub(super) async fn flush_fails(world: &World) {
         }
         if is_running {
             world
-                .witness
-                .wrong(format_args!("{id} continues after a failed flush"));
+                .checker
+                .violation(format_args!("{id} continues after a failed flush"));
         }
-        world.pass(100..1_500).await;
+        world.advance(100..1_500).await;
         machine.stop(Stop::Process);
         machine.start().await;
-        world.pass(200..1_500).await;
+        world.advance(200..1_500).await;
         if world.random.chance(50) {
             // Everything that it has read and acknowledged since then must be on disk.
             machine.stop(Stop::Power);
             machine.start().await;
-            world.pass(200..1_500).await;
+            world.advance(200..1_500).await;
         }
     }
 }
 
 /// Damages fewer than half of the machines. A damaged one must stay out, or do no harm.
-pub(super) async fn bit_turns(world: &World) {
+pub(super) async fn bit_flip(world: &World) {
     let leader = world.some_leader().await;
     let ids = world.ids();
     let victim = world.random.pick(&[leader, world.others(&[leader])[0]]);
     let machine = world.machine(victim);
-    let how = [Stop::Process, Stop::Power, Stop::PowerTorn];
-    machine.stop(world.random.pick(&how));
+    let mode = [Stop::Process, Stop::Power, Stop::PowerTorn];
+    machine.stop(world.random.pick(&mode));
     if world.random.chance(70) {
         machine.disk.damage();
     } else {
-        machine.shelf.damage(world.random.number());
+        machine.snapshots.damage(world.random.number());
     }
-    world.pass(0..2_000).await;
+    world.advance(0..2_000).await;
     if !machine.start().await {
-        world.give_up(victim);
+        world.exclude(victim);
     }
-    world.pass(500..2_000).await;
+    world.advance(500..2_000).await;
     let others: Vec<u64> = ids.into_iter().filter(|&id| id != victim).collect();
     world.majority_writes(&others, Duration::from_secs(5)).await;
 }
@@ -72,7 +72,7 @@ pub(super) async fn slow_disk(world: &World) {
         } else {
             world.random.pick(&world.others(&[leader]))
         };
-        let before = world.witness.leaders();
+        let before = world.checker.leaders();
         let flush = world.random.milliseconds(100..2_000);
         world.machine(id).slow_down(flush);
         for _ in 0..6 {
@@ -80,19 +80,19 @@ pub(super) async fn slow_disk(world: &World) {
                 // One flush may be in progress, and another one follows.
                 flush * 3 + Duration::from_secs(3)
             } else {
-                WRITES_BESIDE_A_SLOW_FOLLOWER
+                SLOW_FOLLOWER_WRITE_TIMEOUT
             };
             world.majority_writes(&world.ids(), limit).await;
-            world.pass(100..600).await;
+            world.advance(100..600).await;
         }
-        let changes = world.witness.leaders() - before;
+        let changes = world.checker.leaders() - before;
         if changes > 1 {
-            world.witness.wrong(format_args!(
+            world.checker.violation(format_args!(
                 "the leader changed {changes} times because {id} flushes in {flush:?}"
             ));
         }
         world.machine(id).slow_down(Duration::from_millis(1));
-        world.pass(2_000..4_000).await;
+        world.advance(2_000..4_000).await;
     }
 }
 
@@ -102,17 +102,17 @@ pub(super) async fn full_disk(world: &World) {
         let id = world.random.pick(&[leader, world.others(&[leader])[0]]);
         let machine = world.machine(id);
         machine.disk.fill();
-        machine.shelf.fill(true);
-        world.pass(600..4_000).await;
+        machine.snapshots.set_full(true);
+        world.advance(600..4_000).await;
         world
             .majority_writes(&world.ids(), Duration::from_secs(5))
             .await;
-        machine.disk.mend();
-        machine.shelf.fill(false);
-        world.pass(300..1_000).await;
+        machine.disk.repair();
+        machine.snapshots.set_full(false);
+        world.advance(300..1_000).await;
         if machine.running().is_none() {
-            let why = format_args!("{id} has ended because its disk was full");
-            world.witness.wrong(why);
+            let reason = format_args!("{id} has ended because its disk was full");
+            world.checker.violation(reason);
         }
     }
 }

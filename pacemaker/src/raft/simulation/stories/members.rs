@@ -17,7 +17,7 @@ pub(super) async fn grow_and_shrink(world: &World) {
         let change = world.change_members(voters);
         if when == 1 {
             let kill = async {
-                world.pass(0..400).await;
+                world.advance(0..400).await;
                 world.restart(victim, Stop::PowerTorn, 0..600).await;
             };
             tokio::join!(change, kill);
@@ -27,18 +27,18 @@ pub(super) async fn grow_and_shrink(world: &World) {
         if when == 2 {
             world.restart(victim, Stop::PowerTorn, 0..600).await;
         }
-        world.pass(200..1_000).await;
-        world.is_writable().await;
+        world.advance(200..1_000).await;
+        world.check_writable().await;
     }
     // The removed members keep running, but must not disturb the group.
     for id in [1, 2] {
-        world.give_up(id);
+        world.exclude(id);
     }
-    let before = world.witness.leaders();
-    world.pass(4_000..6_000).await;
-    let changes = world.witness.leaders() - before;
+    let before = world.checker.leaders();
+    world.advance(4_000..6_000).await;
+    let changes = world.checker.leaders() - before;
     if changes > 0 {
-        world.witness.wrong(format_args!(
+        world.checker.violation(format_args!(
             "the leader changed {changes} times after two members were removed"
         ));
     }

@@ -8,14 +8,14 @@ use crate::raft::simulation::world::World;
 /// How many faults there are in a run.
 const FAULTS: usize = 25;
 
-pub(super) async fn everything(world: &World) {
+pub(super) async fn random_faults(world: &World) {
     for _ in 0..FAULTS {
-        fault(world).await;
-        world.pass(20..900).await;
+        inject_fault(world).await;
+        world.advance(20..900).await;
     }
 }
 
-async fn fault(world: &World) {
+async fn inject_fault(world: &World) {
     let ids = world.ids();
     let id = world.random.pick(&ids);
     let machine = world.machine(id);
@@ -43,13 +43,13 @@ async fn fault(world: &World) {
                 world.network.cut(other, id);
             }
         }
-        8 => world.network.part(&[id], &world.others(&[id])),
+        8 => world.network.partition(&[id], &world.others(&[id])),
         9 => {
             world.network.clear();
-            let mut weather = world.network.weather();
-            weather.loss = world.random.within(0..30);
-            weather.repeated = world.random.within(0..30);
-            weather.slow = world.random.within(0..30);
+            let mut conditions = world.network.conditions();
+            conditions.loss = world.random.within(0..30);
+            conditions.duplicated = world.random.within(0..30);
+            conditions.slow = world.random.within(0..30);
         }
         10 => machine.slow_down(world.random.milliseconds(1..500)),
         11 => {

@@ -6,7 +6,7 @@ use common::wal_archive::FilePart;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::oneshot;
 
-use super::{LogState, PARTS_AT_ONCE, WalReader, encode, number, query, ranges};
+use super::{LogState, PARTS_IN_FLIGHT, WalReader, encode, number, query, ranges};
 use crate::services::Content;
 
 /// Lists the data directory, without what a server creates again or must not find. Files may vanish meanwhile.
@@ -65,12 +65,12 @@ impl WalReader {
                 length: 0,
             };
             let label = stream::iter([encode(part, label.as_bytes())]);
-            let state = reader.mark().await?;
+            let state = reader.commit_marker().await?;
             // Without a receiver, the backup was given up.
             sender.send(state).unwrap_or_default();
             Ok::<_, io::Error>(label.chain(reader.log(start..state.position)))
         });
-        let files = files.buffered(PARTS_AT_ONCE);
+        let files = files.buffered(PARTS_IN_FLIGHT);
         Ok((files.chain(end.try_flatten()).boxed(), receiver))
     }
 }

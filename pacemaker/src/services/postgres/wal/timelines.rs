@@ -18,7 +18,7 @@ impl WalReader {
     }
 
     /// What an archive that ends at this position in an earlier timeline needs to continue in this one.
-    pub(crate) fn crossing(&self, position: u64) -> Content {
+    pub(crate) fn timeline_switch(&self, position: u64) -> Content {
         let history = FilePart {
             path: format!("pg_wal/{}.history", self.timeline),
             size: self.history.len() as u64,

@@ -5,10 +5,10 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::storage::blobs::fake_http_peer::{
-    FakePeer, PeerBehavior, deaf, group, nobody, put, store,
+    FakePeer, PeerBehavior, group, put, silent_listener, store, unused_address,
 };
 
-const SOON: Duration = Duration::from_secs(15);
+const TIME_LIMIT: Duration = Duration::from_secs(15);
 
 #[tokio::test]
 async fn package_comes_from_whoever_has_it_sound() {
@@ -25,18 +25,18 @@ async fn package_comes_from_whoever_has_it_sound() {
     }
     let package = package.unwrap();
     let empty = FakePeer::start(PeerBehavior::Well).await;
-    let mut addresses = vec![nobody().await, empty.address];
+    let mut addresses = vec![unused_address().await, empty.address];
     addresses.extend(peers.iter().map(|peer| peer.address));
     let fetches = fetches(&mine, &addresses);
 
     assert!(
-        timeout(SOON, fetches.fetch_one(package.clone()))
+        timeout(TIME_LIMIT, fetches.fetch_one(package.clone()))
             .await
             .unwrap()
     );
 
-    assert!(mine.holds(&package.digest));
-    assert!(mine.is_sound(&package.digest, Duration::ZERO).await);
+    assert!(mine.contains(&package.digest));
+    assert!(mine.is_intact(&package.digest, Duration::ZERO).await);
 }
 
 #[tokio::test]
@@ -45,33 +45,44 @@ async fn package_that_is_lacking_is_passed_on_from_a_peer() {
     let empty = FakePeer::start(PeerBehavior::Well).await;
     let peer = FakePeer::start(PeerBehavior::Well).await;
     let package = put(&peer.store).await;
-    let fetches = fetches(&mine, &[nobody().await, empty.address, peer.address]);
+    let fetches = fetches(
+        &mine,
+        &[unused_address().await, empty.address, peer.address],
+    );
 
-    let (begin, end) = (
+    let (head, tail) = (
         fetches.stream(&package, 0),
         fetches.stream(&package, 3_999_999),
     );
-    let begin: Vec<Bytes> = timeout(SOON, begin.try_collect()).await.unwrap().unwrap();
-    let end: Vec<Bytes> = timeout(SOON, end.try_collect()).await.unwrap().unwrap();
+    let head: Vec<Bytes> = timeout(TIME_LIMIT, head.try_collect())
+        .await
+        .unwrap()
+        .unwrap();
+    let tail: Vec<Bytes> = timeout(TIME_LIMIT, tail.try_collect())
+        .await
+        .unwrap()
+        .unwrap();
 
-    assert_eq!(Digest::of(&begin.concat()), package.digest);
-    assert_eq!(end.concat(), begin.concat()[3_999_999..]);
+    assert_eq!(Digest::of(&head.concat()), package.digest);
+    assert_eq!(tail.concat(), head.concat()[3_999_999..]);
 }
 
 #[tokio::test]
 async fn package_that_nobody_has_is_said_to_be_nowhere() {
     let (_directory, mine) = store();
     let empty = FakePeer::start(PeerBehavior::Well).await;
-    let (_listener, deaf) = deaf().await;
+    let (_listener, unresponsive) = silent_listener().await;
     let package = put(&store().1).await;
 
-    let nowhere = fetches(&mine, &[empty.address]).fetch(&package).await;
-    assert!(matches!(nowhere, Err(FetchError::Nowhere)));
-    let unknown = fetches(&mine, &[empty.address, deaf]).fetch(&package).await;
+    let not_found = fetches(&mine, &[empty.address]).fetch(&package).await;
+    assert!(matches!(not_found, Err(FetchError::Nowhere)));
+    let unknown = fetches(&mine, &[empty.address, unresponsive])
+        .fetch(&package)
+        .await;
     assert!(matches!(unknown, Err(FetchError::Unreachable)));
-    let elsewhere = fetches(&mine, &[empty.address, nobody().await]);
-    assert!(!elsewhere.is_elsewhere(&package.digest).await);
-    let stream = elsewhere.stream(&package, 0);
+    let unreachable = fetches(&mine, &[empty.address, unused_address().await]);
+    assert!(!unreachable.is_on_peer(&package.digest).await);
+    let stream = unreachable.stream(&package, 0);
     let read: io::Result<Vec<Bytes>> = stream.try_collect().await;
     assert!(read.is_err());
 }

@@ -18,7 +18,7 @@ use crate::storage::blobs::disk::{self, blocking};
 
 /// The time between two pieces of [`READ_BYTES`] if no client is waiting: 6 MiB/s, which does not slow down any disk,
 /// and half a terabyte a day.
-const PIECE_INTERVAL: Duration = Duration::from_millis(20);
+const CHUNK_INTERVAL: Duration = Duration::from_millis(20);
 /// The time between the starts of two passes over all files: damage is found within a day.
 const PASS_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -28,7 +28,7 @@ struct VerifyingReader {
     file: File,
     /// None if the beginning was skipped, or once the digest was verified.
     hasher: Option<Hasher>,
-    left: u64,
+    remaining: u64,
 }
 
 impl Store {
@@ -41,39 +41,39 @@ impl Store {
         size: u64,
         offset: u64,
     ) -> io::Result<Option<impl Stream<Item = io::Result<Bytes>> + Send + use<>>> {
-        let Some(mut file) = disk::present(File::open(self.whole(digest)).await)? else {
+        let Some(mut file) = disk::if_exists(File::open(self.final_path(digest)).await)? else {
             return Ok(None);
         };
         if file.metadata().await?.len() != size {
-            self.damaged(digest).await?;
+            self.discard_damaged(digest).await?;
             return Ok(None);
         }
         file.seek(io::SeekFrom::Start(offset)).await?;
-        let reading = VerifyingReader {
+        let reader = VerifyingReader {
             store: self.clone(),
             digest: digest.clone(),
             file,
             hasher: (offset == 0).then(Hasher::default),
-            left: size.saturating_sub(offset),
+            remaining: size.saturating_sub(offset),
         };
         Ok(Some(Box::pin(stream::try_unfold(
-            reading,
+            reader,
             VerifyingReader::next,
         ))))
     }
 
     /// Opens a complete file for callers that verify the result themselves; none if it is not here.
-    pub(crate) async fn open_whole(&self, digest: &Digest) -> io::Result<Option<std::fs::File>> {
-        let path = self.whole(digest);
-        blocking(move || disk::present(std::fs::File::open(path))).await
+    pub(crate) async fn open_complete(&self, digest: &Digest) -> io::Result<Option<std::fs::File>> {
+        let path = self.final_path(digest);
+        blocking(move || disk::if_exists(std::fs::File::open(path))).await
     }
 
-    /// True if the content of a file matches its digest; otherwise, the file is deleted. Waits for `pause` after each
+    /// True if the content of a file matches its digest; otherwise, the file is deleted. Waits for `delay` after each
     /// piece.
-    pub(in crate::storage::blobs) async fn is_sound(
+    pub(in crate::storage::blobs) async fn is_intact(
         &self,
         digest: &Digest,
-        pause: Duration,
+        delay: Duration,
     ) -> bool {
         let Ok(Some(size)) = self.size(digest).await else {
             return false;
@@ -81,17 +81,17 @@ impl Store {
         let Ok(Some(mut bytes)) = self.read(digest, size, 0).await else {
             return false;
         };
-        while let Some(piece) = bytes.next().await {
-            if let Err(error) = piece {
+        while let Some(chunk) = bytes.next().await {
+            if let Err(error) = chunk {
                 // A file that cannot be read is as useless as a damaged one, but has not been deleted yet.
                 if error.kind() != io::ErrorKind::InvalidData {
                     tracing::error!(%digest, %error, "could not read a file on the disk");
-                    self.damaged(digest).await.unwrap_or_default();
+                    self.discard_damaged(digest).await.unwrap_or_default();
                 }
                 return false;
             }
-            if !pause.is_zero() {
-                tokio::time::sleep_until(Instant::now() + pause).await;
+            if !delay.is_zero() {
+                tokio::time::sleep_until(Instant::now() + delay).await;
             }
         }
         true
@@ -101,14 +101,14 @@ impl Store {
     pub(in crate::storage::blobs) async fn scrub(&self) {
         loop {
             let next = Instant::now() + PASS_INTERVAL;
-            for digest in self.held() {
-                self.is_sound(&digest, PIECE_INTERVAL).await;
+            for digest in self.stored() {
+                self.is_intact(&digest, CHUNK_INTERVAL).await;
             }
             tokio::time::sleep_until(next).await;
         }
     }
 
-    async fn damaged(&self, digest: &Digest) -> io::Result<()> {
+    async fn discard_damaged(&self, digest: &Digest) -> io::Result<()> {
         let (store, digest) = (self.clone(), digest.clone());
         blocking(move || {
             store.remove_damaged(&digest);
@@ -120,20 +120,20 @@ impl Store {
 
 impl VerifyingReader {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        let mut piece = BytesMut::with_capacity(READ_BYTES);
-        let limit = self.left.min(READ_BYTES as u64);
-        (&mut self.file).take(limit).read_buf(&mut piece).await?;
-        self.left = self.left.saturating_sub(piece.len() as u64);
+        let mut chunk = BytesMut::with_capacity(READ_BYTES);
+        let limit = self.remaining.min(READ_BYTES as u64);
+        (&mut self.file).take(limit).read_buf(&mut chunk).await?;
+        self.remaining = self.remaining.saturating_sub(chunk.len() as u64);
         if let Some(hasher) = &mut self.hasher {
-            hasher.update(&piece);
+            hasher.update(&chunk);
         }
-        let is_cut = piece.is_empty() && self.left > 0;
-        let hasher = self.hasher.take_if(|_| self.left == 0);
-        if is_cut || hasher.is_some_and(|hasher| hasher.finish() != self.digest) {
-            self.store.damaged(&self.digest).await?;
-            let why = format!("the {} is damaged", self.store.kind().name);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        let is_truncated = chunk.is_empty() && self.remaining > 0;
+        let hasher = self.hasher.take_if(|_| self.remaining == 0);
+        if is_truncated || hasher.is_some_and(|hasher| hasher.finish() != self.digest) {
+            self.store.discard_damaged(&self.digest).await?;
+            let reason = format!("the {} is damaged", self.store.kind().name);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
-        Ok((!piece.is_empty()).then(|| (piece.freeze(), self)))
+        Ok((!chunk.is_empty()).then(|| (chunk.freeze(), self)))
     }
 }

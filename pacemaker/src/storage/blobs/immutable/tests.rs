@@ -37,7 +37,7 @@ async fn upload_in_parts_becomes_one_package() {
         UploadProgress::Already
     );
     assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
-    assert!(store.holds(&digest));
+    assert!(store.contains(&digest));
 }
 
 #[tokio::test]
@@ -78,34 +78,34 @@ async fn what_was_given_up_and_what_nobody_names_goes_when_it_is_old() {
     put(&store, &old, 0, 3, &[b"o"]).await.unwrap();
     put(&store, &young, 0, 5, &[b"y"]).await.unwrap();
     age(&store.partial(&old), PARTIAL_MAX_AGE);
-    let debris = directory.path().join("packages/partial/abc.removed");
-    fs::write(&debris, "of an earlier release").unwrap();
-    age(&debris, PARTIAL_MAX_AGE);
-    let whole = ["named", "recent", "counted on", "needless"];
-    let [named, recent, counted, needless] = whole.map(|name| Digest::of(name.as_bytes()));
-    for (digest, content) in [&named, &recent, &counted, &needless]
+    let leftover = directory.path().join("packages/partial/abc.removed");
+    fs::write(&leftover, "of an earlier release").unwrap();
+    age(&leftover, PARTIAL_MAX_AGE);
+    let contents = ["named", "recent", "counted on", "needless"];
+    let [referenced, recent, pinned, unused] = contents.map(|name| Digest::of(name.as_bytes()));
+    for (digest, content) in [&referenced, &recent, &pinned, &unused]
         .into_iter()
-        .zip(whole)
+        .zip(contents)
     {
         let length = content.len() as u64;
         put(&store, digest, 0, length, &[content.as_bytes()])
             .await
             .unwrap();
         if *digest != recent {
-            age(&store.whole(digest), GRACE);
+            age(&store.final_path(digest), GRACE);
         }
     }
 
-    let kept = store.keep(&counted);
-    store.collect(|digest| *digest == named).unwrap();
+    let guard = store.pin(&pinned);
+    store.collect(|digest| *digest == referenced).unwrap();
 
     assert_eq!(names(&directory, PARTIAL), [young.to_string()]);
-    let held = BTreeSet::from([named.clone(), recent.clone(), counted]);
-    assert_eq!(store.held(), held);
-    assert_eq!(store.size(&needless).await.unwrap(), None);
-    drop(kept);
-    store.collect(|digest| *digest == named).unwrap();
-    assert_eq!(store.held(), BTreeSet::from([named, recent]));
+    let retained = BTreeSet::from([referenced.clone(), recent.clone(), pinned]);
+    assert_eq!(store.stored(), retained);
+    assert_eq!(store.size(&unused).await.unwrap(), None);
+    drop(guard);
+    store.collect(|digest| *digest == referenced).unwrap();
+    assert_eq!(store.stored(), BTreeSet::from([referenced, recent]));
 }
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn damaged_package_is_never_read_to_its_end_and_goes() {
     for (at, is_read) in [(0, true), (size - 1, true), (READ_BYTES as u64, false)] {
         let body = stream::iter([Ok::<_, Infallible>(Bytes::from(content.clone()))]);
         store.receive(&digest, 0, size, body).await.unwrap();
-        flip_a_bit(&store.whole(&digest), at);
+        flip_a_bit(&store.final_path(&digest), at);
 
         if is_read {
             let bytes = store.read(&digest, size, 0).await.unwrap().unwrap();
@@ -129,10 +129,10 @@ async fn damaged_package_is_never_read_to_its_end_and_goes() {
             );
             assert!(before.len() < 3, "the last piece is held back");
         } else {
-            assert!(!store.is_sound(&digest, Duration::ZERO).await);
+            assert!(!store.is_intact(&digest, Duration::ZERO).await);
         }
 
-        assert!(!store.holds(&digest));
+        assert!(!store.contains(&digest));
         assert_eq!(store.size(&digest).await.unwrap(), None);
     }
 }
@@ -146,27 +146,27 @@ async fn package_that_was_cut_short_is_not_read() {
         .unwrap();
     let file = fs::File::options()
         .write(true)
-        .open(store.whole(&digest))
+        .open(store.final_path(&digest))
         .unwrap();
     file.set_len(5).unwrap();
 
     assert!(store.read(&digest, 12, 0).await.unwrap().is_none());
-    assert!(!store.holds(&digest));
+    assert!(!store.contains(&digest));
 }
 
 #[tokio::test]
 async fn package_that_someone_took_from_the_disk_is_missed() {
     let (directory, store) = store();
-    let (gone, there) = (Digest::of(b"gone"), Digest::of(b"there"));
-    put(&store, &gone, 0, 4, &[b"gone"]).await.unwrap();
-    put(&store, &there, 0, 5, &[b"there"]).await.unwrap();
-    fs::remove_file(store.whole(&gone)).unwrap();
+    let (missing, present) = (Digest::of(b"gone"), Digest::of(b"there"));
+    put(&store, &missing, 0, 4, &[b"gone"]).await.unwrap();
+    put(&store, &present, 0, 5, &[b"there"]).await.unwrap();
+    fs::remove_file(store.final_path(&missing)).unwrap();
 
-    store.look().unwrap();
+    store.rescan().unwrap();
 
-    assert_eq!(store.held(), BTreeSet::from([there.clone()]));
+    assert_eq!(store.stored(), BTreeSet::from([present.clone()]));
     let again = Store::open(store.kind(), directory.path()).unwrap();
-    assert_eq!(again.held(), BTreeSet::from([there]));
+    assert_eq!(again.stored(), BTreeSet::from([present]));
 }
 
 fn flip_a_bit(path: &Path, at: u64) {
@@ -193,14 +193,14 @@ async fn put(
     digest: &Digest,
     offset: u64,
     total: u64,
-    pieces: &[&[u8]],
+    chunks: &[&[u8]],
 ) -> Result<UploadProgress, ReceiveError> {
-    let pieces: Vec<Result<Bytes, Infallible>> = pieces
+    let chunks: Vec<Result<Bytes, Infallible>> = chunks
         .iter()
         .map(|piece| Ok(Bytes::copy_from_slice(piece)))
         .collect();
     store
-        .receive(digest, offset, total, stream::iter(pieces))
+        .receive(digest, offset, total, stream::iter(chunks))
         .await
 }
 

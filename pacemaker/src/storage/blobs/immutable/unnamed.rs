@@ -15,7 +15,7 @@ use crate::storage::blobs::disk::blocking;
 use crate::storage::blobs::disk_space;
 
 /// The final length is unknown, so the free space is checked again after this many bytes.
-const LOOK_BYTES: u64 = 16 << 20;
+const SPACE_CHECK_BYTES: u64 = 16 << 20;
 
 /// A file that is deleted unless it is renamed to its digest.
 #[derive(Debug)]
@@ -30,25 +30,25 @@ struct UnnamedFile {
 }
 
 impl Store {
-    /// Stores a stream of up to `most` bytes, and returns its digest and length. Before the state names the file, the
+    /// Stores a stream of up to `max_bytes` bytes, and returns its digest and length. Before the state names the file, the
     /// caller must [keep](Store::keep) it.
-    pub(crate) async fn take_unnamed<E: Into<io::Error>>(
+    pub(crate) async fn receive_unnamed<E: Into<io::Error>>(
         &self,
-        most: u64,
+        max_bytes: u64,
         mut body: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<PackageReference, ReceiveError> {
         let store = self.clone();
         let mut unnamed = blocking(move || UnnamedFile::begin(store)).await?;
-        while let Some(piece) = body.next().await {
-            let piece = piece.map_err(|error| ReceiveError::Io(error.into()))?;
-            if unnamed.length + piece.len() as u64 > most {
-                return Err(ReceiveError::TooLong(most));
+        while let Some(chunk) = body.next().await {
+            let chunk = chunk.map_err(|error| ReceiveError::Io(error.into()))?;
+            if unnamed.length + chunk.len() as u64 > max_bytes {
+                return Err(ReceiveError::TooLong(max_bytes));
             }
-            unnamed = blocking(move || unnamed.write(&piece)).await?;
+            unnamed = blocking(move || unnamed.write(&chunk)).await?;
         }
         let (digest, size) = (std::mem::take(&mut unnamed.hasher).finish(), unnamed.length);
-        let whole = self.partial(&digest);
-        blocking(move || -> io::Result<()> { rename(&unnamed.path, whole) }).await?;
+        let target = self.partial(&digest);
+        blocking(move || -> io::Result<()> { rename(&unnamed.path, target) }).await?;
         // The rest is the same as for an upload that has arrived completely.
         self.receive(&digest, size, size, stream::empty::<io::Result<Bytes>>())
             .await?;
@@ -71,15 +71,15 @@ impl UnnamedFile {
         })
     }
 
-    fn write(mut self, piece: &[u8]) -> Result<Self, ReceiveError> {
-        self.length += piece.len() as u64;
+    fn write(mut self, chunk: &[u8]) -> Result<Self, ReceiveError> {
+        self.length += chunk.len() as u64;
         if self.length > self.checked {
             let inner = &self.store.inner;
-            disk_space::check(&inner.directory, "backup", LOOK_BYTES)?;
-            self.checked = self.length + LOOK_BYTES;
+            disk_space::check(&inner.directory, "backup", SPACE_CHECK_BYTES)?;
+            self.checked = self.length + SPACE_CHECK_BYTES;
         }
-        self.file.write_all(piece)?;
-        self.hasher.update(piece);
+        self.file.write_all(chunk)?;
+        self.hasher.update(chunk);
         Ok(self)
     }
 }

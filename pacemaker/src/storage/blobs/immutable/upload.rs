@@ -22,7 +22,7 @@ pub(super) struct Upload {
     /// The digest of these bytes.
     hasher: Hasher,
     /// Locks the file, so that there is only one writer.
-    _turn: OwnedMutexGuard<()>,
+    _guard: OwnedMutexGuard<()>,
 }
 
 impl Upload {
@@ -32,7 +32,7 @@ impl Upload {
         incoming: Incoming,
         offset: u64,
         total: u64,
-        turn: OwnedMutexGuard<()>,
+        guard: OwnedMutexGuard<()>,
     ) -> Result<Self, ReceiveError> {
         let mut file = OpenOptions::new()
             .create(true)
@@ -51,7 +51,7 @@ impl Upload {
             file,
             length,
             hasher,
-            _turn: turn,
+            _guard: guard,
         };
         let inner = &upload.store.inner;
         let needed = total.saturating_sub(length);
@@ -66,15 +66,15 @@ impl Upload {
     }
 
     /// Appends a piece.
-    pub(super) fn write(mut self, piece: &[u8]) -> Result<Self, ReceiveError> {
-        self.length += piece.len() as u64;
+    pub(super) fn write(mut self, chunk: &[u8]) -> Result<Self, ReceiveError> {
+        self.length += chunk.len() as u64;
         let written = if self.length > self.total {
             Err(ReceiveError::TooLong(self.total))
         } else {
-            self.file.write_all(piece).map_err(ReceiveError::from)
+            self.file.write_all(chunk).map_err(ReceiveError::from)
         };
         self.or_remove(written)?;
-        self.hasher.update(piece);
+        self.hasher.update(chunk);
         Ok(self)
     }
 
@@ -93,32 +93,34 @@ impl Upload {
             Err(ReceiveError::Mismatch { found })
         };
         self.or_remove(published)?;
-        self.store.inner.held.write().insert(self.incoming.digest);
+        self.store.inner.stored.write().insert(self.incoming.digest);
         Ok(())
     }
 
     fn flush(&self) -> io::Result<()> {
         self.file.sync_all()?;
-        let whole = self.store.whole(&self.incoming.digest);
-        let shard = whole.parent().expect("a file is in its shard's directory");
+        let final_path = self.store.final_path(&self.incoming.digest);
+        let shard = final_path
+            .parent()
+            .expect("a file is in its shard's directory");
         if !shard.try_exists()? {
             fs::create_dir_all(shard)?;
             sync_directory(&self.store.inner.directory)?;
         }
-        fs::rename(self.store.partial(&self.incoming.parts), &whole)?;
+        fs::rename(self.store.partial(&self.incoming.parts), &final_path)?;
         sync_directory(shard).inspect_err(|_| {
-            if let Err(error) = disk::remove(&whole) {
-                tracing::error!(path = %whole.display(), %error, "could not delete a file that could not be flushed");
+            if let Err(error) = disk::remove(&final_path) {
+                tracing::error!(path = %final_path.display(), %error, "could not delete a file that could not be flushed");
             }
         })
     }
 
     /// Returns a result. After an error that makes it impossible to continue, the file is deleted.
     fn or_remove<T>(&self, result: Result<T, ReceiveError>) -> Result<T, ReceiveError> {
-        let is_over = result
+        let is_fatal = result
             .as_ref()
             .is_err_and(|error| !matches!(error, ReceiveError::Io(_)));
-        if is_over && let Err(error) = disk::remove(&self.store.partial(&self.incoming.parts)) {
+        if is_fatal && let Err(error) = disk::remove(&self.store.partial(&self.incoming.parts)) {
             tracing::warn!(digest = %self.incoming.digest, %error, "could not delete a useless upload");
         }
         result

@@ -16,14 +16,14 @@ use crate::storage::blobs::growing::AppendError;
 use crate::storage::blobs::majority::majority;
 
 /// How long a peer may take to store or to send one piece.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(2);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the leader may take for a forwarded append.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(6);
 /// The most requests to one peer about one log: all pieces of the longest log, and a few questions.
 const EXCHANGES_MAX: u64 = JOB_LOG_MAX_BYTES / CHUNK_MAX_BYTES + 16;
 /// How long a follower that did not accept a piece in time is left out: otherwise, a build would wait for it at each
 /// piece.
-const AWAY_TIME: Duration = Duration::from_secs(1);
+const LAGGING_TIME: Duration = Duration::from_secs(1);
 /// How many logs are remembered as complete; beyond that, peers are asked again.
 const COMPLETE_MAX: usize = 10_000;
 
@@ -51,7 +51,7 @@ impl JobLogs {
         leader: &Peer,
         job: JobId,
         offset: u64,
-        piece: Bytes,
+        chunk: Bytes,
     ) -> Option<ForwardOutcome> {
         let path = jobs::APPEND_LOG.path_to(&job);
         let peers = &self.inner.peers;
@@ -60,7 +60,7 @@ impl JobLogs {
             .query(&[("offset", offset)])
             .header(FORWARDED, "true")
             .timeout(FORWARD_TIMEOUT)
-            .body(piece)
+            .body(chunk)
             .send()
             .await
             .ok()?;
@@ -74,7 +74,7 @@ impl JobLogs {
     }
 
     /// On the leader: fetches what a majority has beyond this copy, once for each job and term.
-    pub(super) async fn complete(&self, job: JobId, group: &Group) -> Result<(), ShareError> {
+    pub(super) async fn catch_up(&self, job: JobId, group: &Group) -> Result<(), ShareError> {
         let is_complete = {
             let complete = self.inner.complete.lock();
             complete.0 == group.term && complete.1.contains(&job)
@@ -97,14 +97,14 @@ impl JobLogs {
     }
 
     /// Sends the bytes from `from` on to the followers.
-    pub(super) async fn spread(
+    pub(super) async fn replicate(
         &self,
         job: JobId,
         from: u64,
         length: u64,
         group: &Group,
     ) -> Result<(), ShareError> {
-        let others = self.present(group);
+        let others = self.responsive_peers(group);
         let sends = others.iter().map(|peer| async move {
             let sent = self.send(peer, job, from, length, group.term).await;
             (peer.member, sent)
@@ -112,21 +112,24 @@ impl JobLogs {
         let done = self.by_majority(job, group, sends).await?;
         let late = others.iter().filter(|peer| !done.contains(&peer.member));
         let late = late.map(|peer| (peer.member, Instant::now()));
-        self.inner.away.lock().extend(late);
+        self.inner.lagging.lock().extend(late);
         Ok(())
     }
 
     /// The followers, except for those that were late a moment ago if the rest is a majority.
-    fn present(&self, group: &Group) -> Vec<Peer> {
-        let mut away = self.inner.away.lock();
-        away.retain(|_, since| since.elapsed() < AWAY_TIME);
-        let (late, present): (Vec<Peer>, Vec<Peer>) = group
+    fn responsive_peers(&self, group: &Group) -> Vec<Peer> {
+        let mut lagging = self.inner.lagging.lock();
+        lagging.retain(|_, since| since.elapsed() < LAGGING_TIME);
+        let (late, responsive): (Vec<Peer>, Vec<Peer>) = group
             .others()
             .into_iter()
-            .partition(|peer| away.contains_key(&peer.member));
-        let members = present.iter().map(|peer| peer.member).chain([group.me]);
+            .partition(|peer| lagging.contains_key(&peer.member));
+        let members = responsive
+            .iter()
+            .map(|peer| peer.member)
+            .chain([group.local_id]);
         if late.is_empty() || group.has_majority(&members.collect()) {
-            present
+            responsive
         } else {
             group.others()
         }
@@ -137,9 +140,9 @@ impl JobLogs {
         &self,
         job: JobId,
         group: &Group,
-        doing: impl Iterator<Item = impl Future<Output = (u64, Result<(), ShareError>)>>,
+        action: impl Iterator<Item = impl Future<Output = (u64, Result<(), ShareError>)>>,
     ) -> Result<BTreeSet<u64>, ShareError> {
-        let (done, failures) = majority(&self.inner.peers, doing).await;
+        let (done, failures) = majority(&self.inner.peers, action).await;
         for error in failures {
             if matches!(error, ShareError::Deposed) {
                 return Err(error);
@@ -172,7 +175,7 @@ impl JobLogs {
                 .await
                 .and_then(Response::error_for_status)
                 .map_err(silent)?;
-            let there = number(answer.headers(), LOG_LENGTH).unwrap_or(0);
+            let peer_length = number(answer.headers(), LOG_LENGTH).unwrap_or(0);
             let bytes = answer.bytes().await.map_err(silent)?;
             if !bytes.is_empty() {
                 match self.put(job, length, term, bytes).await {
@@ -181,7 +184,7 @@ impl JobLogs {
                     Err(error) => return Err(error),
                 }
             }
-            if self.length(job).await? >= there {
+            if self.length(job).await? >= peer_length {
                 return Ok(());
             }
         }
@@ -210,7 +213,7 @@ impl JobLogs {
             match (answer.status(), number(answer.headers(), LOG_OFFSET)) {
                 (StatusCode::NO_CONTENT, _) if chunk.next >= length => return Ok(()),
                 (StatusCode::NO_CONTENT, _) => at = chunk.next,
-                (StatusCode::CONFLICT, Some(there)) if there < at => at = there,
+                (StatusCode::CONFLICT, Some(peer_length)) if peer_length < at => at = peer_length,
                 (StatusCode::CONFLICT, None) => return Err(ShareError::Deposed),
                 _ => break,
             }
@@ -226,7 +229,7 @@ impl JobLogs {
     ) -> Result<RequestBuilder, ShareError> {
         let request = self.inner.peers.request(peer, method, &job_log_path(job));
         let request = request.map_err(|_| ShareError::Silent(peer.member))?;
-        Ok(request.timeout(PIECE_TIMEOUT))
+        Ok(request.timeout(CHUNK_TIMEOUT))
     }
 }
 

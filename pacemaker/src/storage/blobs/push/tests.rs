@@ -4,11 +4,11 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::storage::blobs::fake_http_peer::{
-    FakePeer, PeerBehavior, deaf, group, nobody, put, store,
+    FakePeer, PeerBehavior, group, put, silent_listener, store, unused_address,
 };
 
 /// Shorter than the time for which a silent peer is waited for.
-const SOON: Duration = Duration::from_secs(15);
+const TIME_LIMIT: Duration = Duration::from_secs(15);
 
 #[tokio::test]
 async fn majority_is_enough_whatever_the_others_do() {
@@ -16,11 +16,16 @@ async fn majority_is_enough_whatever_the_others_do() {
     let package = put(&store).await;
     let one = FakePeer::start(PeerBehavior::Well).await;
     let other = FakePeer::start(PeerBehavior::BreaksOff(1)).await;
-    let (_listener, deaf) = deaf().await;
-    let voters = [deaf, one.address, nobody().await, other.address];
+    let (_listener, unresponsive) = silent_listener().await;
+    let voters = [
+        unresponsive,
+        one.address,
+        unused_address().await,
+        other.address,
+    ];
     let pushes = Pushes::new(store, group(&voters));
 
-    let pushed = timeout(SOON, pushes.to_majority(&package)).await;
+    let pushed = timeout(TIME_LIMIT, pushes.to_majority(&package)).await;
 
     pushed.expect("the deaf one is not waited for").unwrap();
     for peer in [one, other] {
@@ -39,12 +44,12 @@ async fn peer_that_breaks_off_is_sent_the_rest() {
     let peer = FakePeer::start(PeerBehavior::BreaksOff(3 + ATTEMPTS)).await;
     let pushes = Pushes::new(store, group(&[peer.address]));
 
-    timeout(SOON, pushes.to_majority(&package))
+    timeout(TIME_LIMIT, pushes.to_majority(&package))
         .await
         .unwrap()
         .unwrap();
 
-    assert!(peer.store.holds(&package.digest));
+    assert!(peer.store.contains(&package.digest));
 }
 
 #[tokio::test]
@@ -53,10 +58,17 @@ async fn without_a_majority_it_says_how_many_there_are() {
     let package = put(&store).await;
     let one = FakePeer::start(PeerBehavior::Well).await;
     let full = FakePeer::start(PeerBehavior::Full).await;
-    let voters = [one.address, full.address, nobody().await, nobody().await];
+    let voters = [
+        one.address,
+        full.address,
+        unused_address().await,
+        unused_address().await,
+    ];
     let pushes = Pushes::new(store.clone(), group(&voters));
 
-    let pushed = timeout(SOON, pushes.to_majority(&package)).await.unwrap();
+    let pushed = timeout(TIME_LIMIT, pushes.to_majority(&package))
+        .await
+        .unwrap();
 
     let error = pushed.unwrap_err();
     assert!(
@@ -69,7 +81,7 @@ async fn without_a_majority_it_says_how_many_there_are() {
         ),
         "{error}"
     );
-    assert!(store.holds(&package.digest), "it can be tried again");
+    assert!(store.contains(&package.digest), "it can be tried again");
 }
 
 #[tokio::test]
@@ -88,12 +100,12 @@ async fn damaged_package_is_not_pushed_and_goes() {
     let peer = FakePeer::start(PeerBehavior::Well).await;
     let pushes = Pushes::new(store.clone(), group(&[peer.address]));
 
-    let error = timeout(SOON, pushes.to_majority(&package))
+    let error = timeout(TIME_LIMIT, pushes.to_majority(&package))
         .await
         .unwrap()
         .unwrap_err();
 
     assert!(matches!(error, PushError::Damaged), "{error}");
-    assert!(!store.holds(&package.digest));
-    assert!(!peer.store.holds(&package.digest));
+    assert!(!store.contains(&package.digest));
+    assert!(!peer.store.contains(&package.digest));
 }

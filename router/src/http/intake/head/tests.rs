@@ -8,25 +8,25 @@ const LINES: &str = "host: one.test\r\naccept: */*\r\n\r\n";
 
 fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
     let stream = [line, b"\r\n", LINES.as_bytes(), b"next"].concat();
-    let found = match look(&stream) {
+    let found = match parse(&stream) {
         ParseOutcome::Plain(length) => {
             assert_eq!(length, stream.len() - 4);
             Ok((line.escape_ascii().to_string(), None))
         }
-        ParseOutcome::Other(StandIn {
-            meaning: Some(OriginalHead::Refused(refusal)),
+        ParseOutcome::Other(SubstituteHead {
+            original: Some(OriginalHead::Refused(refusal)),
             ..
         }) => Err(refusal),
-        ParseOutcome::Other(StandIn {
+        ParseOutcome::Other(SubstituteHead {
             length,
             head,
-            meaning,
+            original,
         }) => {
             assert_eq!(length, stream.len() - 4);
             let head = String::from_utf8(head).unwrap();
             let (line, lines) = head.split_once("\r\n").unwrap();
             assert_eq!(lines, LINES, "only the first line may change");
-            let target = meaning.map(|meaning| match meaning {
+            let target = original.map(|original| match original {
                 OriginalHead::Target(target) => target.to_vec(),
                 OriginalHead::Refused(refusal) => panic!("{refusal:?}"),
             });
@@ -85,9 +85,9 @@ fn framing_that_two_readers_understand_differently_is_refused() {
     let check = |lines: &str, expected: Option<Refusal>| {
         for target in ["/", "/\""] {
             let head = format!("POST {target} HTTP/1.1\r\n{lines}\r\n\r\n");
-            let found = match look(head.as_bytes()) {
-                ParseOutcome::Other(StandIn {
-                    meaning: Some(OriginalHead::Refused(refusal)),
+            let found = match parse(head.as_bytes()) {
+                ParseOutcome::Other(SubstituteHead {
+                    original: Some(OriginalHead::Refused(refusal)),
                     ..
                 }) => Some(refusal),
                 ParseOutcome::Plain(_) | ParseOutcome::Other(_) => None,
@@ -114,7 +114,7 @@ fn framing_that_two_readers_understand_differently_is_refused() {
 
 #[test]
 fn a_head_is_waited_for_until_it_is_too_long() {
-    for beginning in [
+    for prefix in [
         &b"G"[..],
         b"\r\n",
         b"\r",
@@ -123,15 +123,15 @@ fn a_head_is_waited_for_until_it_is_too_long() {
         b"GET / HTTP/1.1\r\nhost: one.test\r\n",
     ] {
         assert_eq!(
-            look(beginning),
+            parse(prefix),
             ParseOutcome::Partial,
             "{}",
-            beginning.escape_ascii()
+            prefix.escape_ascii()
         );
     }
-    let refusal = |bytes: Vec<u8>| match look(&bytes) {
-        ParseOutcome::Other(StandIn {
-            meaning: Some(OriginalHead::Refused(refusal)),
+    let refusal = |bytes: Vec<u8>| match parse(&bytes) {
+        ParseOutcome::Other(SubstituteHead {
+            original: Some(OriginalHead::Refused(refusal)),
             ..
         }) => refusal,
         other => panic!("{other:?}"),
@@ -168,7 +168,7 @@ proptest! {
         rest in "[ -~]{0,20}",
     ) {
         let stream = [&b"GET /"[..], &path, b" HTTP/1.1\r\nx: ", rest.as_bytes(), b"\r\n\r\n"].concat();
-        let head = match look(&stream) {
+        let head = match parse(&stream) {
             ParseOutcome::Partial => return Ok(()),
             ParseOutcome::Plain(length) => stream[..length].to_vec(),
             ParseOutcome::Other(stand_in) => stand_in.head,
@@ -179,6 +179,6 @@ proptest! {
         let path = request.path.unwrap();
         let uri = Uri::try_from(path).unwrap();
         prop_assert_eq!(uri.to_string(), path);
-        prop_assert!(matches!(look(&head), ParseOutcome::Plain(_)), "a stand-in has no stand-in");
+        prop_assert!(matches!(parse(&head), ParseOutcome::Plain(_)), "a stand-in has no stand-in");
     }
 }

@@ -14,11 +14,11 @@ use crate::follow::Filter;
 use crate::pages::application::ApplicationPage;
 
 /// The most lines of one search on a page.
-const FOUND_MAX: u32 = 1000;
+const RESULTS_MAX: u32 = 1000;
 /// The lines that are shown before a linked one.
 const LINES_BEFORE: u32 = 100;
 /// The most lines in one piece of a download.
-const PIECE_LINES: usize = 256;
+const CHUNK_LINES: usize = 256;
 
 /// The lines for a page, oldest first.
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ pub(super) async fn find(
         found.warnings.clear();
         search.since = Some(at);
     } else {
-        search.tail = Some(FOUND_MAX);
+        search.tail = Some(RESULTS_MAX);
     }
     found.add(visitor, id, &search).await?;
     Ok(found)
@@ -104,8 +104,8 @@ impl FoundLines {
         search: &LogSearch,
     ) -> PageResult<()> {
         let mut entries = visitor.search_logs(id, search).await?;
-        let most = self.lines.len() + FOUND_MAX as usize;
-        while self.lines.len() < most {
+        let max = self.lines.len() + RESULTS_MAX as usize;
+        while self.lines.len() < max {
             match entries.next().await {
                 Some(Ok(LogEntry::Line(line))) => self.lines.push(*line),
                 Some(Ok(LogEntry::Warning { warning })) => self.warnings.push(warning),
@@ -129,8 +129,8 @@ pub(super) async fn download(
         LogEntry::Line(line) => format!("{} {} | {}\n", line.time, line.source(), line.line),
         LogEntry::Warning { warning } => format!("warning: {warning}\n"),
     });
-    let pieces = lines.ready_chunks(PIECE_LINES);
-    let pieces = pieces.map(|lines| lines.into_iter().collect::<std::io::Result<String>>());
+    let chunks = lines.ready_chunks(CHUNK_LINES);
+    let chunks = chunks.map(|lines| lines.into_iter().collect::<std::io::Result<String>>());
     let headers = [
         (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
         (
@@ -138,5 +138,5 @@ pub(super) async fn download(
             format!("attachment; filename=\"{name}.log\""),
         ),
     ];
-    Ok((headers, Body::from_stream(pieces)).into_response())
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }

@@ -49,7 +49,7 @@ fn changes(mut scaled: ScaledType, rate: impl Fn(u64) -> u64, is_partial: bool) 
         if let Some((quantity, _)) =
             scaler.decide(&scaled, demand, Timestamp(second.saturating_mul(1000)))
         {
-            scaled.quantity = scaled.scale.nearest(quantity);
+            scaled.quantity = scaled.scale.clamp_quantity(quantity);
             changes.push((second, scaled.quantity));
         }
     }

@@ -41,7 +41,7 @@ fn added_cron_runs_across_deployments_until_it_is_removed() {
     world.run_for(2 * MINUTE);
 
     let first = START + 30 * SECOND;
-    assert_eq!(world.called("tick"), [first, first + MINUTE]);
+    assert_eq!(world.called_slots("tick"), [first, first + MINUTE]);
     assert_eq!(world.state.crons(application, world.wall()), Some(vec![]));
 }
 
@@ -56,7 +56,10 @@ fn added_cron_overrides_a_later_one_of_the_manifest_until_it_is_removed() {
     world.apply(&remove(application, "web/tick")).unwrap();
     world.run_for(MINUTE);
 
-    assert_eq!(world.called("tick"), [START + 30 * SECOND + 3 * MINUTE]);
+    assert_eq!(
+        world.called_slots("tick"),
+        [START + 30 * SECOND + 3 * MINUTE]
+    );
     assert_eq!(world.runs(application, "tick").len(), 1);
 }
 
@@ -77,12 +80,12 @@ fn run_in_progress_finishes_after_its_cron_is_removed() {
     let mut world = new_world();
     let application = world.deploy(&with_crons("hello", Vec::new()));
     world.apply(&add(application, "tick", "* * * * *")).unwrap();
-    world.takes = (20 * SECOND, 20 * SECOND);
+    world.duration = (20 * SECOND, 20 * SECOND);
     world.run_for(40 * SECOND);
 
     world.apply(&remove(application, "tick")).unwrap();
     world.run_for(2 * MINUTE);
 
-    assert_eq!(world.called("tick").len(), 1);
-    assert_eq!(world.state.cron_runs_under_way(), 0);
+    assert_eq!(world.called_slots("tick").len(), 1);
+    assert_eq!(world.state.active_cron_runs(), 0);
 }

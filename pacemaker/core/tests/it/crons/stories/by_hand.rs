@@ -11,7 +11,7 @@ use pacemaker_core::records::crons::RunPhase;
 fn run_that_is_asked_for_begins_at_once_and_overlap_is_heeded() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "@yearly")]));
-    world.takes = (10 * SECOND, 10 * SECOND);
+    world.duration = (10 * SECOND, 10 * SECOND);
 
     let Ok(Outcome::CronRun(run)) = world.start_run(application, "tick") else {
         panic!("a run");

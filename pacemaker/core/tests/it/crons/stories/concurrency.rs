@@ -14,13 +14,13 @@ fn application_has_only_so_many_requests_under_way() {
         .collect();
     world.deploy(&with_crons("many", crons));
     world.deploy(&with_crons("other", vec![cron("tick", "0 * * * *")]));
-    world.takes = (5 * SECOND, 5 * SECOND);
+    world.duration = (5 * SECOND, 5 * SECOND);
 
     world.run_for(HOUR - 30 * SECOND);
 
-    let room = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
-    assert_eq!(world.calls.len(), room + 1);
-    assert_eq!(world.called("tick").len(), 1);
+    let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
+    assert_eq!(world.calls.len(), limit + 1);
+    assert_eq!(world.called_slots("tick").len(), 1);
     world.run_for(10 * SECOND);
     assert_eq!(world.calls.len(), 101);
 }
@@ -30,7 +30,7 @@ fn slots_that_wait_for_room_are_run_when_there_is_some() {
     let mut world = CronWorld::new(1);
     let crons = (0..100).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     world.deploy(&with_crons("many", crons.collect()));
-    world.takes = (60 * SECOND, 60 * SECOND);
+    world.duration = (60 * SECOND, 60 * SECOND);
 
     world.run_for(HOUR + 2 * MINUTE);
 
@@ -66,10 +66,10 @@ fn new_leader_knows_who_waits_for_room() {
     let mut world = CronWorld::new(1);
     let crons = (0..100).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     world.deploy(&with_crons("many", crons.collect()));
-    world.takes = (90 * SECOND, 90 * SECOND);
+    world.duration = (90 * SECOND, 90 * SECOND);
     world.run_for(HOUR - 30 * SECOND);
-    let room = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
-    assert_eq!(world.calls.len(), room);
+    let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
+    assert_eq!(world.calls.len(), limit);
 
     // The second does not know it from the first alone.
     for _ in 0..2 {
@@ -88,15 +88,15 @@ fn what_waited_for_room_before_a_long_outage_is_missed() {
     let mut world = CronWorld::new(1);
     let crons = (0..100).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     let application = world.deploy(&with_crons("many", crons.collect()));
-    world.takes = (60 * SECOND, 60 * SECOND);
+    world.duration = (60 * SECOND, 60 * SECOND);
     world.run_for(HOUR);
 
     world.sleep_for(10 * MINUTE);
     world.elect();
     world.run_for(MINUTE);
 
-    let room = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
-    assert_eq!(world.calls.len(), room);
+    let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
+    assert_eq!(world.calls.len(), limit);
     assert_eq!(world.phases(application, "c99"), [RunPhase::Missed]);
 }
 
@@ -115,25 +115,25 @@ fn shortage_by_a_clock_that_was_ahead_explains_nothing() {
     world.elect();
     world.run_for(MINUTE);
 
-    assert_eq!(world.called("tick"), Vec::<u64>::new());
+    assert_eq!(world.called_slots("tick"), Vec::<u64>::new());
     assert_eq!(world.phases(application, "tick"), [RunPhase::Missed]);
 }
 
 #[test]
 fn slot_that_has_no_room_until_the_next_comes_is_skipped_and_says_so() {
     let mut world = CronWorld::new(1);
-    let room = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
-    let mut crons: Vec<_> = (0..room)
+    let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
+    let mut crons: Vec<_> = (0..limit)
         .map(|number| cron(&format!("c{number:02}"), "0 1 * * *"))
         .collect();
     crons.push(cron("tick", "0-4 1 * * *"));
     let application = world.deploy(&with_crons("many", crons));
-    world.takes = (200 * SECOND, 200 * SECOND);
+    world.duration = (200 * SECOND, 200 * SECOND);
 
     world.run_for(HOUR + 10 * MINUTE);
 
     let first = START + HOUR - 30 * SECOND;
-    assert_eq!(world.called("tick"), [first + 3 * MINUTE]);
+    assert_eq!(world.called_slots("tick"), [first + 3 * MINUTE]);
     let runs = world.runs(application, "tick");
     let phases: Vec<_> = runs.iter().map(|run| (run.phase, run.count)).collect();
     assert_eq!(
@@ -150,18 +150,18 @@ fn slot_that_has_no_room_until_the_next_comes_is_skipped_and_says_so() {
 #[test]
 fn run_that_is_replaced_makes_room_for_its_successor() {
     let mut world = CronWorld::new(1);
-    let room = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
-    let crons = (0..room).map(|number| {
+    let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
+    let crons = (0..limit).map(|number| {
         let mut hung = cron(&format!("c{number:02}"), "*/2 * * * *");
         hung.overlap = Overlap::Replace;
         hung
     });
     world.deploy(&with_crons("hung", crons.collect()));
-    world.takes = (300 * SECOND, 300 * SECOND);
+    world.duration = (300 * SECOND, 300 * SECOND);
 
     world.run_for(4 * MINUTE);
 
-    assert_eq!(world.calls.len(), 2 * room);
+    assert_eq!(world.calls.len(), 2 * limit);
     let on_time = |call: &Call| call.sent == call.scheduled;
     assert!(world.calls.iter().all(on_time), "{:?}", world.calls);
 }
@@ -172,12 +172,12 @@ fn application_leaves_room_for_others() {
     let crons = (0..20).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     world.deploy(&with_crons("many", crons.collect()));
     world.deploy(&with_crons("other", vec![cron("tick", "2 * * * *")]));
-    world.takes = (299 * SECOND, 299 * SECOND);
+    world.duration = (299 * SECOND, 299 * SECOND);
     world.limit(10);
 
     world.run_for(HOUR + 2 * MINUTE);
 
     // That is once before the others begin, and once beside them.
-    assert_eq!(world.called("tick").len(), 2);
+    assert_eq!(world.called_slots("tick").len(), 2);
     assert_eq!(world.calls.len(), 2 + 5);
 }

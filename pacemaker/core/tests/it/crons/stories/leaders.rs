@@ -17,7 +17,7 @@ fn c1_slot_whose_leader_dies_before_the_record_is_fired_by_the_next() {
     world.kill_leader();
     world.run_for(30 * SECOND);
 
-    assert_eq!(world.called("tick"), [START + 30 * SECOND]);
+    assert_eq!(world.called_slots("tick"), [START + 30 * SECOND]);
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn c1_slot_whose_leader_dies_after_the_record_is_not_fired_again_and_says_so() {
     world.kill_leader();
     world.run_for(20 * SECOND);
 
-    assert_eq!(world.called("tick"), Vec::<u64>::new());
+    assert_eq!(world.called_slots("tick"), Vec::<u64>::new());
     let runs = world.runs(application, "tick");
     assert_eq!(runs[0].phase, RunPhase::Lost);
     assert!(runs[0].words.contains("nobody knows"), "{runs:?}");
@@ -45,7 +45,7 @@ fn c1_retries_make_it_at_least_once_with_the_same_run() {
     tick.retries = 2;
     tick.timeout = Span::seconds(10);
     let application = world.deploy(&with_crons("hello", vec![tick]));
-    world.takes = (5 * SECOND, 5 * SECOND);
+    world.duration = (5 * SECOND, 5 * SECOND);
     world.run_for(HOUR - 28 * SECOND);
     assert_eq!(world.calls.len(), 1);
 
@@ -68,7 +68,7 @@ fn c1_retries_make_it_at_least_once_with_the_same_run() {
 fn c1_outcome_that_a_deposed_leader_tells_counts() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "0 * * * *")]));
-    world.takes = (20 * SECOND, 20 * SECOND);
+    world.duration = (20 * SECOND, 20 * SECOND);
     world.run_for(HOUR - 25 * SECOND);
     assert_eq!(world.phases(application, "tick"), [RunPhase::Running]);
 
@@ -91,7 +91,7 @@ fn c2_decision_of_a_deposed_leader_does_nothing() {
     let granted = world.commit(&stale);
 
     assert_eq!(granted, []);
-    assert_eq!(world.called("tick").len(), 1);
+    assert_eq!(world.called_slots("tick").len(), 1);
 }
 
 #[test]
@@ -108,18 +108,18 @@ fn c2_grant_that_its_leader_hears_of_after_others_have_led_is_nothing_to_it() {
     let deposed = world.leader;
 
     world.kill_leader();
-    world.takes = (10 * SECOND, 10 * SECOND);
+    world.duration = (10 * SECOND, 10 * SECOND);
     world.run_for(25 * SECOND);
 
     let run = world.runs(application, "tick")[0].clone();
     assert_eq!((run.phase, run.attempts), (RunPhase::Running, 2));
     assert_eq!(world.state.cron_call(grants[0], deposed), None);
-    let present = CronGrant {
+    let current = CronGrant {
         run: run.id,
         attempt: 2,
     };
-    assert_eq!(world.state.cron_call(present, deposed), None);
-    assert!(world.state.cron_call(present, world.leader).is_some());
+    assert_eq!(world.state.cron_call(current, deposed), None);
+    assert!(world.state.cron_call(current, world.leader).is_some());
     let reports = [1, 2].map(|attempt| CronReport {
         run: run.id,
         attempt,

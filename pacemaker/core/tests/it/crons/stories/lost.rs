@@ -12,7 +12,7 @@ use pacemaker_core::records::crons::{CronReport, CronResult, RunPhase, SkipReaso
 fn lost_request_keeps_the_next_run_away_until_it_cannot_go_on() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
-    world.takes = (299 * SECOND, 299 * SECOND);
+    world.duration = (299 * SECOND, 299 * SECOND);
     world.run_for(40 * SECOND);
 
     world.kill_leader();
@@ -41,7 +41,7 @@ fn lost_request_is_not_replaced_while_it_may_go_on() {
     let mut tick = cron("tick", "* * * * *");
     tick.overlap = Overlap::Replace;
     let application = world.deploy(&with_crons("hello", vec![tick]));
-    world.takes = (299 * SECOND, 299 * SECOND);
+    world.duration = (299 * SECOND, 299 * SECOND);
     world.run_for(40 * SECOND);
 
     world.kill_leader();
@@ -65,7 +65,7 @@ fn lost_request_is_not_replaced_while_it_may_go_on() {
 fn run_that_is_asked_for_waits_for_a_lost_request_also_where_the_log_is_ahead() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "0 * * * *")]));
-    world.takes = (299 * SECOND, 299 * SECOND);
+    world.duration = (299 * SECOND, 299 * SECOND);
     world.run_for(HOUR - 20 * SECOND);
     world.kill_leader();
     world.run_for(SECOND);
@@ -88,7 +88,7 @@ fn request_that_was_sent_late_and_lost_is_waited_for_from_when_it_was_sent() {
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 1;
     world.deploy(&with_crons("hello", vec![tick]));
-    world.takes = (300 * SECOND, 300 * SECOND);
+    world.duration = (300 * SECOND, 300 * SECOND);
     world.run_for(HOUR - 31 * SECOND);
     world.sleep_for(SECOND);
     let command = world.decisions().unwrap();
@@ -109,10 +109,10 @@ fn request_that_was_sent_late_and_lost_is_waited_for_from_when_it_was_sent() {
 fn pacemaker_that_starts_again_gives_up_what_it_ran() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "0 * * * *")]));
-    world.takes = (MINUTE, MINUTE);
+    world.duration = (MINUTE, MINUTE);
     world.run_for(HOUR);
 
-    world.start_again(NodeId(1));
+    world.restart(NodeId(1));
 
     assert_eq!(world.phases(application, "tick"), [RunPhase::Lost]);
     // Its late answer is still the truth.
@@ -127,7 +127,7 @@ fn report_of_another_attempt_is_refused_alone() {
     tick.retries = 1;
     let application = world.deploy(&with_crons("hello", vec![tick]));
     world.failures = 1;
-    world.takes = (SECOND, SECOND);
+    world.duration = (SECOND, SECOND);
     world.run_for(32 * SECOND + 500);
     let run = world.runs(application, "tick")[0].id;
     let report = |attempt, result| CronReport {

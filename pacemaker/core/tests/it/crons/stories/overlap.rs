@@ -10,12 +10,12 @@ use pacemaker_core::records::crons::{RunPhase, SkipReason};
 fn forbidden_overlap_skips_slots_in_one_record() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("slow", "* * * * *")]));
-    world.takes = (200 * SECOND, 200 * SECOND);
+    world.duration = (200 * SECOND, 200 * SECOND);
 
     world.run_for(5 * MINUTE);
 
     let first = START + 30 * SECOND;
-    assert_eq!(world.called("slow"), [first, first + 4 * MINUTE]);
+    assert_eq!(world.called_slots("slow"), [first, first + 4 * MINUTE]);
     let runs = world.runs(application, "slow");
     assert_eq!(runs[1].phase, RunPhase::Skipped(SkipReason::Overlap));
     assert_eq!(runs[1].count, 3);
@@ -30,7 +30,7 @@ fn allowed_overlap_runs_beside_and_replaced_runs_end() {
     let mut replace = cron("replace", "* * * * *");
     replace.overlap = Overlap::Replace;
     let application = world.deploy(&with_crons("hello", vec![allow, replace]));
-    world.takes = (150 * SECOND, 150 * SECOND);
+    world.duration = (150 * SECOND, 150 * SECOND);
 
     world.run_for(2 * MINUTE + 10 * SECOND);
 
@@ -49,7 +49,7 @@ fn cron_that_overlaps_itself_too_often_is_skipped_in_its_own_words() {
     slow.overlap = Overlap::Allow;
     slow.timeout = Span::seconds(2 * 3600);
     let application = world.deploy(&with_crons("hello", vec![slow]));
-    world.takes = (2 * HOUR, 2 * HOUR);
+    world.duration = (2 * HOUR, 2 * HOUR);
 
     world.run_for(HOUR + 10 * MINUTE);
 

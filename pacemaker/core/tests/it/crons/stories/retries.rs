@@ -10,7 +10,7 @@ fn failed_attempts_are_tried_again_after_a_delay_that_doubles() {
     tick.retries = 8;
     let application = world.deploy(&with_crons("hello", vec![tick]));
     world.failures = 1;
-    world.takes = (0, 0);
+    world.duration = (0, 0);
 
     world.run_for(HOUR + 30 * MINUTE);
 
@@ -58,13 +58,13 @@ fn retry_that_nobody_began_in_time_is_not_made() {
     let application = world.deploy(&with_crons("hello", vec![tick]));
     world.failures = 1;
     world.run_for(HOUR - 20 * SECOND);
-    let made = world.calls.len();
+    let call_count = world.calls.len();
 
     world.sleep_for(72 * HOUR - MINUTE);
     world.kill_leader();
     world.run_for(SECOND);
 
-    assert_eq!(world.calls.len(), made);
+    assert_eq!(world.calls.len(), call_count);
     let run = &world.runs(application, "tick")[0];
     assert_eq!(run.phase, RunPhase::Failed);
     assert!(run.words.contains("not tried again"), "{run:?}");

@@ -16,7 +16,7 @@ fn cron_is_called_at_each_slot_from_the_first_after_its_version_became_current()
 
     let first = START + 30 * SECOND;
     assert_eq!(
-        world.called("tick"),
+        world.called_slots("tick"),
         [first, first + MINUTE, first + 2 * MINUTE]
     );
     assert!(world.calls.iter().all(|call| call.sent == call.scheduled));
@@ -44,7 +44,7 @@ fn c4_slots_that_no_leader_saw_are_one_record_and_the_schedule_goes_on() {
     assert_eq!(runs[1].scheduled, Timestamp(START + 90 * SECOND));
     let newest = START + 30 * SECOND + 3 * HOUR;
     assert_eq!(
-        world.called("tick"),
+        world.called_slots("tick"),
         [newest, newest + MINUTE, newest + 2 * MINUTE]
     );
 }
@@ -62,8 +62,8 @@ fn c4_one_run_makes_up_for_all_missed_slots_where_the_manifest_says_once() {
     world.kill_leader();
     world.run_for(MINUTE);
 
-    assert_eq!(world.called("once"), [START - 30 * SECOND + 3 * HOUR]);
-    assert_eq!(world.called("skip"), Vec::<u64>::new());
+    assert_eq!(world.called_slots("once"), [START - 30 * SECOND + 3 * HOUR]);
+    assert_eq!(world.called_slots("skip"), Vec::<u64>::new());
     let missed = |name: &str| world.runs(application, name)[0].count;
     assert_eq!((missed("once"), missed("skip")), (17, 18));
 }
@@ -80,14 +80,14 @@ fn first_slot_is_not_lost_where_the_log_is_ahead_of_the_wall_clock() {
 
     world.run_for(40 * SECOND);
 
-    assert_eq!(world.called("tick"), [first]);
+    assert_eq!(world.called_slots("tick"), [first]);
     world.suspend(application, "tick");
     world.step_clock(50_000);
     world.upload_again();
     world.step_clock(-50_000);
     world.resume(application, "tick");
     world.run_for(MINUTE);
-    assert_eq!(world.called("tick"), [first, first + MINUTE]);
+    assert_eq!(world.called_slots("tick"), [first, first + MINUTE]);
 }
 
 #[test]

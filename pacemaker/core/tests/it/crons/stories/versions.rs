@@ -24,10 +24,10 @@ fn new_slots_go_to_the_new_version_and_none_is_lost_between() {
     world.run_for(MINUTE);
 
     let first = START + 30 * SECOND;
-    assert_eq!(world.called("tick"), [first, first + MINUTE]);
+    assert_eq!(world.called_slots("tick"), [first, first + MINUTE]);
     assert!(world.calls.iter().all(|call| call.version.0 == 2));
-    assert_eq!(world.called("new"), [first + MINUTE]);
-    assert_eq!(world.called("old"), Vec::<u64>::new());
+    assert_eq!(world.called_slots("new"), [first + MINUTE]);
+    assert_eq!(world.called_slots("old"), Vec::<u64>::new());
     let names: Vec<String> = world
         .state
         .crons(application, world.wall())
@@ -44,7 +44,7 @@ fn request_of_the_old_version_ends_by_itself_and_is_not_tried_again_without_its_
     let mut old = cron("old", "* * * * *");
     old.retries = 3;
     let application = world.deploy(&with_crons("hello", vec![old]));
-    world.takes = (20 * SECOND, 20 * SECOND);
+    world.duration = (20 * SECOND, 20 * SECOND);
     world.failures = 1;
     world.run_for(40 * SECOND);
 
@@ -53,7 +53,7 @@ fn request_of_the_old_version_ends_by_itself_and_is_not_tried_again_without_its_
     world.run_for(5 * MINUTE);
 
     assert_eq!(world.phases(application, "old"), [RunPhase::Failed]);
-    assert_eq!(world.called("old").len(), 1);
+    assert_eq!(world.called_slots("old").len(), 1);
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn retries_that_the_new_version_takes_away_are_not_made() {
     let application = world.deploy(&with_crons("hello", vec![tick.clone()]));
     world.failures = 1;
     world.run_for(HOUR - 20 * SECOND);
-    let made = world.calls.len();
+    let call_count = world.calls.len();
     assert!(matches!(
         world.phases(application, "tick")[..],
         [RunPhase::Backoff { .. }]
@@ -74,7 +74,7 @@ fn retries_that_the_new_version_takes_away_are_not_made() {
     world.deploy(&with_crons("hello", vec![tick]));
     world.run_for(10 * MINUTE);
 
-    assert_eq!(world.calls.len(), made);
+    assert_eq!(world.calls.len(), call_count);
     let run = &world.runs(application, "tick")[0];
     assert_eq!(run.phase, RunPhase::Failed);
     assert!(run.words.contains("fewer retries"), "{run:?}");
@@ -86,7 +86,7 @@ fn retries_that_only_the_new_version_gives_are_not_made_of_an_older_run() {
     let mut tick = cron("tick", "0 * * * *");
     let application = world.deploy(&with_crons("hello", vec![tick.clone()]));
     world.failures = 1;
-    world.takes = (MINUTE, MINUTE);
+    world.duration = (MINUTE, MINUTE);
     world.run_for(HOUR - 20 * SECOND);
     assert_eq!(world.phases(application, "tick"), [RunPhase::Running]);
 
@@ -133,7 +133,7 @@ fn crons_of_a_deleted_application_are_fired_no_more_and_forgotten() {
     let mut tick = cron("tick", "* * * * *");
     tick.retries = 3;
     let application = world.deploy(&with_crons("hello", vec![tick]));
-    world.takes = (20 * SECOND, 20 * SECOND);
+    world.duration = (20 * SECOND, 20 * SECOND);
     world.run_for(35 * SECOND);
     assert_eq!(world.phases(application, "tick"), [RunPhase::Running]);
 
@@ -146,6 +146,6 @@ fn crons_of_a_deleted_application_are_fired_no_more_and_forgotten() {
     assert!(world.state.applications().is_empty());
     world.run_for(5 * MINUTE);
 
-    assert_eq!(world.called("tick").len(), 1);
+    assert_eq!(world.called_slots("tick").len(), 1);
     assert!(world.state.crons(application, world.wall()).is_none());
 }
