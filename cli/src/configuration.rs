@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_say_everything() {
+    fn every_setting_can_be_set_in_the_file() {
         let text = "\
 data_dir: /srv/paasmaker
 join: token
@@ -235,7 +235,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
     }
 
     #[test]
-    fn a_value_is_taken_as_its_flag_takes_it() {
+    fn values_are_parsed_like_their_flags() {
         let settings = parse("roles: heart\nname: 12\naccess_log: no\nzone:\n").unwrap();
 
         assert_eq!(settings.roles, Some(vec![Role::Heart]));
@@ -249,7 +249,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
     }
 
     #[test]
-    fn a_home_directory_is_no_folder_named_tilde() {
+    fn tilde_expands_to_the_home_directory() {
         let home = std::env::var("HOME").unwrap();
         let settings = parse("data_dir: ~/pm\n").unwrap();
 
@@ -257,7 +257,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
     }
 
     #[test]
-    fn what_is_wrong_is_said_at_its_place_in_the_words_of_the_file() {
+    fn errors_give_the_line_column_and_key() {
         for (text, position, key, message) in [
             (
                 "name: one\nroutr_port: 80\n",
@@ -311,14 +311,14 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
     }
 
     #[test]
-    fn a_file_that_says_nothing_is_no_fault() {
+    fn empty_file_is_valid() {
         for empty in ["", "# nothing\n---\n", "~\n"] {
             assert!(parse(empty).unwrap() == NodeSettings::default());
         }
     }
 
     #[test]
-    fn a_file_is_read_as_any_editor_saves_it() {
+    fn file_is_read_whichever_editor_saved_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("paasmaker.yml");
         let text = "\u{feff}# Paasmaker\rname: Größe\rzone: a\r";

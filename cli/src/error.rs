@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_says_what_why_and_next() {
+    fn error_shows_the_action_reason_and_next_step() {
         let mut error = CommandError::new(code::JOB_FAILED, "deploy `hello`", "step start: exited")
             .next("pm why job:3");
         error.output = "one\u{1b}[2J\ntwo".to_owned();

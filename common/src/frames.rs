@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_arrive_however_they_are_cut() {
+    fn frames_are_decoded_however_the_stream_is_split() {
         let sent = [
             (FrameKind::Begin, b"{}".to_vec()),
             (FrameKind::InputEnd, Vec::new()),
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn invalid_frames_are_refused() {
         for invalid in [&b"GET / HTTP/1.1"[..], &[1, 255, 255, 255, 255]] {
             let mut frames = Frames::default();
             frames.push(invalid);

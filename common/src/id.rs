@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_that_is_no_number_is_named() {
+    fn non_numeric_id_is_quoted_in_the_error() {
         assert_eq!("12".parse(), Ok(JobId(12)));
         for bad in ["", "x", "-1", "1.5", "18446744073709551616"] {
             let error = bad.parse::<JobId>().unwrap_err();
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_applications_know_no_case() {
+    fn application_names_are_case_insensitive() {
         let name = ApplicationName::parse("My.App").unwrap();
         assert!(name.is_same("my.app") && name.is_same("MY.APP"));
         assert!(!name.is_same("my-app"));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn names_keep_their_rules() {
+    fn names_are_validated() {
         assert!(ApplicationName::parse("foo.Example-1").is_ok());
         for bad in [
             "", "a_b", "-a", "a-", "a..b", ".a", "a/b", "../x", "a b", "é", "$(id)",

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_can_be_read() {
+    fn join_token_round_trips_through_text() {
         let token = JoinToken {
             endpoints: vec!["10.0.0.1:4250".to_owned(), "[fd00::1]:4250".to_owned()],
             fingerprint: Digest::of(b"authority"),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_that_are_wrong_are_named_and_never_quoted() {
+    fn errors_name_the_invalid_part_without_revealing_it() {
         let good = format!("a:1/{}/{}", Digest::of(b"authority"), "s".repeat(32));
         assert!(good.parse::<JoinToken>().is_ok());
         for (text, error) in [

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_of_a_shell_happens() {
+    fn other_shell_syntax_is_not_interpreted() {
         check(
             "echo $(id) `id` $HOME * a;b c&&d >e #f -x é",
             &[

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_contain_their_addresses_alone() {
+    fn ranges_contain_only_their_own_addresses() {
         let network: Network = "10.1.0.0/16".parse().unwrap();
         assert!(network.contains("10.1.255.3".parse().unwrap()));
         assert!(network.contains("::ffff:10.1.0.1".parse().unwrap()));

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn program_that_says_no_release_has_the_first() {
+    fn missing_protocol_version_defaults_to_the_first() {
         assert_eq!(ProtocolVersion::from_header(None), ProtocolVersion::FIRST);
         assert_eq!(
             ProtocolVersion::from_header(Some("two")),

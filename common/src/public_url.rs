@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_has_the_port_that_a_browser_does_not_know() {
+    fn url_includes_the_port_unless_it_is_the_default() {
         let defaults = RouterPorts {
             http: 80,
             https: Some(443),

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secret_is_not_in_its_debug_form() {
+    fn debug_output_hides_the_secret() {
         let secret = Secret::new("open sesame".to_owned());
 
         let hidden = Hidden::new(vec!["open sesame"]);

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_stay_text_and_other_braces_stay_as_they_are() {
+    fn values_are_inserted_as_text_and_other_braces_are_untouched() {
         let answers = BTreeMap::from([("title".to_owned(), "<{{pm:title}}".to_owned())]);
         let text = "{{ user }} {{pm:title}} {{pm:other}}";
 

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_editors_save_is_the_same_text() {
+    fn common_encodings_and_line_endings_decode_to_the_same_text() {
         let with_bom = format!("\u{feff}{TEXT}");
         for (kind, bytes) in [
             ("UTF-8", TEXT.as_bytes().to_vec()),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_code_page_is_named_with_its_place() {
+    fn legacy_encoding_is_reported_with_its_position() {
         let fault = decode(b"a: \xc3\xbc\r\nb: x\r\nhi: Gr\xfc\xdfe\r\n").unwrap_err();
 
         assert_eq!((fault.line, fault.column), (3, 7));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_named_with_its_place() {
+    fn undecodable_bytes_are_reported_with_their_position() {
         let position = |bytes: &[u8]| {
             let fault = decode(bytes).unwrap_err();
             (fault.line, fault.column, fault.message)

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_before_anything_begins() {
+    fn invalid_configuration_is_refused_at_startup() {
         check(|_| {}, None);
         check(
             |config| config.data_dir = "data".into(),

@@ -151,7 +151,7 @@ mod tests {
     use crate::instances::snapshot::Usages;
 
     #[test]
-    fn the_text_has_every_state_and_no_end() {
+    fn metrics_include_every_state_and_no_eof_marker() {
         let (_sender, snapshot) = watch::channel(Snapshot::default());
         let metrics = Metrics::new();
         metrics.record_restart();

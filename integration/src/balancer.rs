@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_take_turns_and_leave_out_the_sick() {
+    fn round_robin_skips_unhealthy_backends() {
         let mut routers = routers(&[true, false, true]);
 
         assert_eq!(ports(&routers.next()), [3, 1]);

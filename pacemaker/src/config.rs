@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_that_cannot_work_are_refused_by_name() {
+    fn invalid_values_are_rejected_with_the_name_of_the_setting() {
         let api = SocketAddr::from(([127, 0, 0, 1], 4250));
         let good = Config {
             node_key: "key".to_owned(),

@@ -99,14 +99,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn hook_that_prints_without_end_is_refused() {
+    async fn hook_with_endless_output_is_rejected() {
         let error = run("exec yes").await.unwrap_err();
 
         assert!(error.to_string().contains("printed more than"), "{error}");
     }
 
     #[tokio::test]
-    async fn hook_may_write_much_to_its_error_output() {
+    async fn hook_may_write_large_amounts_to_stderr() {
         let answer = run("head -c 1000000 /dev/zero >&2 && echo done").await;
 
         assert_eq!(answer.unwrap(), b"done\n");

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scaled_clock_begins_with_the_worlds_time_and_goes_faster() {
+    fn scaled_clock_starts_at_the_real_time_and_runs_faster() {
         let clock = WallClock::scaled(Timestamp(60_000), 60);
 
         assert_eq!(clock.at(Timestamp(50_000)), Timestamp(50_000));

@@ -12,7 +12,7 @@ use pacemaker_client::Client;
 
 use crate::Error;
 
-/// The default public port (design.md, section 6).
+/// The default public port.
 pub const DEFAULT_PORT: u16 = 4253;
 
 /// The most worker threads; no machine in sight has more cores.

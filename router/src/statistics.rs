@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_counted_once_in_each_kind() {
+    fn request_is_counted_once_by_status_and_once_by_duration() {
         let counters = RouteCounters::default();
 
         counters.record(StatusCode::NOT_FOUND, Duration::from_millis(3));

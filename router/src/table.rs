@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_newer_table_is_taken() {
+    fn only_a_newer_table_is_accepted() {
         let tables = Tables::new(1, String::new(), TallySender::pair().0);
         assert!(tables.install(&table(5)));
         assert!(!tables.install(&table(5)));

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_found_is_kept_while_the_machine_has_it() {
+    fn detected_address_is_kept_while_the_machine_still_has_it() {
         let configured = ConfiguredAddresses::default();
         let peers = [CLUSTER.to_owned()];
         let known = endpoint("127.0.0.7:4999");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_has_lost_its_address_is_found_by_the_way_to_the_cluster() {
+    fn lost_address_is_detected_again_from_the_route_to_the_cluster() {
         let peers = [format!("https://{LOST}"), CLUSTER.to_owned()];
 
         let moved = ConfiguredAddresses::default().detect_change(
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_stays() {
+    fn configured_addresses_are_never_replaced() {
         let peers = [CLUSTER.to_owned()];
         let configured = ConfiguredAddresses {
             advertise: Some(endpoint(LOST)),

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_in_an_applications_own_directory_names_nobody() {
+    fn process_records_inside_application_code_are_ignored() {
         let heart = tempfile::tempdir().unwrap();
         let identity = ProcessIdentity::of(std::process::id()).unwrap();
         let record = ProcessRecord {

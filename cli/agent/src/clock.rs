@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn difference_is_told_in_seconds_once_it_is_known() {
+    fn clock_skew_is_reported_in_seconds_once_it_is_known() {
         let difference = ClockDifference::default();
         assert_eq!(difference.metrics(), "");
 

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_process_is_told_who_holds_the_directory() {
+    fn lock_error_names_the_process_that_holds_the_directory() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("data");
         let lock = LockedDirectory::lock(&path).unwrap();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_others_is_refused_and_left_as_it_is() {
+    fn unrelated_directory_is_refused_and_left_untouched() {
         let parent = tempfile::tempdir().unwrap();
         let others = parent.path().join("project");
         fs::create_dir(&others).unwrap();
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_disk_is_empty() {
+    fn directory_with_only_lost_and_found_counts_as_empty() {
         let disk = tempfile::tempdir().unwrap();
         fs::create_dir(disk.path().join("lost+found")).unwrap();
 
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn stopping_makes_no_directory() {
+    fn stopping_does_not_create_the_directory() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("none");
 

@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_keeps_its_key_and_what_it_was_given() {
+    fn node_key_and_settings_survive_a_restart() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("data");
         let directory = NodeDirectory::lock(&path).unwrap();

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_open_follows_from_where_others_reach_the_node() {
+    fn unset_addresses_are_derived_from_the_advertised_address() {
         let plan = NodePlan::new(settings("127.0.0.7:4999"), &[]).unwrap();
 
         assert_eq!(plan.api(), "https://127.0.0.7:4999");
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_to_the_cluster_says_where_others_reach_the_node() {
+    fn advertised_address_is_detected_from_the_route_to_the_cluster() {
         let peers = ["https://127.0.0.1:1".to_owned()];
         let plan = NodePlan::new(NodeSettings::default(), &peers).unwrap();
 
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_cannot_work_are_named() {
+    fn invalid_settings_are_reported() {
         let check = |spoil: fn(&mut NodeSettings), field: &str| {
             let mut settings = settings("127.0.0.1:1");
             spoil(&mut settings);

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_files_may_be_open_as_the_system_allows() {
+    fn open_file_limit_is_raised_to_the_system_maximum() {
         raise_file_limit();
 
         let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_one_moment_renew_spread_over_three_hours() {
+    fn renewals_of_certificates_issued_together_are_spread_over_three_hours() {
         let times: Vec<u64> = (0..1_000)
             .map(|node| one_day(&format!("certificate {node}")).renew_at().0)
             .collect();
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_and_differ_and_are_bounded() {
+    fn retry_delays_grow_with_jitter_up_to_a_limit() {
         let lifetime = one_day("one");
         assert_eq!(lifetime.delay(1).as_secs(), 1);
         assert!(lifetime.delay(4) >= lifetime.delay(3));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_warnings_now_and_then_and_errors_near_the_end() {
+    fn failures_log_occasional_warnings_and_then_errors_near_expiry() {
         let lifetime = one_day("one");
         let early = Timestamp(13 * HOUR);
         let logged: Vec<u32> = (1..=40)
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_without_a_life_is_renewed_at_once() {
+    fn certificate_with_zero_lifetime_is_renewed_immediately() {
         let lifetime = CertificateLifetime::new(Timestamp(5), Timestamp(5), "one");
         assert_eq!(lifetime.renew_at(), Timestamp(5));
         assert_eq!(lifetime.severity(1, Timestamp(5)), Severity::Error);

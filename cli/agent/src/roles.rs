@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_role_that_ends_by_itself_is_a_failure() {
+    async fn role_that_exits_unexpectedly_is_a_failure() {
         let mut roles = Roles::new();
         let task = tokio::spawn(async { Err(std::io::Error::other("the disk is gone")) });
         roles.watch("heart", task);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn roles_end_when_told_to() {
+    async fn roles_stop_on_shutdown() {
         let mut roles = Roles::new();
         let shutdown = roles.shutdown();
         let task = tokio::spawn(async move {

@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_that_says_something_counts() {
+    fn merged_settings_prefer_the_first_source_that_sets_a_value() {
         let flag = NodeSettings {
             name: Some("flag".to_owned()),
             ..NodeSettings::default()
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_of_ports_are_checked() {
+    fn port_ranges_are_validated() {
         assert!("20000-20010".parse::<PortRange>().is_ok());
         assert!("2-1".parse::<PortRange>().is_err());
     }

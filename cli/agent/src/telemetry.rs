@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_log_is_put_aside() {
+    fn full_log_is_rotated() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pm.log");
         let file = BoundedFile::open(&path).unwrap();

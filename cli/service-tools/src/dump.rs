@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn only_rows_are_left_out_to_test_the_schema() {
+    fn schema_only_import_skips_rows_and_nothing_else() {
         let dump = "CREATE INDEX a ON b (c);\nCOPY public.b (c) FROM stdin;\n1\n\\.\nINSERT INTO b VALUES (2);\n\
                     ALTER TABLE b ADD CHECK (c > 0);\n";
 
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dump_of_postgres_loses_what_belongs_to_the_other_server() {
+    fn postgres_import_strips_statements_specific_to_the_source_server() {
         let dump = "\\restrict a\nSET lock_timeout = 0;\nSET row_security = off;\nSET transaction_timeout = 0;\n\
             SELECT pg_catalog.set_config('search_path', '', false);\n\
             CREATE ROLE admin;\nCREATE DATABASE shop WITH TEMPLATE = template0;\nALTER DATABASE shop OWNER TO admin;\n\
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_dump_of_postgres_creates_replaces_what_is_there() {
+    fn postgres_import_replaces_existing_objects() {
         let dump = "CREATE SCHEMA app;\nCREATE TABLE app.\"it's\" ();\nCREATE FUNCTION f(int) RETURNS int;\n\
             CREATE TABLE IF NOT EXISTS b ();\nCREATE TEMPORARY TABLE c ();\nCREATE OR REPLACE VIEW v AS SELECT 1;\n";
         let expected = [
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_other_accounts_or_an_administrator_is_only_tried() {
+    fn statements_that_need_other_roles_or_a_superuser_may_fail() {
         let policy = "CREATE POLICY readers ON people FOR SELECT TO anon USING (true);";
         let [sql] = &postgres(policy)[..] else {
             panic!("one line");
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dump_of_mysql_loses_accounts_databases_and_replication() {
+    fn mysql_import_strips_accounts_databases_and_replication() {
         let dump = "SET @MYSQLDUMP_TEMP_LOG_BIN = @@SESSION.SQL_LOG_BIN;\nSET @@SESSION.SQL_LOG_BIN= 0;\n\
             SET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '1a:1-2,\n3c:1-5';\n\
             CREATE DATABASE /*!32312 IF NOT EXISTS*/ `shop`;\nUSE `shop`;\n\
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn collations_and_modes_that_the_server_lacks_have_substitutes() {
+    fn unsupported_collations_and_modes_are_substituted() {
         let table = |collation: &str| {
             format!(
                 "CREATE TABLE `a` (`b` text COMMENT 'utf8mb4_0900_ai_ci') COLLATE={collation};\n"
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_dump_is_refused() {
+    fn truncated_dump_is_refused() {
         let postgres = |dump: &str| refused(import(Postgres::new(POSTGRES), dump));
         let mysql = |dump: &str| refused(import(Mysql::new(MARIADB), dump));
         let (begin, end) = (

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn text_from_other_systems_is_read() {
+    fn dumps_with_other_encodings_and_line_endings_are_read() {
         // The text is longer than what is decoded at once, with a surrogate pair across the border.
         let dump = format!(
             "-- Müller\nINSERT INTO a VALUES ('{}');\n",
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_that_powershell_has_changed_are_not_imported() {
+    fn text_garbled_by_powershell_is_not_imported() {
         let file = |text: &str| read(&utf_16(text, u16::to_le_bytes), "pgsql");
         assert!(
             file("SELECT 'M├╝ller';")
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_no_dump_are_named() {
+    fn files_that_are_not_dumps_are_reported() {
         let reason = |file: &[u8]| read(file, "pgsql").unwrap_err();
         assert_eq!(
             reason(b"\xfd7zXZ\0\0"),

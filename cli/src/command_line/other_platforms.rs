@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_other_platforms_do_what_users_mean() {
+    fn commands_from_other_platforms_are_translated() {
         for (typed, expected) in [
             ("ps", "status"),
             ("ps -a shop --json", "status shop --format json"),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn other_commands_name_ours_or_keep_their_error() {
+    fn untranslated_commands_suggest_an_equivalent_or_keep_their_error() {
         for (typed, expected) in [
             ("stop shop", "pm scale APP web=0"),
             ("config", "pm env list"),

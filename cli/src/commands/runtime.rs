@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn abbreviation_is_shown_where_it_says_more() {
+    fn version_prefix_is_listed_only_if_more_nodes_offer_it() {
         let runtime = |version: &str, nodes| RuntimeView {
             plugin: "paasmaker.runtime.python".to_owned(),
             version: version.to_owned(),

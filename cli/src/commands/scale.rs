@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instance_that_may_be_the_one_to_go_is_no_failure() {
+    fn failing_surplus_instance_does_not_fail_a_scale_down() {
         let failing = common::api::InstanceView {
             id: InstanceId(7),
             node: NodeId(1),

@@ -406,7 +406,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cron_that_fails_again_and_again_is_said_below_the_table() {
+    fn repeatedly_failing_cron_is_reported_below_the_table() {
         let view = ApplicationView {
             services: Vec::new(),
             id: ApplicationId(1),

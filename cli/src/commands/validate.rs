@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_deployment_would_refuse_is_known_before() {
+    fn validation_catches_manifests_that_a_deployment_would_refuse() {
         let runtime = |runtime: &str| {
             refused(&format!(
                 "instances: [{{name: web, runtime: {{{runtime}}}}}]"
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_packed_is_known_before() {
+    fn validation_catches_a_directory_that_cannot_be_packed() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(packing_refusal(directory.path()), None);
 

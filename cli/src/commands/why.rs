@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subjects_are_told_apart() {
+    fn subject_is_parsed_as_a_job_instance_or_application() {
         assert_eq!("job:3".parse(), Ok(Subject::Job(JobId(3))));
         assert_eq!("instance:12".parse(), Ok(Subject::Instance(InstanceId(12))));
         assert!(matches!("12".parse(), Ok(Subject::Application(_))));

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn another_port_of_a_known_machine_is_pointed_out() {
+    fn advice_mentions_a_login_on_another_port_of_the_same_host() {
         let mut logins = Logins::default();
         logins.choose("http://127.0.0.1:4250", Some(login("a")));
 

@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_line_says_how_long_it_took() {
+    fn step_line_shows_its_duration() {
         let step = Step {
             name: StepName::Healthy,
             state: JobState::Succeeded,

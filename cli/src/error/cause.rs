@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_cannot_be_reached_is_explained() {
+    async fn connection_failures_are_explained() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let server = std::thread::spawn(move || {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn encryption_that_fails_is_explained() {
+    fn tls_failures_are_explained() {
         let wrapped = |error: rustls::Error| io::Error::new(ErrorKind::InvalidData, error);
         let not_tls = wrapped(rustls::Error::InvalidMessage(
             rustls::InvalidMessage::InvalidContentType,
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_is_quoted_without_its_number() {
+    fn os_error_is_shown_without_its_number() {
         let refused = io::Error::from_raw_os_error(13);
         assert_eq!(reason(&refused), "Permission denied");
     }

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_port_is_named_with_the_flags_that_choose_another() {
+    fn busy_port_error_suggests_the_flags_that_change_the_port() {
         for (settings, flags) in [
             (&["advertise", "listen"][..], "--advertise or --listen"),
             (&["router_port"], "--router-port"),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_is_quoted_without_its_number() {
+    fn os_error_is_shown_without_its_number() {
         let refused = CommandError::from(Error {
             action: "write a file".to_owned(),
             reason: std::io::Error::from_raw_os_error(28).into(),

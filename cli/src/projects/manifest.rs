@@ -252,7 +252,7 @@ instances: []
     }
 
     #[test]
-    fn either_ending_will_do_and_a_second_manifest_is_named() {
+    fn both_extensions_work_and_a_second_manifest_gets_a_notice() {
         let read_in = |names: &[&str]| {
             let directory = directory(names);
             let manifest = read("test", directory.path(), None).unwrap();
@@ -277,7 +277,7 @@ instances: []
     }
 
     #[test]
-    fn a_manifest_under_another_name_is_found_out() {
+    fn misnamed_manifest_gets_a_hint_to_rename_it() {
         for name in ["Manifest.yml", "manifest.yml.txt", "manifest"] {
             let error = read("test", directory(&[name]).path(), None).unwrap_err();
             let next = error.next.clone().unwrap();
@@ -292,7 +292,7 @@ instances: []
     }
 
     #[test]
-    fn an_old_code_page_is_shown_with_its_line() {
+    fn legacy_encoding_is_reported_with_its_line() {
         let directory = directory(&[]);
         let path = directory.path().join(MANIFEST_FILE);
         fs::write(&path, b"manifest: {format: 1}\r\n# Gr\xfc\xdfe\r\n").unwrap();

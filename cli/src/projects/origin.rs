@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn another_project_in_a_directory_of_the_same_name_is_told_apart() {
+    fn projects_with_the_same_directory_name_are_distinguished() {
         let projects = Projects(tempfile::tempdir().unwrap());
         let all = [
             projects.repository("one"),

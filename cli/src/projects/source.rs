@@ -376,7 +376,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_fetched_shows_no_file_of_this_machine() {
+    fn fetched_source_cannot_link_to_local_files() {
         let temp_dir = create_temp_dir("test").unwrap();
         let directory = temp_dir.path().to_owned();
         fs::write(directory.join("own.yml"), "").unwrap();
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_told_from_directories_and_keep_no_password() {
+    fn urls_are_distinguished_from_directories_and_stripped_of_passwords() {
         for address in [
             "https://example.com/a.git",
             "git@example.com:a/b",

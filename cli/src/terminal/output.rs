@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_of_time_are_short() {
+    fn durations_are_formatted_compactly() {
         for (milliseconds, text) in [
             (0, "0 ms"),
             (9_999, "9999 ms"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_those_of_the_api() {
+    fn enum_values_are_spelled_as_in_the_api() {
         assert_eq!(variant_name(&common::job::JobState::Succeeded), "succeeded");
     }
 }

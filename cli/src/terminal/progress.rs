@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_every_few_seconds_how_far_it_is() {
+    fn progress_is_printed_every_few_seconds() {
         let lines = Lines::new(("uploading".to_owned(), 200 << 20));
         let after = |seconds| lines.started + Duration::from_secs(seconds);
 

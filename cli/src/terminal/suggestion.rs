@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_shell_would_read_in_its_own_way_is_quoted() {
+    fn arguments_with_shell_metacharacters_are_quoted() {
         assert_eq!(typed("web/clean-up"), "web/clean-up");
         assert_eq!(typed("a b"), "'a b'");
         assert_eq!(typed("it's $(x)"), r"'it'\''s $(x)'");

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hostnames_are_taken_as_they_are_copied() {
+    fn pasted_hostnames_and_urls_are_normalized() {
         for (typed, name) in [
             ("example.com", "example.com"),
             (" Example.COM. ", "example.com"),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_taken_as_messages_write_them() {
+    fn ids_are_accepted_in_the_form_that_messages_print() {
         assert_eq!(release("v3"), Ok(VersionNumber(3)));
         assert_eq!(release("3"), Ok(VersionNumber(3)));
         assert_eq!(job("job:7"), Ok(JobId(7)));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_named_with_what_is_allowed() {
+    fn errors_quote_the_value_and_explain_what_is_allowed() {
         assert_eq!(port("4253"), Ok(4253));
         assert_eq!(address("[fd00::1]"), Ok("fd00::1".parse().unwrap()));
         assert_eq!(boolean("Yes"), Ok(true));

@@ -19,7 +19,7 @@ fn without_a_login_the_message_says_how_to_get_one() {
 }
 
 #[test]
-fn errors_are_one_json_object_when_json_is_asked_for() {
+fn errors_are_one_json_object_in_json_mode() {
     let home = tempfile::tempdir().unwrap();
     let output = pm(home.path(), &["status", "--format", "json"]);
     assert_eq!((output.code, output.stdout.as_str()), (1, ""));
@@ -28,7 +28,7 @@ fn errors_are_one_json_object_when_json_is_asked_for() {
 }
 
 #[test]
-fn a_silent_cluster_is_named() {
+fn unreachable_cluster_is_named_in_the_error() {
     let home = tempfile::tempdir().unwrap();
     let url = dead_url();
     let output = pm_with(
@@ -46,7 +46,7 @@ fn a_silent_cluster_is_named() {
 }
 
 #[test]
-fn a_token_that_was_not_tried_is_not_kept() {
+fn unverified_token_is_not_saved() {
     let home = tempfile::tempdir().unwrap();
     let output = pm(home.path(), &["login", &dead_url(), "--token-stdin"]);
     assert_eq!(output.code, 1);
@@ -54,7 +54,7 @@ fn a_token_that_was_not_tried_is_not_kept() {
 }
 
 #[test]
-fn a_damaged_login_file_is_named() {
+fn damaged_login_file_is_reported() {
     let home = tempfile::tempdir().unwrap();
     let directory = home.path().join("paasmaker");
     std::fs::create_dir(&directory).unwrap();

@@ -3,7 +3,7 @@
 use crate::support::pm;
 
 #[test]
-fn wrong_usage_ends_with_two() {
+fn usage_errors_exit_with_code_2() {
     let home = tempfile::tempdir().unwrap();
     for arguments in [
         &["frobnicate"][..],

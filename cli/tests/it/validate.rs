@@ -43,7 +43,7 @@ fn a_good_manifest_is_valid() {
 }
 
 #[test]
-fn all_faults_are_shown_at_their_places() {
+fn all_errors_are_shown_with_their_positions() {
     let directory = directory_with(INVALID);
     let path = directory.path().to_str().unwrap();
     for verb in ["validate", "deploy"] {
@@ -68,7 +68,7 @@ fn all_faults_are_shown_at_their_places() {
 }
 
 #[test]
-fn a_missing_manifest_is_named() {
+fn missing_manifest_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
     for verb in ["validate", "deploy"] {
@@ -79,7 +79,7 @@ fn a_missing_manifest_is_named() {
 }
 
 #[test]
-fn what_has_no_effect_yet_is_said() {
+fn key_that_has_no_effect_gets_a_notice() {
     let text = VALID.replace("{name: hello}", "{name: hello, tags: {a: 1}}");
     let directory = directory_with(&text);
     let path = directory.path().to_str().unwrap();
@@ -128,7 +128,7 @@ fn the_next_times_of_each_cron_are_printed() {
 }
 
 #[test]
-fn a_cron_that_is_never_due_is_a_fault_at_its_place() {
+fn cron_that_is_never_due_is_reported_with_its_position() {
     let directory = directory_with(&format!(
         "{VALID}    crons:
       - {{runspec: '0 0 30 2 *', uri: /clean}}

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiting_times_double_up_to_the_limit_until_an_attempt_succeeds() {
+    fn delays_double_up_to_the_limit_until_an_attempt_succeeds() {
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
         assert!(backoff.is_fresh());
 
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn counted_failures_give_the_same_waiting_times() {
+    fn delays_computed_from_a_failure_count_are_the_same() {
         let backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
 
         let waits = [1, 2, 3, 4, u32::MAX].map(|failures| backoff.wait_after(failures).as_secs());

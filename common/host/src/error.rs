@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn causes_follow_the_error_once() {
+    fn each_cause_is_printed_once_after_the_error() {
         let refused = io::Error::new(io::ErrorKind::ConnectionRefused, "refused");
         let wrapped = io::Error::other(io::Error::other(refused));
         assert_eq!(error_chain(&wrapped), "refused");

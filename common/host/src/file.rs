@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_that_fails_leaves_the_former_file_and_nothing_else() {
+    fn failed_replacement_leaves_only_the_original_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key");
         fs::create_dir_all(path.join("in use")).unwrap();

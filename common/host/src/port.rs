@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_address_is_listened_on() {
+    fn listener_accepts_ipv4_and_ipv6_connections() {
         let listener = listen(0).unwrap();
         let port = listener.local_addr().unwrap().port();
 

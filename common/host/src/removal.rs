@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_that_their_owner_may_not_change_are_removed() {
+    fn read_only_directories_are_removed() {
         const NOBODY: u32 = 65_534;
         let temp_dir = tempfile::tempdir().unwrap();
         fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o777)).unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_symbolic_link_leads_to_stays() {
+    fn symlink_targets_are_not_removed() {
         let temp_dir = tempfile::tempdir().unwrap();
         let [outside, target] = ["outside", "doomed"].map(|name| temp_dir.path().join(name));
         fs::create_dir_all(outside.join("kept/deep")).unwrap();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_the_removal_uses_itself_are_no_hindrance() {
+    fn removal_handles_collisions_with_its_temporary_names() {
         let temp_dir = tempfile::tempdir().unwrap();
         let target = temp_dir.path().join("doomed");
         for directory in [".removed-1/x/y", "a/b/c", "a/.removed-2/z", ".removed-4"] {

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_found_in_any_case_and_has_no_special_characters() {
+    fn text_filter_is_literal_and_case_insensitive() {
         let log = "an ERROR, error\nfine\nÜBEL [a.*]\n\x1b[31mWARN\x1b[0m: db\nlast error";
         let found = |text| {
             let pattern = Pattern::new(Some(text)).unwrap();

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_outside_what_is_kept_are_moved_inside() {
+    fn offsets_are_clamped_to_the_retained_range() {
         let log = log_of(&[(4, "4567"), (8, "89")]);
 
         assert_eq!(read(log.path(), 0, 3).unwrap().bytes, b"456");

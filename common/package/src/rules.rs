@@ -147,7 +147,7 @@ mod tests {
 
     /// The expectations are the output of `git check-ignore --no-index`.
     #[test]
-    fn patterns_mean_what_they_mean_to_git() {
+    fn patterns_match_as_in_gitignore() {
         use Verdict::{Ignored, Silent, Wanted};
         for (content, path, expected) in [
             ("node_modules", "a/node_modules/", Ignored),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_as_editors_save_them() {
+    fn ignore_files_are_read_whichever_editor_saved_them() {
         let utf16: Vec<u8> = "\u{feff}größe/\r\n"
             .encode_utf16()
             .flat_map(u16::to_le_bytes)
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_pattern_is_named_and_the_others_count() {
+    fn invalid_pattern_is_reported_and_the_others_still_apply() {
         for (content, line) in [
             (&b"a\n[z-a]\n"[..], 2),
             (b"a\n\ndist\\\n", 3),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_innermost_file_decides_until_its_directory_is_left() {
+    fn innermost_ignore_file_takes_precedence_within_its_directory() {
         let mut rules = Rules::default();
         rules.add(Path::new("/top"), b"*.log").unwrap();
         let depth = rules.depth();

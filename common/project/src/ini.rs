@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_know_their_lines() {
+    fn values_keep_their_line_numbers() {
         let text = "; remark\n[A:b]\nX = 1 ; remark\n  2\nY:z=3\n[c]\nx=\n";
         let (read, _) = read(text);
 

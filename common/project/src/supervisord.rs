@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_comma_inside_quotation_marks_separates_nothing() {
+    fn quoted_comma_is_not_a_separator() {
         let text = |text: &str| text.to_owned();
         let expected = [(text("A"), text("b,c")), (text("D"), text("e"))];
 

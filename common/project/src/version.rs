@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_a_version_when_it_means_one() {
+    fn unambiguous_range_resolves_to_a_single_version() {
         for (requested, numbers, expected) in [
             ("3.11.4", 2, Some("3.11")),
             ("python-3.11.4", 2, Some("3.11")),

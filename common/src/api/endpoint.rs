@@ -395,7 +395,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn path_leads_to_the_things_that_it_names() {
+    fn path_parameters_are_filled_in() {
         let one: Endpoint<JobId, NoQuery, (), ()> = Endpoint::get("/v1/jobs/{job}/log", "", "");
         let three: Endpoint<(u64, u64, &str), NoQuery, (), ()> =
             Endpoint::post("/v1/a/{a}/v/{version}/{action}", "", "");

@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_survive_their_header_even_if_the_clock_went_back() {
+    fn times_round_trip_through_the_header_even_if_the_clock_went_back() {
         let times = LogTimes(vec![(120, Timestamp(5000)), (155, Timestamp(4000))]);
 
         let header = times.to_string();

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_new_is_sent() {
+    fn only_new_chunks_are_uploaded() {
         let known = SourceView {
             package: Digest::of(b"before"),
             parts: ["a", "b", "c", "d"].map(part).into(),

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_day_of_the_calendar_is_the_librarys() {
+    fn every_calendar_day_matches_the_date_library() {
         let mut expected = Date::constant(1969, 12, 1);
         let mut day = -31;
         while expected.year() < 2410 {

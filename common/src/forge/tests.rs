@@ -9,7 +9,7 @@ fn event(forge: Forge, name: &str, payload: &Value) -> Event {
 }
 
 #[test]
-fn sender_is_known_by_his_headers() {
+fn forge_is_identified_by_its_headers() {
     let of = |sent: &[(&str, &'static str)]| {
         let sent = sent.to_vec();
         Forge::from_headers(|name| Some(sent.iter().find(|(sent, _)| *sent == name)?.1))
@@ -57,7 +57,7 @@ fn pushes_name_their_branch() {
 }
 
 #[test]
-fn pull_requests_of_strangers_are_told_from_own_ones() {
+fn pull_requests_from_forks_are_recognized() {
     let github = |action: &str, from: &str| {
         json!({
             "action": action, "number": 7,
@@ -107,7 +107,7 @@ fn pull_requests_of_strangers_are_told_from_own_ones() {
 }
 
 #[test]
-fn hook_is_for_the_repository_that_has_its_name() {
+fn webhook_is_matched_to_its_repository_by_name() {
     for address in [
         "https://github.com/Acme/shop.git",
         "https://me:secret@github.com/acme/shop/",
@@ -128,7 +128,7 @@ fn hook_is_for_the_repository_that_has_its_name() {
 }
 
 #[test]
-fn statuses_go_where_each_forge_takes_them() {
+fn commit_statuses_use_the_endpoint_of_each_forge() {
     let status = Status {
         commit: "abc",
         progress: Progress::Failed,

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_for_a_shell_are_found() {
+    fn shell_syntax_is_detected() {
         for (command, expected) in [
             ("python3 app.py > log.txt", &[(">", Effect::Obedience)][..]),
             ("python3 app.py 2>&1", &[("2>&1", Effect::Obedience)]),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_for_itself_is_left_alone() {
+    fn literal_text_is_not_mistaken_for_shell_syntax() {
         for command in [
             "sh -c 'cd src && exec ./app > log'",
             "/usr/bin/env bash -lc \"exec app --port=$PORT\"",

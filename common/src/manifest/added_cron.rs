@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn added_cron_is_checked_like_one_of_a_manifest() {
+    fn added_cron_is_validated_like_a_manifest_cron() {
         let good = NewCron {
             name: "clean".to_owned(),
             runspec: "@daily".to_owned(),

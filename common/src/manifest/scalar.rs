@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn number_that_cannot_be_kept_is_refused() {
+    fn unrepresentable_number_is_refused() {
         for text in [
             "18446744073709551616",
             "-9223372036854775809",

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_read_the_data_of_some_versions() {
+    fn servers_read_only_data_from_compatible_versions() {
         let reads = |plugin, programs, data| server(plugin).unwrap().reads(programs, data);
 
         assert!(reads(POSTGRES, "15", "15.5") && reads(POSTGRES, "15.9", "15.5"));

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_secrets_are_known_however_they_are_written() {
+    fn secret_names_are_recognized_in_any_spelling() {
         for name in [
             "DB_PASSWORD",
             "DBPASSWORD",
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_masked_by_their_names_or_their_looks() {
+    fn secrets_are_masked_by_name_or_by_value_format() {
         for (name, value) in [
             ("DB_PASSWORD", "Hush"),
             ("DB_PASSWORD", "geheim"),

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn record_round_trips_through_bytes() {
         let record = Record {
             cores_milli: 4000,
             memory_size: 8 << 30,
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_is_damaged() {
+    fn truncated_data_fails_to_decode() {
         let mut bytes = Vec::new();
         moment().write(&mut bytes);
 
@@ -378,13 +378,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_without_harm(bytes: Vec<u8>) {
+        fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
             let read = Record::from_bytes(&bytes);
             prop_assert!(read.is_ok() || read == Err(DecodeError));
         }
 
         #[test]
-        fn any_number_is_read_again(number: u64) {
+        fn any_number_round_trips(number: u64) {
             let mut bytes = Vec::new();
             write(&mut bytes, number);
             prop_assert_eq!(read(&mut &*bytes), Ok(number));

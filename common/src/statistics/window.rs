@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn points_are_sixty_or_somewhat_more_unless_told_otherwise() {
+    fn window_has_about_sixty_points_by_default() {
         for (last, step, count) in [
             (None, 1, 60),
             (Some(1), 1, 1),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_keeps_becomes_what_somebody_does() {
+    fn step_is_adjusted_to_an_available_resolution() {
         for (last, step, expected) in [
             (5, 5, (5, 1)),
             (60, 0, (1, 60)),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_step_ends_with_the_last_second_that_is_over_everywhere() {
+    fn window_ends_at_the_last_second_that_all_nodes_have_completed() {
         let window = of(None, None);
 
         assert_eq!(window.until(), 1_800_000_122);

@@ -80,7 +80,7 @@ fn is_due(times: &Times, zone: &TimeZone, slot: Timestamp) -> bool {
 
 proptest! {
     #[test]
-    fn any_expression_any_time_any_zone_has_an_answer(
+    fn next_slot_never_panics_for_any_expression_time_or_zone(
         text in "[-0-9*,/#?%@LWa-z ]{0,40}",
         generated in expression(),
         time in any::<u64>(),
@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn slots_only_grow((zone, start) in zone_and_time(), text in expression()) {
+    fn slots_are_strictly_increasing((zone, start) in zone_and_time(), text in expression()) {
         let Ok(schedule) = Schedule::parse(&text) else {
             return Ok(());
         };
@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn slot_matches_or_ends_a_gap((zone, start) in zone_and_time(), times in times()) {
+    fn slot_matches_the_expression_or_ends_a_clock_gap((zone, start) in zone_and_time(), times in times()) {
         let schedule = Schedule::parse(&times.expression()).unwrap();
         let time_zone = time_zone(&zone);
         let mut after = start;

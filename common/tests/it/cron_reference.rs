@@ -44,7 +44,7 @@ const NO_ZONES: i32 = 77;
 const MINUTE_MS: u64 = 60_000;
 
 #[test]
-fn slots_of_ten_years_are_those_of_the_reference() {
+fn ten_years_of_slots_match_the_reference() {
     let expressions = expressions();
     let mut queries = String::new();
     for zone in ZONES {

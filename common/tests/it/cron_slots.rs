@@ -169,7 +169,7 @@ fn half_an_hour_is_skipped_and_repeated_at_lord_howe() {
 }
 
 #[test]
-fn days_of_clock_changes_have_these_numbers_of_slots() {
+fn days_with_clock_changes_have_the_expected_number_of_slots() {
     for (expression, usual, forward, backward) in [
         ("@daily", 1, 1, 1),
         ("30 2 * * *", 1, 1, 1),
@@ -238,7 +238,7 @@ fn gap_may_end_between_two_minutes() {
 }
 
 #[test]
-fn leap_days_are_those_of_the_calendar() {
+fn leap_days_follow_the_calendar() {
     assert_eq!(
         next_slots("0 0 29 2 *", "2023-01-01T00:00:00Z", 3),
         [
@@ -259,7 +259,7 @@ fn leap_days_are_those_of_the_calendar() {
 }
 
 #[test]
-fn months_end_when_they_end() {
+fn schedules_handle_month_boundaries() {
     assert_eq!(
         next_slots("0 0 31 * *", "2026-01-31T00:00:00Z", 3),
         [
@@ -297,7 +297,7 @@ fn months_end_when_they_end() {
 }
 
 #[test]
-fn years_end_when_they_end() {
+fn schedules_handle_year_boundaries() {
     assert_eq!(
         next_slots("59 23 31 12 *", "2026-12-31T23:58:59.999Z", 2),
         ["2026-12-31T23:59:00Z", "2027-12-31T23:59:00Z"]
@@ -313,7 +313,7 @@ fn years_end_when_they_end() {
 }
 
 #[test]
-fn either_field_of_days_will_do_when_both_say_something() {
+fn either_day_field_may_match_when_both_are_restricted() {
     assert_eq!(
         next_slots("0 0 13 * FRI", "2026-02-01T00:00:00Z", 3),
         [
@@ -366,7 +366,7 @@ fn periods_count_from_1970_in_local_time() {
 }
 
 #[test]
-fn long_period_is_found_without_walking_to_it() {
+fn distant_slot_is_found_without_iterating() {
     assert_eq!(
         next_slots("%99999 * * * *", "2026-01-01T00:00:00Z", 2),
         ["2026-02-01T21:45:00Z", "2026-04-12T08:24:00Z"]
@@ -401,7 +401,7 @@ fn there_is_no_slot_beyond_the_calendar() {
 }
 
 #[test]
-fn zones_are_found_by_any_case_and_keep_their_name() {
+fn zone_lookup_ignores_case_and_keeps_the_canonical_name() {
     assert_eq!(zone("europe/berlin").as_str(), "Europe/Berlin");
     assert_eq!(zone("utc").as_str(), "UTC");
     for name in [
@@ -417,7 +417,7 @@ fn zones_are_found_by_any_case_and_keep_their_name() {
 }
 
 #[test]
-fn schedules_and_zones_are_kept_as_their_text() {
+fn schedules_and_zones_are_serialized_as_text() {
     let schedule = Schedule::parse(" @daily ").unwrap();
     let json = serde_json::to_string(&(&schedule, zone("Asia/Kathmandu"))).unwrap();
     assert_eq!(json, r#"["@daily","Asia/Kathmandu"]"#);

@@ -120,7 +120,7 @@ fn full_manifest_of_2013_is_read() {
 }
 
 #[test]
-fn plugins_of_2013_do_what_they_did() {
+fn plugins_from_2013_keep_their_behavior() {
     let text = r#"
 manifest: {format: 1}
 application:
@@ -178,7 +178,7 @@ fn smallest_manifest_is_read() {
 }
 
 #[test]
-fn keys_that_2013_itself_had_dropped_are_refused() {
+fn keys_already_obsolete_in_2013_are_refused() {
     for (written, path) in [
         (
             "provider: paasmaker.service.parameters",

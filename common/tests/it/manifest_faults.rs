@@ -24,7 +24,7 @@ pub(crate) fn check(text: &str, path: &str, message: &str) {
 }
 
 #[test]
-fn every_fault_of_the_invalid_sample_is_reported_at_its_place() {
+fn every_error_in_the_invalid_sample_is_reported_with_its_position() {
     let found: Vec<(u32, u32, String)> = parse(INVALID)
         .unwrap_err()
         .into_iter()
@@ -64,7 +64,7 @@ fn every_fault_of_the_invalid_sample_is_reported_at_its_place() {
 }
 
 #[test]
-fn fault_is_rendered_with_its_line_and_a_caret() {
+fn error_is_rendered_with_its_line_and_a_caret() {
     let text = instance("qantity: 2");
 
     let rendered = render_faults("manifest.yml", &text, &parse(&text).unwrap_err());
@@ -78,7 +78,7 @@ fn fault_is_rendered_with_its_line_and_a_caret() {
 }
 
 #[test]
-fn rendering_bears_places_that_are_not_in_the_text() {
+fn rendering_tolerates_positions_outside_the_text() {
     let fault = Fault {
         line: 7,
         column: 900,
@@ -95,7 +95,7 @@ fn rendering_bears_places_that_are_not_in_the_text() {
 }
 
 #[test]
-fn text_that_is_not_yaml_has_one_fault_with_its_place() {
+fn invalid_yaml_gives_one_error_with_its_position() {
     for (text, line) in [
         ("manifest: {format: 1\napplication: [", 2),
         ("manifest:\n\t format: 1\n", 2),
@@ -111,7 +111,7 @@ fn text_that_is_not_yaml_has_one_fault_with_its_place() {
 }
 
 #[test]
-fn tab_that_indents_is_shown_where_it_is() {
+fn tab_indentation_is_reported_with_its_position() {
     for (text, position) in [
         ("manifest:\n  format: 1\n\tname: a\n", (3, 1)),
         ("manifest:\n  format: 1\n\t\n\tname: a\n", (4, 1)),
@@ -154,7 +154,7 @@ fn document_must_be_one_mapping() {
 }
 
 #[test]
-fn required_keys_are_missed_where_they_belong() {
+fn missing_keys_are_reported_where_they_belong() {
     let missing: Vec<_> = parse("services: []\n")
         .unwrap_err()
         .into_iter()
@@ -199,7 +199,7 @@ fn required_keys_are_missed_where_they_belong() {
 }
 
 #[test]
-fn unknown_keys_are_refused_everywhere_but_in_the_free_parts() {
+fn unknown_keys_are_refused_except_in_free_form_sections() {
     let script = "plugin: paasmaker.startup.shell, parameters: {commands: [a]}";
     for (text, path) in [
         (document("other: 1"), "other"),
@@ -256,7 +256,7 @@ fn unknown_keys_are_refused_everywhere_but_in_the_free_parts() {
 }
 
 #[test]
-fn misspelt_word_is_suggested_and_not_missed_as_well() {
+fn misspelled_key_gets_a_suggestion_and_is_not_also_reported_missing() {
     check(
         &instance("helth: {path: /}"),
         "instances[0].helth",
@@ -312,7 +312,7 @@ fn names_are_unique() {
 }
 
 #[test]
-fn cron_that_cannot_be_due_says_why() {
+fn cron_that_is_never_due_is_refused_with_the_reason() {
     for (runspec, message) in [
         (
             "*/0 * * * *",
@@ -404,7 +404,7 @@ fn standalone_type_has_nothing_that_needs_a_port() {
 }
 
 #[test]
-fn plugins_that_are_not_offered_are_refused_with_those_that_are() {
+fn unsupported_plugin_error_lists_the_supported_ones() {
     check(
         &instance("startup: [{plugin: paasmaker.startup.teleport}]"),
         "instances[0].startup[0].plugin",
@@ -425,7 +425,7 @@ fn plugins_that_are_not_offered_are_refused_with_those_that_are() {
 }
 
 #[test]
-fn uri_that_no_request_can_carry_is_refused() {
+fn uri_that_is_invalid_in_a_request_is_refused() {
     for bad in [
         "/a<b",
         "/a>b",

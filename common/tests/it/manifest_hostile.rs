@@ -1,4 +1,4 @@
-//! Strangers' texts: metacharacters (A1) and bombs (A2) of the fault list.
+//! Strangers' texts: metacharacters and bombs of the fault list.
 
 use common::launch;
 use common::manifest::{MANIFEST_MAX_BYTES, parse};
@@ -177,7 +177,7 @@ fn control_characters_are_refused_in_every_text() {
 }
 
 #[test]
-fn texts_are_bounded() {
+fn string_lengths_are_limited() {
     let long = "x".repeat(65 * 1024);
     for text in [
         application(&format!("env: {{A: {long}}}")),
@@ -233,12 +233,12 @@ fn merge_bomb_is_refused() {
 }
 
 #[test]
-fn alias_inside_of_what_it_names_is_refused() {
+fn recursive_alias_is_refused() {
     assert!(refusal("a: &a [*a]\n").contains("a value that contains it"));
 }
 
 #[test]
-fn aliases_cannot_build_a_depth_that_is_not_written() {
+fn aliases_cannot_bypass_the_depth_limit() {
     let levels: String = (1..10)
         .map(|level| {
             format!(
@@ -286,7 +286,7 @@ fn repeated_keys_are_refused() {
 }
 
 #[test]
-fn numbers_that_no_machine_holds_are_refused() {
+fn overflowing_numbers_are_refused() {
     for number in [
         "1e309",
         "-1e309",
@@ -305,7 +305,7 @@ fn numbers_that_no_machine_holds_are_refused() {
 }
 
 #[test]
-fn hundred_megabytes_are_refused_by_their_length() {
+fn hundred_megabyte_manifest_is_refused_for_its_size() {
     let text = "[".repeat(100 * 1024 * 1024);
 
     assert!(refusal(&text).contains(&format!("at most {MANIFEST_MAX_BYTES} are allowed")));

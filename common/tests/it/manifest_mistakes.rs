@@ -58,7 +58,7 @@ fn check(from: &str, to: &str, location: (u32, u32), message: &str) {
 }
 
 #[test]
-fn text_that_needs_quotation_marks_is_written_out_in_them() {
+fn error_for_text_that_needs_quotes_shows_the_quoted_form() {
     for text in [
         "%(port)d x",
         "@daily",
@@ -93,7 +93,7 @@ fn text_that_needs_quotation_marks_is_written_out_in_them() {
 }
 
 #[test]
-fn runspec_without_quotation_marks_is_written_out_in_them() {
+fn error_for_an_unquoted_runspec_shows_the_quoted_form() {
     for (crons, column) in [
         ("crons:\n      - runspec: */5 * * * *\n        uri: /", 18),
         ("crons:\n      - {runspec: */5 * * * *, uri: /}", 19),
@@ -108,7 +108,7 @@ fn runspec_without_quotation_marks_is_written_out_in_them() {
 }
 
 #[test]
-fn missing_blanks_and_colons_are_named() {
+fn missing_spaces_and_colons_are_reported() {
     let blank = "a space is missing after the colon; write `";
     check(
         "name: shop",
@@ -141,7 +141,7 @@ fn missing_blanks_and_colons_are_named() {
 }
 
 #[test]
-fn lines_that_begin_in_a_wrong_column_are_named() {
+fn wrong_indentation_is_reported() {
     check(
         "      version",
         "     version",
@@ -170,7 +170,7 @@ fn lines_that_begin_in_a_wrong_column_are_named() {
 }
 
 #[test]
-fn what_is_left_open_is_named_where_it_begins() {
+fn unclosed_bracket_or_quote_is_reported_where_it_opens() {
     check(
         "com]\n",
         "com\n",
@@ -199,7 +199,7 @@ fn what_is_left_open_is_named_where_it_begins() {
 }
 
 #[test]
-fn what_was_copied_or_merged_into_the_file_is_named() {
+fn paste_leftovers_and_merge_conflicts_are_reported() {
     check("manifest:", "```yaml\nmanifest:", (1, 1), "remove it");
     check(
         "manifest:",
@@ -218,7 +218,7 @@ fn what_was_copied_or_merged_into_the_file_is_named() {
 }
 
 #[test]
-fn what_only_looks_right_is_named() {
+fn lookalike_characters_and_syntax_are_reported() {
     check("name: shop", "name:\u{a0}shop", (4, 3), "a no-break space");
     check(
         "  name: shop",

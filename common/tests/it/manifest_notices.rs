@@ -14,7 +14,7 @@ fn notices(text: &str) -> Vec<(u32, String)> {
 }
 
 #[test]
-fn every_key_without_an_effect_is_named() {
+fn every_key_that_has_no_effect_gets_a_notice() {
     let text = instance(
         "placement: {plugin: paasmaker.placement.default, parameters: {tags: {a: 1}, zone: z, spread: zone}}
 health:
@@ -40,7 +40,7 @@ limits: {memory: 512M, cpu: 1.5, pids: 256, disk: 1G}",
 }
 
 #[test]
-fn what_means_nothing_to_the_command_of_a_cron_is_named() {
+fn port_and_method_in_a_command_cron_get_notices() {
     let text = instance(
         "standalone: true
 crons:
@@ -56,7 +56,7 @@ crons:
 }
 
 #[test]
-fn launch_command_for_a_shell_is_named() {
+fn shell_syntax_in_a_launch_command_gets_a_notice() {
     let text = instance("").replace("launch_command: ", "launch_command: cd src && ");
 
     let found = parse(&text).unwrap().notices;
@@ -67,7 +67,7 @@ fn launch_command_for_a_shell_is_named() {
 }
 
 #[test]
-fn each_thing_that_is_meant_for_a_shell_says_what_to_write_instead() {
+fn each_shell_syntax_notice_suggests_an_alternative() {
     let output = |command: &str| {
         let text =
             instance("").replace("launch_command: run", &format!("launch_command: {command}"));
@@ -100,7 +100,7 @@ fn each_thing_that_is_meant_for_a_shell_says_what_to_write_instead() {
 }
 
 #[test]
-fn text_that_begins_with_an_ampersand_is_named() {
+fn text_that_starts_with_an_ampersand_gets_a_notice() {
     let text = instance("").replace("launch_command: run", "launch_command: && run");
     let found = notices(&text);
     assert_eq!(found.len(), 1, "{found:?}");
@@ -111,7 +111,7 @@ fn text_that_begins_with_an_ampersand_is_named() {
 }
 
 #[test]
-fn what_says_nothing_needs_no_notice() {
+fn empty_and_default_values_get_no_notice() {
     let text = instance(
         "placement: {plugin: paasmaker.placement.default, parameters: {tags: {}}}
 health: {path: /, timeout: 2s, restart_after: 0}
@@ -129,7 +129,7 @@ crons: []",
 }
 
 #[test]
-fn hostnames_of_a_standalone_type_are_named() {
+fn hostnames_on_a_standalone_type_get_a_notice() {
     let text = instance("standalone: true\nhostnames: [a.b]\ncrons: []");
 
     assert_eq!(notices(&text), [(7, "instances[0].hostnames".to_owned())]);

@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn key_that_is_not_known_is_found_wherever_it_is(manifest in valid(), location in any::<prop::sample::Index>()) {
+    fn unknown_key_is_detected_anywhere(manifest in valid(), location in any::<prop::sample::Index>()) {
         let mut manifest = manifest;
         let mut count = count_strict(&manifest);
         count = location.index(count);

@@ -13,7 +13,7 @@ fn check_each(cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn values_of_an_instance_type_have_their_range() {
+fn instance_type_values_are_range_checked() {
     check_each(&[
         ("quantity: -1", "quantity"),
         ("quantity: 1001", "quantity"),
@@ -55,7 +55,7 @@ fn values_of_an_instance_type_have_their_range() {
 }
 
 #[test]
-fn variables_and_scripts_have_their_form() {
+fn variables_and_scripts_are_validated() {
     check_each(&[
         ("env: []", "env"),
         ("env: {A: [1]}", "env.A"),
@@ -81,7 +81,7 @@ fn variables_and_scripts_have_their_form() {
 }
 
 #[test]
-fn placement_and_crons_have_their_form() {
+fn placement_and_crons_are_validated() {
     check_each(&[
         (
             "placement: {plugin: paasmaker.placement.default, parameters: {spread: rack}}",
@@ -195,7 +195,7 @@ fn lists_are_bounded() {
 }
 
 #[test]
-fn very_long_list_of_faults_is_cut() {
+fn very_long_error_list_is_truncated() {
     let keys: String = (0..500).map(|index| format!("other{index}: 1\n")).collect();
 
     let faults = parse(&document(&keys)).unwrap_err();

@@ -10,7 +10,7 @@ fn manifest(keys: &str) -> String {
 }
 
 #[test]
-fn a_rule_that_cannot_work_is_refused_with_its_cause() {
+fn invalid_rule_is_refused_with_the_reason() {
     for (keys, cause) in [
         (
             "routes: [{path: /api, to: api}]",

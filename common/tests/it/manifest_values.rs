@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::samples::{GUESTBOOK, HELLO, application, document, instance, shell, spec};
 
 #[test]
-fn what_is_not_given_has_its_default() {
+fn omitted_keys_get_their_defaults() {
     let spec = spec(&instance(""));
 
     let [web] = spec.instance_types.as_slice() else {
@@ -74,7 +74,7 @@ crons:
 }
 
 #[test]
-fn everything_of_a_cron_is_read() {
+fn every_cron_field_is_parsed() {
     let spec = spec(&instance(
         "crons:
   - {name: clean up, runspec: ' 0 9 * * mon-fri ', uri: /, username: me, password: 'open: sesame', method: POST,
@@ -99,7 +99,7 @@ fn everything_of_a_cron_is_read() {
 }
 
 #[test]
-fn crons_without_a_name_are_told_apart() {
+fn unnamed_crons_get_distinct_names() {
     let long = format!("/{}", "a".repeat(1000));
     let spec = spec(&instance(&format!(
         "crons:
@@ -138,7 +138,7 @@ fn standalone_type_has_no_crons() {
 }
 
 #[test]
-fn version_without_timeouts_is_written_as_the_first_release_wrote_it() {
+fn timeouts_are_not_serialized_unless_set() {
     let plain = spec(&instance("quantity: 1"));
     let timed = spec(&instance("timeouts: {answer: 5m, idle: 90}"));
 
@@ -153,7 +153,7 @@ fn version_without_timeouts_is_written_as_the_first_release_wrote_it() {
 }
 
 #[test]
-fn everything_that_is_given_is_read() {
+fn every_explicit_value_is_parsed() {
     let spec = spec(&instance(
         "quantity: 0
 standalone: false
@@ -263,7 +263,7 @@ fn type_variables_win_over_those_of_the_application() {
 }
 
 #[test]
-fn runtimes_that_this_release_does_not_know_are_kept() {
+fn unknown_runtimes_are_kept_as_unsupported() {
     let text = shell("{document_root: public}")
         .replace("runtime.shell", "runtime.tcl")
         .replace("version: 1", "version: 8.6");

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tools_are_told_where_it_is_and_the_application_wins() {
+    fn cache_variables_are_set_unless_the_application_overrides_them() {
         let temp_dir = tempfile::tempdir().unwrap();
         let cache = Cache(temp_dir.path().join("cache/5"));
         cache.create(None).unwrap();

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_cut_off_for_the_ttl_closes_and_opens_only_when_confirmed() {
+    fn node_cut_off_for_the_ttl_is_fenced_until_confirmed() {
         let mut rule = FenceRule::new(true);
 
         assert_eq!(
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deadline_is_the_first_moment_of_a_closed_fence() {
+    fn fence_closes_exactly_at_the_deadline() {
         let mut rule = FenceRule::new(true);
         let heard = last_contact(100, Some(100));
         assert_eq!(rule.evaluate(heard, Moment(200)), Fence::Open);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_nobody_could_replace_is_never_fenced() {
+    fn node_that_cannot_be_replaced_is_never_fenced() {
         let mut rule = FenceRule::new(false);
 
         assert_eq!(
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_heard_wakes_the_loop_only_while_the_fence_is_not_open() {
+    async fn contact_wakes_the_loop_only_while_the_fence_is_not_open() {
         let contact = Contact::new(Moment(3000));
         let mut rule = FenceRule::new(true);
         let is_woken = async || {

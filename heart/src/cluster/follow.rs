@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn only_newer_assignments_of_a_current_term_are_obeyed() {
+    fn only_newer_assignments_from_a_current_term_are_accepted() {
         assert_eq!(verdict_for(5, 11), Ok(Verdict::News));
         assert_eq!(verdict_for(6, 11), Ok(Verdict::News));
         assert_eq!(verdict_for(6, 10), Ok(Verdict::News));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_of_another_node_is_refused() {
+    fn assignment_for_another_node_is_refused() {
         assert_eq!(
             evaluate(&samples::assignment(Vec::new()), NodeId(2), "", None),
             Err(Refusal::OtherNode(NodeId(1)))
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_of_another_cluster_is_refused_whoever_knows_the_own_one() {
+    fn assignment_from_another_cluster_is_refused() {
         let of = |cluster: &str| Assignment {
             cluster: cluster.to_owned(),
             generation: Generation(99),

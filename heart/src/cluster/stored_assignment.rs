@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_assignment_that_was_written_last_counts() {
+    async fn most_recently_written_assignment_is_loaded() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
         let mut store = AssignmentStore::new(path.clone(), key(&path), None);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_disk_did_not_take_is_stored_later() {
+    async fn failed_write_is_retried_later() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
         let mut store = AssignmentStore::new(path.clone(), key(&path), None);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_last_heart_did_not_sync_is_synced() {
+    async fn unsynced_assignment_is_synced_after_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
         let mut first = AssignmentStore::new(path.clone(), key(&path), None);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_assignment_of_another_cluster_hides_none_of_ours() {
+    async fn assignment_from_another_cluster_does_not_shadow_ours() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
         let mut store = AssignmentStore::new(path.clone(), key(&path), None);

@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_power_cut_only_what_is_known_to_be_on_disk_is_used() {
+    fn only_synced_files_are_used_after_a_power_cut() {
         let (instance, directory, _root) = adopted("another boot", false);
         assert!(!instance.entry.is_laid_out);
         assert!(!directory.code().exists());
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn process_whose_records_were_lost_has_not_crashed() {
+    fn process_whose_records_were_lost_does_not_count_as_crashed() {
         let (instance, _, _root) = adopted("this boot", false);
 
         assert_eq!(
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_the_journal_has_is_not_told_as_unwatched() {
+    fn journaled_exit_is_not_reported_as_unobserved() {
         let run = tempfile::tempdir().unwrap();
         let exit = r#"{"kind": "exited", "code": 1, "at": 1766252453000, "output_lost": 0}"#;
         fs::write(run.path().join("exit.json"), exit).unwrap();
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_of_unclear_records_is_stopped_before_anything_is_started() {
+    fn process_with_unclear_records_is_stopped_before_anything_starts() {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
         let directory = directories.instance(ONE);
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_removed_keeps_nobody_from_starting() {
+    fn unremovable_leftovers_do_not_block_startup() {
         testing::require(&[testing::need::ROOT]);
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn the_records_of_what_could_not_be_ended_stay() {
+    fn records_are_kept_for_processes_that_could_not_be_killed() {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
         let runs = [

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn job_learns_of_the_end_whoever_comes_first() {
+    async fn job_gets_the_exit_status_even_if_the_command_finishes_first() {
         let attended = AttendedCommands::default();
         attended.begin(JOB, CancellationToken::new());
         attended.end(JOB, &ended(0));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn job_that_is_aborted_ends_its_command() {
+    async fn aborting_a_job_stops_its_command() {
         let attended = AttendedCommands::default();
         let (command, job) = (CancellationToken::new(), CancellationToken::new());
         attended.begin(JOB, command.clone());

@@ -370,7 +370,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_that_stops_listening_is_told_of() {
+    async fn server_that_stops_listening_is_reported() {
         let interval = Duration::from_millis(5);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap();
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_was_never_seen_to_listen_is_left_alone() {
+    async fn process_that_never_listened_is_not_reported_as_having_stopped() {
         let interval = Duration::from_millis(5);
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = free.local_addr().unwrap().port();

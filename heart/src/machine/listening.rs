@@ -222,7 +222,7 @@ mod tests {
     const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     #[test]
-    fn a_listener_of_another_process_is_a_stranger() {
+    fn listener_of_another_process_is_recognized_as_foreign() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let shim = ProcessIdentity::current().unwrap();
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn one_socket_in_the_right_place_is_enough() {
+    fn one_socket_on_the_right_address_is_enough() {
         let at = |address: &str| Socket {
             inode: 1,
             address: address.parse().unwrap(),

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_given_out_least_recently_used_first() {
+    fn least_recently_used_port_is_allocated_first() {
         let mut ports = Ports::new(&(100..=102), &[]);
 
         assert_eq!(ports.take(|_| true), Ok(100));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_a_stranger_holds_is_passed_over() {
+    fn port_held_by_another_process_is_skipped() {
         let mut ports = Ports::new(&(100..=102), &[]);
 
         assert_eq!(ports.take(|port| port != 100), Ok(101));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_port_will_do_when_none_is_free() {
+    fn port_without_a_listener_is_used_when_none_is_free() {
         let mut ports = Ports::new(&(100..=102), &[]);
         let check = PortCheck {
             is_free: |port| port == 102,
@@ -185,7 +185,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_port_is_ever_given_to_two(steps in prop::collection::vec(any::<Option<u8>>(), 0..200)) {
+        fn no_port_is_allocated_twice(steps in prop::collection::vec(any::<Option<u8>>(), 0..200)) {
             let mut ports = Ports::new(&(100..=110), &[]);
             let mut in_use = Vec::new();
             for step in steps {

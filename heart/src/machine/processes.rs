@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_alive_and_its_later_namesake_is_not() {
+    fn liveness_check_is_not_fooled_by_a_reused_pid() {
         let identity = ProcessIdentity::current().unwrap();
         assert!(identity.is_alive());
         assert!(identity.open_pidfd().unwrap().is_some());

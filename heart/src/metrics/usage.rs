@@ -108,7 +108,7 @@ mod tests {
     use crate::samples;
 
     #[test]
-    fn only_who_may_know_them_gets_names() {
+    fn only_authorized_readers_see_application_names() {
         let assignment = samples::assignment(vec![samples::instance(1), samples::instance(2)]);
         let usage = Usage {
             memory: 1000,
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_has_used_its_share_of_the_time_that_has_passed() {
+    fn cpu_time_is_the_usage_rate_times_the_elapsed_time() {
         let assignment = samples::assignment(vec![samples::instance(1), samples::instance(2)]);
         let usage = Usage {
             memory: 1000,

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn version_that_repeats_another_reads_the_same_tree() {
+    fn releases_with_the_same_files_share_a_tree() {
         let temp_dir = tempfile::tempdir().unwrap();
         let trees = Trees::new(Directories::new(temp_dir.path().to_owned()));
         let (was_created, _) = link(&trees, 1);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn tree_is_made_once_and_stays_as_long_as_an_instance_has_it() {
+    fn tree_is_created_once_and_kept_while_an_instance_uses_it() {
         let temp_dir = tempfile::tempdir().unwrap();
         let trees = Trees::new(Directories::new(temp_dir.path().to_owned()));
 

@@ -234,7 +234,7 @@ mod tests {
     const EXIT: &str = r#"{"kind": "exited", "code": 1, "at": 1766252453000, "output_lost": 0}"#;
 
     #[test]
-    fn run_of_a_shim_of_the_first_release_is_read() {
+    fn run_records_in_the_oldest_shim_format_are_readable() {
         let temp_dir = tempfile::tempdir().unwrap();
         let (log, run) = (temp_dir.path().join("log"), temp_dir.path().join("run"));
         fs::create_dir(&log).unwrap();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_of_time_have_one_unit() {
+    fn durations_are_formatted_with_one_unit() {
         for (milliseconds, description) in [
             (0, "0 ms"),
             (234, "0.2 s"),

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_sees_the_platform_and_nothing_of_the_heart() {
+    fn process_gets_platform_variables_and_inherits_none_from_the_heart() {
         let mut assigned = samples::instance(1);
         assigned.env = BTreeMap::from([("WORKERS".to_owned(), "4".to_owned())]);
 
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_of_a_version_with_crons_has_the_key_of_their_signatures() {
+    fn release_with_crons_gets_the_cron_signing_key() {
         let mut assigned = samples::instance(1);
         assigned.cron_key = Some(Secret::new("00ff".to_owned()));
 

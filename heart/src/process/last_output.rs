@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn many_lines_are_shown_by_whole_ones_from_the_end() {
+    fn long_output_is_trimmed_to_its_last_complete_lines() {
         let many: String = (0..100_000).map(|number| format!("{number}\n")).collect();
 
         let tail = after(many.as_bytes());
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_are_shown_by_their_beginning_and_end() {
+    fn long_lines_are_shortened_in_the_middle() {
         // Slightly more than a screen; more than is read; megabytes.
         for repeats in [1_000, 50_000, 1_000_000] {
             let stack = "at f ".repeat(repeats);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_progress_bar_is_what_it_was_in_the_end() {
+    fn progress_bar_shows_only_its_final_state() {
         let bar: String = (0..=100).map(|done| format!("\r{done} %")).collect();
 
         assert_eq!(
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_text_is_said_to_be_none() {
+    fn binary_output_is_replaced_with_a_placeholder() {
         let binary: Vec<u8> = (0..200_000_u32)
             .map(|number| number.wrapping_mul(number).to_le_bytes()[1] | 0x80)
             .collect();

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_written_as_programs_read_them() {
+    fn environment_file_escapes_values_for_json_and_the_shell() {
         let directory = tempfile::tempdir().unwrap();
         let dir = directory.path().display();
         let value = "a \"b\" 'c' \\d\n$(e)\tf\u{1b} ä";
@@ -298,12 +298,12 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_inside_a_pipe_counts() {
+    fn failure_inside_a_pipeline_fails_the_script() {
         assert!(!run(&["false | true"]).0);
     }
 
     #[test]
-    fn the_first_failing_command_is_the_last_and_is_named() {
+    fn script_stops_at_the_first_failing_command_and_reports_it() {
         let (is_success, output) = run(&["echo one", "false || true", "ls /absent/x", "echo two"]);
 
         assert!(!is_success);

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_version_that_begins_as_asked_is_chosen() {
+    fn newest_version_with_the_requested_prefix_is_chosen() {
         let installed = installed(&["3.9.18", "3.1.4", "3.11.2", "3.11.10", "2.7.18"]);
 
         for (requested, expected) in [
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn previews_have_no_version() {
+    fn versions_are_parsed_from_program_output_except_prereleases() {
         let output_of = |text| Version::from_output(text).map(|version| version.to_string());
 
         assert_eq!(output_of("Python 3.11.7").as_deref(), Some("3.11.7"));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_is_found_behind_links_and_never_behind_scripts() {
+    fn program_lookup_follows_symlinks_but_not_wrapper_scripts() {
         let temp_dir = tempfile::tempdir().unwrap();
         let path = |name: &str| temp_dir.path().join(name);
         let program = fs::canonicalize("/bin/bash").unwrap();
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commands_of_a_version_come_first() {
+    fn commands_of_the_chosen_version_come_first_in_the_path() {
         let temp_dir = tempfile::tempdir().unwrap();
         let installed = Installed {
             version: Version(vec![1]),

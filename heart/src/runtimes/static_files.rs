@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_root_stays_inside() {
+    fn document_root_must_be_inside_the_application() {
         let root = Path::new("/code");
 
         assert_eq!(
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_root_behind_a_link_that_leads_out_is_refused() {
+    fn document_root_that_escapes_through_a_symlink_is_refused() {
         let temp_dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(temp_dir.path().join("dist")).unwrap();
         for (link, target) in [("public", "dist"), ("etc", "/etc"), ("up", "..")] {

@@ -363,7 +363,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn link_of_an_application_leads_to_no_directory_of_the_node() {
+    fn application_symlink_cannot_reach_a_host_directory() {
         let target = tempfile::tempdir().unwrap();
         let [new_root, node] = ["site", "node"].map(|name| target.path().join(name));
         fs::create_dir_all(new_root.join("tmp")).unwrap();

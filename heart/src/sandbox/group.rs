@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_version_has_its_own_words_for_a_limit() {
+    fn limits_are_written_in_the_format_of_each_cgroup_version() {
         let limits = Limits {
             memory: Some(1 << 20),
             cpu_milli: Some(1500),

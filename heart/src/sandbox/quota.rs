@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotas_are_a_matter_of_how_a_file_system_is_mounted() {
+    fn quota_support_depends_on_mount_options() {
         let mounts = "22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw,errors=remount-ro\n\
                       40 22 8:2 / /srv rw shared:2 - xfs /dev/sda2 rw,attr2,prjquota\n\
                       41 22 8:3 / /var rw - xfs /dev/sda3 rw,pqnoenforce\n";

@@ -38,7 +38,7 @@ fn sandbox(dir: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
 }
 
 #[test]
-fn what_processes_see_is_found_on_the_node() {
+fn sandbox_paths_resolve_to_host_paths() {
     let directory = tempfile::tempdir().unwrap();
     let sandbox = sandbox(directory.path(), &["app.py", "both"], &["both"]);
     symlink("/app/app.py", directory.path().join("trees/7/link")).unwrap();

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_takes_it_says_so() {
+    fn compression_depends_on_accept_encoding_and_content_type() {
         for (value, expected) in [
             ("gzip, deflate, br", true),
             ("br;q=1.0, gzip;q=0.5", true),

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leads_out_or_is_hidden_is_not_served() {
+    fn path_traversal_and_hidden_files_are_refused() {
         for raw in [
             "/..",
             "/../x",

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_means_a_script_a_file_or_the_front_controller() {
+    fn path_resolves_to_a_script_a_file_or_the_front_controller() {
         let temp_dir = tempfile::tempdir().unwrap();
         let write = |name: &str| {
             let path = temp_dir.path().join(name);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_become_variables_without_deceit() {
+    fn headers_become_cgi_variables_without_allowing_spoofing() {
         let mut all = HeaderMap::new();
         for (name, value) in [
             ("proxy", "http://x"),

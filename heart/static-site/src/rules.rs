@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_that_fits_decides() {
+    fn first_matching_rule_wins() {
         let rules = "# ours\n/old /new\n/blog/:year/:slug /:slug-:year 302\n/a/* https://a.example/:splat 308\n\
                      /secret /404.html 404!\n/* /index.html 200\n/never /there\n/x /y 999\n/z /y 301 Country=de\n";
         let redirect = |code, to: &str| {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_are_read_as_urls_or_not_at_all() {
+    fn patterns_are_url_decoded_and_unsupported_ones_are_ignored() {
         let to = |rule, path| match outcome(rule, path, false)? {
             RuleOutcome::Elsewhere(_, to) | RuleOutcome::File(_, to) => Some(to),
         };
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_belong_to_files() {
+    fn header_rules_apply_to_matching_files() {
         let rules = Rules::read(
             "",
             "/assets/*\n  Cache-Control: immutable\n  Content-Length: 5\n  nonsense\n/*\n  X-Frame-Options: DENY\n",
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_is_left_out_leaves_no_headers_behind() {
+    fn skipped_block_adds_no_headers() {
         let text = "/*\n  Link: a\n  Link: b\nhttps://x.dev/*\n  X-Robots-Tag: noindex\n/*.js\n  X-Script: 1\n";
         let rules = Rules::read("", text);
         let mut headers = HeaderMap::new();
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_asked_for_and_never_told() {
+    fn basic_auth_requires_the_password_and_never_reveals_it() {
         let rules = Rules::read("", "/in/*\n  Basic-Auth: me:secret you:other\n");
         let authorizes = |path: &str, credentials: &str| {
             let names: Vec<String> = path.split('/').map(str::to_owned).collect();

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sources_of_php_are_known_by_their_names() {
+    fn php_source_files_are_recognized_by_name() {
         for name in [
             "a/index.php",
             "INDEX.PHP",

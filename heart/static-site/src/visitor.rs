@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_visitor_is_whom_the_nearest_trusted_proxy_served() {
+    fn client_address_comes_from_the_nearest_trusted_proxy() {
         let visitor = |list: &str| {
             let mut headers = HeaderMap::new();
             headers.insert("x-forwarded-for", list.parse().unwrap());
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_router_can_name_the_visitor() {
+    fn only_the_router_can_set_the_client_address() {
         let mut headers = HeaderMap::new();
         headers.insert(
             "x-forwarded-for",

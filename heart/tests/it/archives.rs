@@ -75,7 +75,7 @@ fn a_package_inside_its_directory_leaves_itself_out() {
 }
 
 #[test]
-fn archives_of_other_programs_are_taken() {
+fn archives_created_by_other_tools_are_accepted() {
     require(&[need::ZSTD]);
     let temp = tempfile::tempdir().unwrap();
     let directory = sample(&temp.path().join("first"));
@@ -142,7 +142,7 @@ fn an_existing_destination_is_left_alone() {
 }
 
 #[test]
-fn a_copied_tree_is_equal_and_apart() {
+fn copied_tree_is_identical_and_independent() {
     let temp = tempfile::tempdir().unwrap();
     let original = sample(&temp.path().join("first"));
     let copy = temp.path().join("copy");

@@ -92,7 +92,7 @@ async fn equal_builds_give_equal_packages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failing_prepare_command_says_why_and_leaves_nothing() {
+async fn failing_prepare_command_reports_the_reason_and_cleans_up() {
     let node = Node::started().await;
     let build = build(&node, &["echo compiling", "exit 3", "echo never"]);
 
@@ -142,7 +142,7 @@ async fn a_build_that_is_no_longer_wanted_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn much_output_arrives_whole_and_in_order() {
+async fn large_output_arrives_complete_and_in_order() {
     let node = Node::started().await;
     let build = build(&node, &["seq 1 200000"]);
     node.pacemaker.assign_builds(vec![build]);
@@ -160,7 +160,7 @@ async fn much_output_arrives_whole_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_goes_on_after_the_heart_was_killed() {
+async fn build_continues_after_the_heart_is_killed() {
     let mut node = Node::new().await;
     node.start_process(None);
     let marker = node.directory.path().join("pid");
@@ -189,7 +189,7 @@ async fn a_build_goes_on_after_the_heart_was_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_of_a_source_that_is_not_there_fails() {
+async fn build_fails_if_its_source_is_missing() {
     let node = Node::started().await;
     let mut build = build(&node, &["true"]);
     build.source = PackageReference {
@@ -202,7 +202,7 @@ async fn a_build_of_a_source_that_is_not_there_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_build_downloads_is_there_for_the_next() {
+async fn downloads_are_cached_for_the_next_build() {
     let node = Node::started().await;
     let cache_path = "\"$XDG_CACHE_HOME/wheel\"";
     let commands = [
@@ -221,7 +221,7 @@ async fn what_a_build_downloads_is_there_for_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directory_is_made_anew_only_when_its_files_have_changed() {
+async fn cached_directory_is_rebuilt_only_when_its_inputs_change() {
     let node = Node::started().await;
     let make =
         "cached made source.txt -- bash -c 'echo installing; mkdir -p made; date +%N > made/when'";
@@ -245,7 +245,7 @@ async fn directory_is_made_anew_only_when_its_files_have_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn third_build_says_which_jobs_it_waits_for() {
+async fn queued_build_logs_which_jobs_it_is_waiting_for() {
     let node = Node::started().await;
     let builds =
         [(1, "sleep 600"), (14, "sleep 600"), (17, "echo its turn")].map(|(job, command)| {

@@ -68,7 +68,7 @@ fn without_time(message: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_end_is_told_by_its_code_or_signal() {
+async fn exit_is_reported_with_its_code_or_signal() {
     for (commands, message) in [
         (
             "exit 1",
@@ -99,7 +99,7 @@ async fn an_end_is_told_by_its_code_or_signal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_words_are_shown_whatever_they_are() {
+async fn last_output_is_shown_whatever_it_contains() {
     let long = r#"awk 'BEGIN { printf "{\"fatal\": \"no database\", \"stack\": \""; for (i = 0; i < 900000; i++) printf "at f "; print "\"}" }'; exit 1"#;
     let failure = end_of(long).await;
     assert!(
@@ -115,7 +115,7 @@ async fn the_last_words_are_shown_whatever_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_program_or_interpreter_is_named() {
+async fn missing_program_or_interpreter_is_reported() {
     let node = Node::started().await;
     let package = node.package(&[("app.py", "#!/usr/bin/env no-such-python\n")]);
     let missing = instance(1, package.clone(), "no-such-program --port %(port)d");
@@ -142,7 +142,7 @@ async fn a_missing_program_or_interpreter_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_said_while_stopping_is_read_when_the_instance_is_gone() {
+async fn shutdown_output_is_readable_after_the_instance_is_removed() {
     let node = Node::started().await;
     let logs = Logs::serve(&node).await;
     let commands = "exec 2>/dev/null; trap 'printf \"job 17 was not finished\"; exit 0' TERM
@@ -203,7 +203,7 @@ async fn what_was_said_while_stopping_is_read_when_the_instance_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_has_every_end_of_its_instance() {
+async fn log_records_every_exit_of_its_instance() {
     let node = Node::started().await;
     let logs = Logs::serve(&node).await;
     let mut worker = node.worker(1, "printf 'run'; exit 3");
@@ -233,7 +233,7 @@ async fn a_log_has_every_end_of_its_instance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_runs_again_says_why_it_was_restarted() {
+async fn restarted_instance_reports_why_it_was_restarted() {
     let node = Node::started().await;
     let commands = "if [ -e ../again ]; then exec sleep 1000; fi
         touch ../again; sleep 0.3; echo broken; exit 3";

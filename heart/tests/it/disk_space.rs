@@ -92,7 +92,7 @@ async fn a_package_that_grows_too_large_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn packages_that_nothing_needs_make_room_for_the_next() {
+async fn unused_packages_are_evicted_for_a_new_one() {
     let crammed = SmallDiskNode::start().await;
     let node = &crammed.node;
     for id in 1..=4 {
@@ -108,7 +108,7 @@ async fn packages_that_nothing_needs_make_room_for_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn small_packages_that_nothing_needs_make_room_for_a_large_one() {
+async fn small_unused_packages_are_evicted_for_a_large_one() {
     let crammed = SmallDiskNode::start().await;
     let node = &crammed.node;
     for id in 1..=8 {

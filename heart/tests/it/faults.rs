@@ -1,4 +1,4 @@
-//! What goes wrong on a real machine, case by case (H3, H5, H6, H12, P3 of the fault list).
+//! What goes wrong on a real machine, case by case.
 
 use std::fs;
 use std::net::TcpListener;
@@ -52,7 +52,7 @@ async fn crash_loops_do_not_disturb_their_neighbours() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_squatter_on_the_port_costs_another_port_and_is_never_taken_for_the_instance() {
+async fn foreign_listener_forces_a_new_port_and_is_not_mistaken_for_the_instance() {
     let node = Node::started().await;
     let mut server = node.server(1);
     server.goal = InstanceGoal::Registered;
@@ -86,7 +86,7 @@ async fn a_squatter_on_the_port_costs_another_port_and_is_never_taken_for_the_in
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_that_a_stranger_listens_on_is_passed_over() {
+async fn port_that_another_process_listens_on_is_skipped() {
     let node = Node::new().await;
     let squatter = TcpListener::bind(("0.0.0.0", *node.ports.start())).unwrap();
     let mut node = node;
@@ -100,7 +100,7 @@ async fn a_port_that_a_stranger_listens_on_is_passed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exhausted_range_is_a_failure_that_ends_when_a_port_is_free() {
+async fn exhausted_port_range_fails_instances_until_a_port_is_free() {
     let mut node = Node::new().await;
     let first = *node.ports.start();
     node.ports = first..=first + 1;
@@ -119,7 +119,7 @@ async fn an_exhausted_range_is_a_failure_that_ends_when_a_port_is_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_is_not_given_to_another_while_its_old_process_lives() {
+async fn port_is_not_reused_while_its_old_process_is_alive() {
     let mut node = Node::new().await;
     let first = *node.ports.start();
     node.ports = first..=first;
@@ -146,7 +146,7 @@ async fn a_port_is_not_given_to_another_while_its_old_process_lives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_package_is_never_laid_out_and_the_old_version_runs_on() {
+async fn damaged_package_is_never_installed_and_the_old_release_keeps_running() {
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
     let old = node.wait_for_state(1, InstanceState::Running).await;
@@ -193,7 +193,7 @@ async fn a_damaged_package_is_never_laid_out_and_the_old_version_runs_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_download_that_breaks_off_goes_on_where_it_was() {
+async fn interrupted_download_resumes() {
     let node = Node::started().await;
     let mut server = node.server(1);
     server.package = node.package(&[("big.txt", &random_text(300_000))]);
@@ -208,7 +208,7 @@ async fn a_download_that_breaks_off_goes_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_archive_that_leads_out_is_refused() {
+async fn archive_that_escapes_its_directory_is_refused() {
     let node = Node::started().await;
     let mut builder = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
@@ -228,7 +228,7 @@ async fn an_archive_that_leads_out_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_told_and_what_was_begun_is_removed() {
+async fn full_disk_is_reported_and_partial_files_are_removed() {
     require(&[need::ROOT]);
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
@@ -252,7 +252,7 @@ async fn a_full_disk_is_told_and_what_was_begun_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn packages_that_nothing_needs_are_removed_in_the_end() {
+async fn unused_packages_are_eventually_removed() {
     let node = Node::started().await;
     for id in 1..=20 {
         let mut worker = node.worker(id, "exec sleep 1000");

@@ -1,4 +1,4 @@
-//! What a heart refuses, and what ends without it (H7 and H8 of the fault list).
+//! What a heart refuses, and what ends without it.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -45,7 +45,7 @@ async fn wait_for_polls(node: &Node, times: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_term_is_refused_by_the_next_heart_too() {
+async fn older_term_is_still_refused_after_a_heart_restart() {
     let mut node = Node::new().await;
     node.start_process(None);
     let server = node.server(1);
@@ -158,7 +158,7 @@ async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exclusive_instance_that_ignores_the_stop_is_killed_long_before_its_grace_is_over() {
+async fn fenced_instance_that_ignores_the_stop_signal_is_killed_early() {
     let mut node = Node::new().await;
     node.fence_exclusive = true;
     node.start_process(None);
@@ -176,7 +176,7 @@ async fn an_exclusive_instance_that_ignores_the_stop_is_killed_long_before_its_g
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exclusive_instance_of_a_machine_that_was_paused_is_killed_at_once_when_it_goes_on() {
+async fn exclusive_instance_is_killed_as_soon_as_its_paused_machine_resumes() {
     let mut node = Node::new().await;
     node.fence_exclusive = true;
     node.start_process(None);
@@ -215,7 +215,7 @@ fn signal(pid: u32, signal: Signal) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pacemaker_that_has_no_leader_keeps_no_exclusive_instance_running() {
+async fn leaderless_pacemaker_does_not_keep_exclusive_instances_running() {
     let (node, first, second) = fenced_node(Span::seconds(1)).await;
 
     // Its watches are answered all the time.
@@ -243,7 +243,7 @@ async fn a_pacemaker_that_has_no_leader_keeps_no_exclusive_instance_running() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ttl_is_what_the_cluster_says() {
+async fn ttl_is_set_by_the_cluster() {
     // By what it was told, this heart would let exclusive instances run for ten minutes.
     let (mut node, first, second) = fenced_node(Span::seconds(600)).await;
     let generation = node
@@ -303,7 +303,7 @@ async fn an_exclusive_instance_of_the_only_node_outlives_its_heart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_costs_a_shim_no_memory_worth_mentioning() {
+async fn lease_adds_negligible_memory_to_a_shim() {
     let (node, first, second) = fenced_node(Span::seconds(1)).await;
     // Several leases long: the shim has woken up and looked.
     let before = node.pacemaker.memory().reports;
@@ -333,7 +333,7 @@ fn private_kibibytes(pid: u32) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_removed_stops_what_it_runs_and_never_starts_it_again() {
+async fn removed_node_stops_its_instances_permanently() {
     let mut node = Node::new().await;
     node.start_process(None);
     node.pacemaker
@@ -363,7 +363,7 @@ async fn a_node_that_was_removed_stops_what_it_runs_and_never_starts_it_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_answer_that_the_node_was_removed_ends_nothing() {
+async fn brief_report_that_the_node_was_removed_does_not_stop_instances() {
     let mut node = Node::new().await;
     node.start_process(None);
     node.pacemaker.assign_instances(vec![node.server(1)]);

@@ -68,7 +68,7 @@ async fn a_registered_instance_waits_on_disk_and_starts_on_its_old_port_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_instance_of_a_package_costs_no_second_download() {
+async fn second_instance_reuses_the_downloaded_package() {
     let node = Node::started().await;
     node.pacemaker
         .assign_instances(vec![node.server(1), node.server(2)]);
@@ -88,7 +88,7 @@ async fn a_second_instance_of_a_package_costs_no_second_download() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_sees_what_the_manifest_promises() {
+async fn process_gets_the_environment_that_the_manifest_specifies() {
     let node = Node::started().await;
     let mut worker = node.worker(1, "env > env.txt; exec sleep 1000");
     worker.env = [("WORKERS".to_owned(), "4".to_owned())].into();
@@ -120,7 +120,7 @@ async fn a_process_sees_what_the_manifest_promises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn startup_commands_run_before_each_ordered_start_and_not_after_a_crash() {
+async fn startup_commands_run_before_each_requested_start_but_not_after_a_crash() {
     let node = Node::started().await;
     let mut server = node.server(1);
     server.startup = vec![script(&["echo $PM_PORT >> ../started", "sleep 0.1 &"])];
@@ -150,7 +150,7 @@ async fn startup_commands_run_before_each_ordered_start_and_not_after_a_crash() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failing_startup_command_says_why_and_never_starts_the_process() {
+async fn failing_startup_command_reports_the_reason_and_prevents_the_launch() {
     let node = Node::started().await;
     let mut server = node.server(1);
     server.startup = vec![script(&["echo first", "ls /absent/file", "echo never"])];
@@ -204,7 +204,7 @@ async fn a_program_that_does_not_exist_is_a_launch_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_exits_at_once_fails_with_its_last_words() {
+async fn process_that_exits_immediately_fails_with_its_last_output() {
     let node = Node::started().await;
     let mut server = node.worker(1, "echo starting; echo broken >&2; exit 7");
     server.standalone = false;
@@ -263,7 +263,7 @@ async fn an_instance_runs_only_once_its_health_path_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standalone_process_must_live_for_a_while() {
+async fn standalone_process_must_stay_up_to_count_as_running() {
     let node = Node::started().await;
     let mut worker = node.worker(1, "echo gone; sleep 0.05");
     worker.standalone_wait = Span::seconds(30);
@@ -332,7 +332,7 @@ async fn a_static_site_is_served_by_the_platform_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn output_is_read_from_the_node_by_who_may() {
+async fn only_authorized_clients_can_read_output_from_the_node() {
     let node = Node::started().await;
     let mut worker = node.worker(1, "echo one; echo two; exec sleep 1000");
     worker.startup = vec![script(&["echo zero"])];

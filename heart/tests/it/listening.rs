@@ -50,7 +50,7 @@ fn server_at(node: &Node, id: u64, addresses: &str) -> AssignedInstance {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_no_request_gets_to_fails_soon_and_hears_what_to_bind() {
+async fn unreachable_server_fails_fast_with_advice_on_what_to_bind() {
     let node = Node::started().await;
     let started = Instant::now();
     node.pacemaker
@@ -74,7 +74,7 @@ async fn a_server_that_no_request_gets_to_fails_soon_and_hears_what_to_bind() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_right_address_is_enough() {
+async fn one_reachable_address_is_enough() {
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![
         server_at(&node, 1, "::1 127.0.0.1"),
@@ -86,7 +86,7 @@ async fn one_right_address_is_enough() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_after_a_crash_must_listen_in_the_right_place_too() {
+async fn listen_address_is_checked_again_after_a_crash() {
     let node = Node::started().await;
     let fixture = program("fixture");
     let script = format!(
@@ -105,7 +105,7 @@ async fn a_restart_after_a_crash_must_listen_in_the_right_place_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_earlier_heart_let_pass_is_not_failed_later() {
+async fn adopted_instance_is_not_failed_for_its_listen_address() {
     let mut node = Node::new().await;
     node.instance_address = "::1".parse().unwrap();
     node.start().await;
@@ -124,7 +124,7 @@ async fn what_an_earlier_heart_let_pass_is_not_failed_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_listens_only_at_the_former_address_of_the_machine_is_restarted() {
+async fn instance_bound_only_to_the_old_machine_address_is_restarted() {
     let node = Node::started().await;
     let wildcard = server_at(&node, 1, "0.0.0.0");
     let loopback = server_at(&node, 2, "127.0.0.1");
@@ -157,7 +157,7 @@ async fn the_start_check_makes_no_connection_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_health_path_is_asked_as_a_proxy_asks() {
+async fn health_check_request_looks_like_a_proxied_request() {
     let node = Node::started().await;
     let package = node.package(&[("server.py", STRICT)]);
     let mut server = instance(1, package, "python3 server.py");

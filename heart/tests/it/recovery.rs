@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal};
 use crate::node::{Node, eventually, http_get, is_alive, script};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_heart_finds_its_processes_again() {
+async fn killed_heart_adopts_its_processes_after_restarting() {
     let mut node = Node::new().await;
     node.start_process(None);
     let instances: Vec<AssignedInstance> = (1..=3)
@@ -56,7 +56,7 @@ async fn a_killed_heart_finds_its_processes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heart_without_any_pacemaker_goes_on_with_what_it_knows() {
+async fn heart_without_a_pacemaker_follows_its_last_assignment() {
     let mut node = Node::new().await;
     node.start_process(None);
     node.pacemaker
@@ -98,7 +98,7 @@ async fn a_heart_without_any_pacemaker_goes_on_with_what_it_knows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_ended_while_no_heart_watched_is_told_and_started_again() {
+async fn process_that_exited_while_the_heart_was_down_is_reported_and_restarted() {
     let mut node = Node::new().await;
     node.start_process(None);
     let worker = node.worker(
@@ -125,7 +125,7 @@ async fn what_ended_while_no_heart_watched_is_told_and_started_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_with_the_pid_is_neither_adopted_nor_signalled() {
+async fn unrelated_process_with_the_same_pid_is_neither_adopted_nor_signalled() {
     let mut node = Node::new().await;
     node.start_process(None);
     node.pacemaker
@@ -223,7 +223,7 @@ async fn a_heart_that_dies_at_any_step_ends_with_exactly_one_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heart_without_assignment_keeps_its_processes_until_it_hears_one() {
+async fn heart_without_an_assignment_keeps_its_processes_until_it_gets_one() {
     let mut node = Node::started().await;
     let command = "exec sleep 1000";
     let workers = [node.worker(1, command), node.worker(2, command)];
@@ -250,7 +250,7 @@ async fn a_heart_without_assignment_keeps_its_processes_until_it_hears_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_assignment_that_the_disk_did_not_take_is_stored_later() {
+async fn failed_assignment_write_is_retried_later() {
     let node = Node::started().await;
     let obstacles = ["assignment.partial", "assignment.new.partial"];
     let obstacles = obstacles.map(|name| node.data().join(name));
@@ -276,7 +276,7 @@ async fn an_assignment_that_the_disk_did_not_take_is_stored_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn debris_is_removed() {
+async fn leftover_files_are_removed() {
     let mut node = Node::new().await;
     let data = node.data();
     for path in [
@@ -301,7 +301,7 @@ async fn debris_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_the_journal_does_not_know_is_ended() {
+async fn process_missing_from_the_journal_is_killed() {
     let mut node = Node::started().await;
     node.pacemaker
         .assign_instances(vec![node.worker(1, "exec sleep 1000")]);
@@ -318,7 +318,7 @@ async fn a_process_that_the_journal_does_not_know_is_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_assignment_is_not_obeyed() {
+async fn stale_assignment_is_ignored() {
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
     let running = node.wait_for_state(1, InstanceState::Running).await;

@@ -26,7 +26,7 @@ async fn a_shell_has_the_path_of_the_node_and_python_by_its_usual_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn python_is_of_the_version_that_was_asked_for() {
+async fn requested_python_version_is_used() {
     let versions = oldest_and_newest(runtime::PYTHON);
     assert!(!versions.is_empty(), "the tests need python3");
     let node = Node::started().await;
@@ -156,7 +156,7 @@ async fn build(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn own_programs_of_an_application_come_first() {
+async fn application_programs_come_first_in_the_path() {
     require(&[need::NODE]);
     let version = oldest_and_newest(runtime::NODE).pop();
     let version = version.expect("the tests need node");

@@ -92,7 +92,7 @@ async fn sandboxed_node() -> (Node, Isolation) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_looks_for_other_applications_finds_nothing() {
+async fn application_cannot_see_other_applications() {
     let (node, isolation) = sandboxed_node().await;
     let secret = [SECRET.0, SECRET.1].concat();
     let hides = "echo $SECRET > own.txt; echo $SECRET > /tmp/file; echo $SECRET > /dev/shm/file; echo hidden; exec sleep 1000";
@@ -132,7 +132,7 @@ async fn who_looks_for_other_applications_finds_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_takes_more_than_allowed_is_stopped_and_told_so() {
+async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
     let (node, _) = node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
     let limits = Limits {
         memory: Some(64 << 20),
@@ -183,7 +183,7 @@ async fn who_takes_more_than_allowed_is_stopped_and_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_writes_faster_than_anybody_measures_meets_a_quota() {
+async fn disk_quota_stops_writes_between_usage_checks() {
     let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
     let fills = "head -c 50000000 /dev/zero > /tmp/a; head -c 50000000 /dev/zero > b; cat /tmp/a b | wc -c; exec sleep 1000";
     let mut instance = inputs(&node, 6, 1, fills);
@@ -230,7 +230,7 @@ async fn instances_share_their_package_and_keep_what_they_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stop_ends_with_the_last_process_and_not_with_its_grace() {
+async fn stop_completes_when_the_last_process_exits() {
     let node = Node::started().await;
     // The main process ends at once, and what it has begun a moment later.
     let command = "(trap 'sleep 0.2; exit' TERM; echo begun; while :; do sleep 0.02; done) & wait";
@@ -245,7 +245,7 @@ async fn stop_ends_with_the_last_process_and_not_with_its_grace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_an_application_outlive_its_versions() {
+async fn application_directories_persist_across_releases() {
     let (node, _) = sandboxed_node().await;
     let command = "cat /data/uploads/* 2>/dev/null; echo kept > /data/uploads/file; echo written; exec sleep 1000";
     for id in [1, 2] {

@@ -1,4 +1,4 @@
-//! Several pacemakers, of which some die, hang, or are all away for a while (H7, D1).
+//! Several pacemakers, of which some die, hang, or are all away for a while.
 
 use std::time::{Duration, Instant};
 
@@ -57,7 +57,7 @@ async fn assert_unaffected(node: &Node, running: &[InstanceReport], fresh: u64) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pacemaker_that_dies_is_passed_over() {
+async fn heart_fails_over_when_a_pacemaker_dies() {
     let (node, running) = start_cluster().await;
 
     node.pacemaker.stop();
@@ -71,7 +71,7 @@ async fn a_pacemaker_that_dies_is_passed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pacemaker_that_hangs_costs_no_more_than_a_second() {
+async fn hung_pacemaker_delays_the_heart_by_at_most_a_second() {
     let (node, running) = start_cluster().await;
 
     node.pacemaker.hang();
@@ -100,7 +100,7 @@ async fn a_report_gets_to_the_last_pacemaker_when_all_others_hang() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn when_all_pacemakers_return_nothing_moves() {
+async fn instances_are_undisturbed_when_all_pacemakers_come_back() {
     let mut node = Node::new().await;
     node.start_process(None);
     let mut instances: Vec<_> = (1..=3).map(|id| node.server(id)).collect();

@@ -123,7 +123,7 @@ fn an_application_has_an_ordinary_limit_of_open_files_and_may_raise_it() {
 }
 
 #[test]
-fn what_cannot_be_executed_is_recorded() {
+fn launch_failure_is_recorded() {
     let run = Run::new();
     let plain = run.directory().join("plain");
     fs::write(&plain, "no program").unwrap();
@@ -157,7 +157,7 @@ fn what_cannot_be_executed_is_recorded() {
 }
 
 #[test]
-fn a_stop_gives_grace_and_then_kills() {
+fn stop_kills_the_process_after_the_grace_period() {
     let graceful = Run::new();
     graceful.start(
         &graceful.shell("trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.02; done"),
@@ -183,7 +183,7 @@ fn a_stop_gives_grace_and_then_kills() {
 }
 
 #[test]
-fn children_of_a_script_get_the_grace_too() {
+fn child_processes_also_get_the_grace_period() {
     let run = Run::new();
     run.start(&run.shell(
         "(trap 'sleep 0.2; echo drained; exit' TERM; echo up; while :; do sleep 0.02; done) & wait",
@@ -197,7 +197,7 @@ fn children_of_a_script_get_the_grace_too() {
 }
 
 #[test]
-fn nothing_escapes_a_stop() {
+fn stop_kills_every_descendant_process() {
     let run = Run::new();
     write_escape_scripts(&run.directory());
     let mut specification = run.shell("./escape; exec sleep 1000");
@@ -227,7 +227,7 @@ fn nothing_outlives_the_main_process() {
 }
 
 #[test]
-fn what_a_killed_shim_leaves_is_killed_and_strangers_are_not() {
+fn orphans_of_a_killed_shim_are_killed_but_unrelated_processes_are_not() {
     let run = Run::new();
     let script = "setsid sh -c 'trap \"\" TERM; while :; do sleep 1; done' & \
                   (env -i setsid sleep 1000 &) ; \
@@ -272,7 +272,7 @@ fn a_late_kill_spares_the_next_run() {
 }
 
 #[test]
-fn a_run_that_is_called_off_leaves_nothing() {
+fn cancelled_run_leaves_nothing_behind() {
     let run = Run::new();
     run.start(&run.shell("setsid sleep 1001 & echo up; exec sleep 1002"));
     run.wait_output("up");
@@ -288,7 +288,7 @@ fn a_run_that_is_called_off_leaves_nothing() {
 }
 
 #[test]
-fn a_shim_whose_specification_is_gone_when_it_leaves_its_record_ends_its_run() {
+fn shim_aborts_its_run_if_the_specification_is_removed_during_startup() {
     let run = Run::new();
     let request = run.shell("exec sleep 1002").write(&run.records()).unwrap();
     // Keeps the record from being written.
@@ -333,7 +333,7 @@ fn a_reused_pid_is_neither_adopted_nor_signalled() {
 }
 
 #[test]
-fn many_cycles_leave_nothing() {
+fn repeated_runs_leak_nothing() {
     let run = Run::new();
     let specification = run.shell("exit 0");
     run.start(&specification);
@@ -376,7 +376,7 @@ fn runs_outlive_the_server_and_another_is_started() {
 }
 
 #[test]
-fn failed_launches_do_not_wear_the_server_out() {
+fn repeated_launch_failures_do_not_break_the_shim_server() {
     let run = Run::new();
     let mut specification = run.shell("");
     specification.arguments = vec!["/absent".to_owned()];
@@ -391,7 +391,7 @@ fn failed_launches_do_not_wear_the_server_out() {
 }
 
 #[test]
-fn a_late_order_does_not_begin_the_next_run() {
+fn stale_start_request_does_not_start_the_next_run() {
     let run = Run::new();
     let late = run.shell("exit 1").write(&run.records()).unwrap();
     run.shell("exit 2").write(&run.records()).unwrap();
@@ -419,7 +419,7 @@ fn starts_may_overlap() {
 }
 
 #[test]
-fn the_path_is_searched_as_always() {
+fn path_lookup_picks_the_first_executable_file() {
     let run = Run::new();
     let mut specification = run.shell("");
     for (directory, mode) in [("first", 0o644), ("second", 0o755), ("third", 0o755)] {
@@ -442,7 +442,7 @@ fn the_path_is_searched_as_always() {
 }
 
 #[test]
-fn an_environment_may_be_long() {
+fn large_environment_is_supported() {
     let run = Run::new();
     let mut specification = run.shell("echo ${#LONG}");
     let long = "x".repeat(100_000);
@@ -455,7 +455,7 @@ fn an_environment_may_be_long() {
 }
 
 #[test]
-fn an_order_that_the_kernel_cannot_take_is_refused_with_the_reason() {
+fn start_request_with_a_nul_byte_is_refused_with_the_reason() {
     let run = Run::new();
     let mut specification = run.shell("");
     specification.arguments.push("a\0b".to_owned());
@@ -471,7 +471,7 @@ fn an_order_that_the_kernel_cannot_take_is_refused_with_the_reason() {
 }
 
 #[test]
-fn a_program_that_was_replaced_on_disk_goes_on_starting_applications() {
+fn applications_still_start_after_the_shim_binary_is_replaced() {
     let directory = tempfile::tempdir().unwrap();
     let program = directory.path().join("pm");
     fs::copy(shim_program(), &program).unwrap();
@@ -488,7 +488,7 @@ fn a_program_that_was_replaced_on_disk_goes_on_starting_applications() {
 }
 
 #[test]
-fn a_program_that_is_no_shim_is_an_error() {
+fn program_that_is_not_a_shim_is_an_error() {
     let run = Run::new();
     let request = run.shell("").write(&run.records()).unwrap();
 

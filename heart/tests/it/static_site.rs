@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test]
-async fn the_program_serves_its_port_and_ends_at_sigterm() {
+async fn static_server_serves_its_port_and_exits_on_sigterm() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("index.html"), "home").unwrap();
     let address = testing::reserved_address();

@@ -60,7 +60,7 @@ mod tests {
     use super::number_of;
 
     #[test]
-    fn only_namespaces_of_tests_are_ours() {
+    fn only_test_namespaces_are_considered_for_cleanup() {
         assert_eq!(number_of("pmt17-s"), Some(17));
         assert_eq!(number_of("pmt0-3"), Some(0));
         for unrelated in ["pmt17", "pmt-1", "other-1", "pmt999-1", "pmtx-1", "xpmt1-1"] {

@@ -357,7 +357,7 @@ fn imports(
 const NONE: [&str; 0] = [];
 
 #[test]
-fn crates_import_only_what_they_may() {
+fn crates_use_only_allowed_dependencies() {
     let ours: BTreeSet<String> = EDGES.iter().map(|(name, _)| (*name).to_owned()).collect();
 
     for package in packages() {
@@ -396,7 +396,7 @@ fn pure_crates_list_no_runtime_no_clock_and_no_randomness() {
 }
 
 #[test]
-fn outside_crates_stay_where_they_belong() {
+fn restricted_dependencies_are_used_only_by_their_designated_crates() {
     for package in packages() {
         let listed = names(&package, |_| package.name != "workspace-features");
         for (outside, allowed_in) in CONFINED {
@@ -440,7 +440,7 @@ fn axum_is_named_only_by_http_modules() {
 }
 
 #[test]
-fn modules_import_each_other_in_no_circle() {
+fn modules_have_no_import_cycles() {
     let sources = sources();
 
     for package in packages() {
@@ -470,7 +470,7 @@ fn modules_import_each_other_in_no_circle() {
 }
 
 #[test]
-fn every_file_says_what_it_is_for() {
+fn every_file_starts_with_a_module_comment() {
     let sources = sources();
 
     let breaking = violations(&sources, |source| !source.text.starts_with("//! "));
@@ -501,7 +501,7 @@ fn every_crate_inherits_the_lints_of_the_workspace() {
 }
 
 #[test]
-fn pure_crates_repeat_the_settings_of_the_root() {
+fn pure_crates_repeat_the_root_clippy_settings() {
     let root = root();
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap();
     let lines = |text: &str| -> BTreeSet<String> {

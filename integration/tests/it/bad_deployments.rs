@@ -117,7 +117,7 @@ fn version(fault: &str) -> Result<TestApp> {
 }
 
 #[tokio::test]
-async fn bad_versions_are_refused_with_their_cause_and_cost_no_request() -> Result<()> {
+async fn bad_releases_are_refused_with_the_reason_and_no_request_fails() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &version("good")?).await?;
     let load = dev.load(&DevProcess::host("victim"), CONNECTIONS)?;
@@ -148,7 +148,7 @@ async fn bad_versions_are_refused_with_their_cause_and_cost_no_request() -> Resu
 }
 
 #[tokio::test]
-async fn version_that_dies_after_its_deployment_is_gone_back_from() -> Result<()> {
+async fn release_that_crashes_after_deployment_is_rolled_back() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &version("good")?).await?;
     deploy(&dev, &version("dies-later")?).await?;

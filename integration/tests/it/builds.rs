@@ -24,8 +24,7 @@ instances:
 "#;
 
 #[tokio::test]
-async fn changed_variable_reaches_the_build_with_a_rebuild_and_the_cache_with_a_clean_one()
--> Result<()> {
+async fn rebuild_applies_changed_variables_and_clean_also_refreshes_the_cache() -> Result<()> {
     let dev = DevProcess::start().await?;
     let source = tempfile::tempdir()?;
     fs::write(source.path().join("manifest.yml"), MANIFEST)?;
@@ -99,7 +98,7 @@ async fn soak_node_and_go_are_fetched_if_no_node_has_their_version() -> Result<(
 }
 
 #[tokio::test]
-async fn version_that_cannot_be_fetched_is_refused_before_the_upload() -> Result<()> {
+async fn unavailable_runtime_version_is_refused_before_the_upload() -> Result<()> {
     let dev = DevProcess::start().await?;
     let source = tempfile::tempdir()?;
     fs::write(

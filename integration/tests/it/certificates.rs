@@ -44,7 +44,7 @@ async fn until(cluster: &DevProcess, name: &str) -> Result<Option<Timestamp>> {
 }
 
 #[tokio::test]
-async fn domains_get_certificates_that_browsers_take_and_new_ones_before_they_end() -> Result<()> {
+async fn domains_get_trusted_certificates_that_are_renewed_before_expiry() -> Result<()> {
     let hosts = vec![SHOP.to_owned(), "any.shops.example.test".to_owned()];
     require(&[need::ROOT, need::PEBBLE, need::CHROMIUM, need::CERTUTIL]);
     let hello = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello");
@@ -94,8 +94,7 @@ async fn domains_get_certificates_that_browsers_take_and_new_ones_before_they_en
 }
 
 #[tokio::test]
-async fn authority_is_followed_through_redirects_and_decides_when_to_renew_and_to_retry()
--> Result<()> {
+async fn acme_client_follows_redirects_and_renewal_and_retry_hints() -> Result<()> {
     const LIMITED: &str = "limited.example.test";
     require(&[need::ROOT, need::PEBBLE]);
     let options = DevOptions {

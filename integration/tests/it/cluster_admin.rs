@@ -348,7 +348,7 @@ async fn machines_join_with_one_command_each() -> Result<()> {
 }
 
 #[tokio::test]
-async fn people_log_in_when_they_know_the_authority() -> Result<()> {
+async fn login_requires_the_ca_certificate_or_its_fingerprint() -> Result<()> {
     let mut admin = Admin::new()?;
     let created = admin.init().await?;
     admin.start(1)?;
@@ -485,7 +485,7 @@ async fn drain_of_the_only_machine_asks_on_a_terminal_and_warns_in_a_script() ->
 }
 
 #[tokio::test]
-async fn nobody_is_told_to_drain_a_machine_that_is_dead() -> Result<()> {
+async fn draining_is_not_suggested_for_a_dead_machine() -> Result<()> {
     let mut admin = Admin::with_a_busy_heart().await?;
     admin.kill_one(2).await?;
 
@@ -528,7 +528,7 @@ async fn an_empty_machine_leaves_and_is_forgotten() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_pacemaker_that_died_is_taken_out_and_another_is_not() -> Result<()> {
+async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     let output = admin.pm(&["cluster", "remove", "9"]).await?.failure()?;
     assert!(
@@ -604,7 +604,7 @@ async fn a_pacemaker_that_died_is_taken_out_and_another_is_not() -> Result<()> {
 }
 
 #[tokio::test]
-async fn certificates_renew_by_themselves_and_after_a_night_without_power() -> Result<()> {
+async fn certificates_renew_automatically_even_after_a_long_power_cut() -> Result<()> {
     /// So short that a test can outlive it, and long enough for two slow cores to renew in time.
     const LIFETIME: Duration = Duration::from_secs(8);
     let mut admin = Admin::new()?;

@@ -276,8 +276,8 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
 }
 
 #[tokio::test]
-async fn soak_an_upgrade_stops_at_a_machine_that_does_not_come_back_and_says_how_to_go_back()
--> Result<()> {
+async fn soak_upgrade_stops_at_a_machine_that_stays_down_and_explains_how_to_revert() -> Result<()>
+{
     let servers = Servers::boot(2).await?;
     servers
         .run(&format!(

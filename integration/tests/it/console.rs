@@ -53,7 +53,7 @@ async fn invite(dev: &DevProcess, name: &str) -> Result<String> {
 }
 
 #[tokio::test]
-async fn a_day_with_the_console() -> Result<()> {
+async fn everyday_console_tasks_work_in_a_browser() -> Result<()> {
     require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
@@ -97,7 +97,7 @@ pub(crate) async fn send(dev: &DevProcess, path: &str) -> Result<(StatusCode, St
 }
 
 #[tokio::test]
-async fn who_types_is_signed_in_once() -> Result<()> {
+async fn console_sign_in_link_works_only_once() -> Result<()> {
     let dev = DevProcess::start().await?;
     let opened = dev.client()?.change(&OPEN_CONSOLE, (), &(), None).await?;
     let url = format!("{}{}", dev.api()?, opened.path.reveal());

@@ -16,7 +16,7 @@ async fn environment(dev: &DevProcess, application: &str) -> Result<BTreeMap<Str
 }
 
 #[tokio::test]
-async fn a_process_is_given_what_the_contract_says_and_nothing_else() -> Result<()> {
+async fn process_receives_exactly_what_the_contract_specifies() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut application = TestApp::server("contract", "body")?;
     application.set(
@@ -141,7 +141,7 @@ async fn prepare_and_startup_see_their_part_of_the_contract() -> Result<()> {
 }
 
 #[tokio::test]
-async fn no_string_of_a_user_becomes_a_command() -> Result<()> {
+async fn user_input_is_never_executed_as_a_command() -> Result<()> {
     let dev = DevProcess::start().await?;
     let marker = dev.shared().join("pwned");
     let attack = format!(

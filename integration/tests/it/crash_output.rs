@@ -33,7 +33,7 @@ fn command<'a>(text: &'a str, prefix: &str) -> Result<Vec<&'a str>> {
 }
 
 #[tokio::test]
-async fn a_failed_deployment_can_be_asked_about_afterwards() -> Result<()> {
+async fn failed_deployment_can_be_inspected_afterwards() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command("stillborn", "python3 app.py")?;
     let stack = "at f ".repeat(2_000);
@@ -70,7 +70,7 @@ async fn a_failed_deployment_can_be_asked_about_afterwards() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_an_application_said_while_it_was_stopped_is_kept() -> Result<()> {
+async fn output_written_during_shutdown_is_kept() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command("shop", "python3 app.py")?;
     let code = "
@@ -112,7 +112,7 @@ http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_fore
 }
 
 #[tokio::test]
-async fn one_that_crashed_and_runs_again_says_why() -> Result<()> {
+async fn restarted_instance_shows_why_it_crashed() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::server("shop", "one")?;
     deploy(&dev, &application).await?;

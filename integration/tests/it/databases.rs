@@ -139,7 +139,7 @@ async fn check_export_import(dev: &DevProcess, database: &Value) -> Result<()> {
 }
 
 #[tokio::test]
-async fn application_of_2013_has_its_postgres() -> Result<()> {
+async fn application_from_2013_gets_a_postgres_database() -> Result<()> {
     let server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
@@ -199,7 +199,7 @@ async fn deploy_until_it_waits(dev: &DevProcess, source: &TestApp, reason: &str)
 }
 
 #[tokio::test]
-async fn deployment_waits_for_a_server_that_is_away() -> Result<()> {
+async fn deployment_waits_for_an_unreachable_database_server() -> Result<()> {
     let mut server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
@@ -245,7 +245,7 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
 }
 
 #[tokio::test]
-async fn application_of_2013_has_its_mysql() -> Result<()> {
+async fn application_from_2013_gets_a_mysql_database() -> Result<()> {
     let server = servers::mariadb().await?;
     let dev = DevProcess::start().await?;
     let output = server.offer(&dev, MYSQL, "admin").await?;

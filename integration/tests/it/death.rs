@@ -104,7 +104,7 @@ async fn heart_and_router_serve_from_disk_with_no_pacemaker() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_survives_a_kill() -> Result<()> {
+async fn acknowledged_changes_survive_a_kill() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     for round in 1..=5 {
         let name = format!("kept-{round}");
@@ -128,7 +128,7 @@ async fn what_was_acknowledged_survives_a_kill() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_deployment_goes_on_after_a_kill() -> Result<()> {
+async fn deployment_continues_after_a_kill() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     let mut application = TestApp::server("patient", "body")?;
     let gate = dev.shared().join("gate");
@@ -185,7 +185,7 @@ async fn a_killed_instance_is_restarted_and_no_client_sees_it() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_crash_loop_backs_off_beside_a_good_application() -> Result<()> {
+async fn crash_loop_backs_off_without_affecting_a_healthy_application() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("good", "good")?).await?;
     let crash = dev.shared().join("crash");
@@ -273,7 +273,7 @@ async fn a_second_dev_in_the_same_directory_is_refused() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_busy_port_is_named_with_its_flag() -> Result<()> {
+async fn port_in_use_error_names_the_port_and_its_flag() -> Result<()> {
     let dev = DevProcess::start().await?;
     let port = dev.router()?.port().to_string();
     let data = dev.directory().join("other");
@@ -299,7 +299,7 @@ async fn a_busy_port_is_named_with_its_flag() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_follower_that_is_interrupted_leaves_the_job_alone() -> Result<()> {
+async fn interrupting_pm_while_it_follows_a_job_leaves_the_job_running() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut application = TestApp::server("patient", "body")?;
     let gate = dev.shared().join("gate");

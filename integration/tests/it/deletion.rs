@@ -29,7 +29,7 @@ ThreadingHTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
 "#;
 
 #[tokio::test]
-async fn deleted_application_answers_what_it_has_begun_and_frees_its_name() -> Result<()> {
+async fn deleted_application_finishes_in_flight_requests_and_frees_its_name() -> Result<()> {
     let dev = DevProcess::start().await?;
     let (started_at, release) = (dev.shared().join("begun"), dev.shared().join("release"));
     let command = format!(

@@ -94,7 +94,7 @@ async fn an_instance_sleeps_between_requests_and_crons_but_not_during_one() -> R
 }
 
 #[tokio::test]
-async fn types_follow_their_requests_and_their_backlog_without_losing_a_request() -> Result<()> {
+async fn autoscaling_follows_traffic_and_backlog_without_losing_requests() -> Result<()> {
     let dev = DevProcess::start().await?;
     let backlog = dev.shared().join("backlog");
     fs::write(&backlog, "0")?;

@@ -38,7 +38,7 @@ async fn first_deploy_answers_through_the_router() -> Result<()> {
 
 /// The disk of the last pacemaker that had it was replaced, say.
 #[tokio::test]
-async fn a_package_that_nobody_has_any_more_is_uploaded_again() -> Result<()> {
+async fn package_lost_by_the_cluster_is_uploaded_again() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
     deploy(&dev, &application).await?;
@@ -92,7 +92,7 @@ async fn dev_deploys_a_directory_at_its_start() -> Result<()> {
 }
 
 #[tokio::test]
-async fn dev_goes_on_when_its_first_deployment_fails() -> Result<()> {
+async fn dev_keeps_running_when_its_first_deployment_fails() -> Result<()> {
     let application = TestApp::command("stillborn", "false %(port)d")?;
     let options = DevOptions {
         deploy: Some(application.path().to_owned()),
@@ -115,7 +115,7 @@ async fn dev_goes_on_when_its_first_deployment_fails() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_version_that_is_not_promoted_waits_beside_the_current_one() -> Result<()> {
+async fn unpromoted_release_waits_alongside_the_current_one() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
     deploy(&dev, &application).await?;
@@ -137,7 +137,7 @@ async fn a_version_that_is_not_promoted_waits_beside_the_current_one() -> Result
 }
 
 #[tokio::test]
-async fn a_detached_deployment_goes_on_in_the_cluster() -> Result<()> {
+async fn detached_deployment_continues_in_the_cluster() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
 
@@ -160,7 +160,7 @@ async fn a_detached_deployment_goes_on_in_the_cluster() -> Result<()> {
 }
 
 #[tokio::test]
-async fn every_listing_is_json_when_asked() -> Result<()> {
+async fn every_listing_supports_json_output() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;
 
@@ -199,7 +199,7 @@ async fn every_listing_is_json_when_asked() -> Result<()> {
 }
 
 #[tokio::test]
-async fn workspaces_keep_equal_names_apart() -> Result<()> {
+async fn same_application_name_can_be_used_in_different_workspaces() -> Result<()> {
     let dev = DevProcess::start().await?;
     dev.pm(&["workspace", "create", "test", "--name", "Test bench"])
         .await?
@@ -243,7 +243,7 @@ async fn a_hostname_belongs_to_one_application() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_is_typed_wrong_is_told_in_json_when_asked() -> Result<()> {
+async fn usage_errors_are_printed_as_json_when_requested() -> Result<()> {
     let home = tempfile::tempdir()?;
     let output = PmOutput::of(home.path(), &["scale", "--format", "json"]).await?;
     assert_eq!(output.code, Some(2), "{output:?}");

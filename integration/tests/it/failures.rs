@@ -157,7 +157,7 @@ async fn a_failing_startup_command_shows_its_output() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_process_that_ends_shows_its_last_words() -> Result<()> {
+async fn process_that_exits_shows_its_last_output() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
     fixture
         .application
@@ -185,7 +185,7 @@ async fn a_program_that_does_not_exist_is_named() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_process_that_never_listens_is_given_up() -> Result<()> {
+async fn process_that_never_listens_fails_the_deployment() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
     let code = "import time\nprint('dreaming', flush=True)\ntime.sleep(600)";
     fixture.application.file("server.py", code)?;
@@ -204,8 +204,7 @@ async fn a_process_that_never_listens_is_given_up() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_server_that_listens_where_no_request_comes_does_not_replace_one_that_works() -> Result<()>
-{
+async fn release_listening_on_the_wrong_address_does_not_replace_a_working_one() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
     fixture.application.set(
         "/instances/0/runtime/parameters/launch_command",
@@ -236,7 +235,7 @@ async fn a_health_path_that_does_not_answer_is_named() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_node_without_a_free_port_says_so() -> Result<()> {
+async fn node_without_a_free_port_reports_the_reason() -> Result<()> {
     // Two ports: one for release 1; a stranger has the other.
     let options = DevOptions {
         instance_ports: Some(2),

@@ -1,4 +1,4 @@
-//! E4: the pacemaker's disk is full: changes and uploads are refused with words, applications are
+//! The pacemaker's disk is full: changes and uploads are refused with words, applications are
 //! served, nothing acknowledged is lost, and changes go on without a restart when there is room. A
 //! package that does not fit beside its copy in the store leaves the disk as it was.
 
@@ -154,7 +154,7 @@ fn noise(length: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_package_that_does_not_fit_beside_itself_leaves_room_for_changes() -> Result<()> {
+async fn package_too_large_for_the_disk_leaves_space_for_other_changes() -> Result<()> {
     require(&[need::ROOT]);
     let mut dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;

@@ -8,7 +8,7 @@ use testing::need;
 use tokio::process::Command;
 
 #[tokio::test]
-async fn client_that_was_generated_from_the_document_deploys_and_deletes() -> Result<()> {
+async fn client_generated_from_openapi_deploys_and_deletes() -> Result<()> {
     let generator = need::CLIENT_GENERATOR.path();
     let dev = DevProcess::start().await?;
     let document = format!("{}/v1/openapi.json", dev.api()?);

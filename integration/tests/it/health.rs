@@ -58,7 +58,7 @@ async fn wait_served_by(dev: &DevProcess, name: &str, expected: &[u64]) -> Resul
 }
 
 #[tokio::test]
-async fn requests_go_to_who_is_healthy_and_to_all_when_nobody_is() -> Result<()> {
+async fn requests_go_to_healthy_instances_or_to_all_if_none_is_healthy() -> Result<()> {
     let dev = DevProcess::start().await?;
     let health = json!({"path": "/up", "interval": "100ms", "unhealthy_after": 2});
     let ids = deployed(&dev, "ward", health).await?;
@@ -96,7 +96,7 @@ async fn requests_go_to_who_is_healthy_and_to_all_when_nobody_is() -> Result<()>
 }
 
 #[tokio::test]
-async fn who_lacks_a_database_is_started_anew_once_and_not_in_circles() -> Result<()> {
+async fn instances_that_stay_unhealthy_are_restarted_only_once() -> Result<()> {
     let dev = DevProcess::start().await?;
     let health =
         json!({"path": "/up", "interval": "100ms", "unhealthy_after": 1, "restart_after": 3});

@@ -150,7 +150,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn an_archive_that_wants_out_or_blows_up_is_refused_and_leaves_nothing() -> Result<()> {
+async fn path_traversal_and_archive_bombs_are_rejected_without_leftovers() -> Result<()> {
     let fixture = Fixture::new().await?;
     let archives = tempfile::tempdir()?;
     let kinds = [

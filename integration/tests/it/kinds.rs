@@ -46,7 +46,7 @@ async fn a_standalone_process_that_ends_at_once_fails_the_deployment() -> Result
 }
 
 #[tokio::test]
-async fn a_type_can_be_scaled_to_nothing_and_back() -> Result<()> {
+async fn type_can_be_scaled_to_zero_and_back() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;
     let host = DevProcess::host("hello");

@@ -33,18 +33,18 @@ async fn check(language: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_sample_in_python_answers() -> Result<()> {
+async fn python_sample_serves_requests() -> Result<()> {
     check("python").await
 }
 
 #[tokio::test]
-async fn the_sample_in_javascript_answers() -> Result<()> {
+async fn javascript_sample_serves_requests() -> Result<()> {
     require(&[need::NODE]);
     check("node").await
 }
 
 #[tokio::test]
-async fn the_sample_in_php_answers() -> Result<()> {
+async fn php_sample_serves_requests() -> Result<()> {
     require(&[need::PHP_FPM]);
     check("php").await
 }
@@ -69,7 +69,7 @@ instances:
 "#;
 
 #[tokio::test]
-async fn virtual_environment_works_where_it_was_not_made() -> Result<()> {
+async fn virtual_environment_works_after_being_moved() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let source = tempfile::tempdir()?;

@@ -54,7 +54,7 @@ async fn a_wrong_token_is_refused_and_not_kept() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_token_of_a_node_opens_nothing_for_people() -> Result<()> {
+async fn node_token_cannot_be_used_as_a_user_token() -> Result<()> {
     let dev = DevProcess::start().await?;
     let home = tempfile::tempdir()?;
     let token = token(&dev, "node_token")?;
@@ -76,7 +76,7 @@ async fn the_token_of_a_node_opens_nothing_for_people() -> Result<()> {
 }
 
 #[tokio::test]
-async fn person_who_was_invited_chooses_a_password() -> Result<()> {
+async fn invited_user_chooses_a_password() -> Result<()> {
     let dev = DevProcess::start().await?;
     let url = dev.api()?;
     let homes = [tempfile::tempdir()?, tempfile::tempdir()?];
@@ -128,7 +128,7 @@ async fn person_who_was_invited_chooses_a_password() -> Result<()> {
 }
 
 #[tokio::test]
-async fn guesses_tell_nothing_and_become_slow() -> Result<()> {
+async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Result<()> {
     let dev = DevProcess::start().await?;
     let url = dev.api()?;
     let home = tempfile::tempdir()?;
@@ -158,7 +158,7 @@ async fn guesses_tell_nothing_and_become_slow() -> Result<()> {
 }
 
 #[tokio::test]
-async fn only_workspace_needs_no_flag() -> Result<()> {
+async fn workspace_flag_is_optional_when_there_is_only_one_workspace() -> Result<()> {
     let dev = DevProcess::start().await?;
     dev.pm(&["workspace", "create", "live"]).await?.success()?;
     let created = dev

@@ -49,7 +49,7 @@ fn selectors(alerts: &str) -> Vec<&str> {
 }
 
 #[test]
-fn every_alert_leads_to_a_section_of_the_manual() -> Result<()> {
+fn every_alert_links_to_a_section_of_the_manual() -> Result<()> {
     let alerts = shipped("packaging/prometheus/alerts.yml")?;
     let links = values(&alerts, "manual");
 
@@ -174,7 +174,7 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
 }
 
 #[tokio::test]
-async fn prometheus_watches_a_cluster_and_says_when_a_machine_is_lost() -> Result<()> {
+async fn prometheus_scrapes_a_cluster_and_alerts_when_a_machine_is_lost() -> Result<()> {
     require(&[need::PROMETHEUS]);
     let mut cluster = NamespaceCluster::start(&[ALL_ROLES, "heart,router"]).await?;
     cluster.deploy(&TestApp::site(APPLICATION, "one")?).await?;

@@ -114,7 +114,7 @@ impl TestNetwork {
 }
 
 #[tokio::test]
-async fn faults_cut_what_they_say_and_no_more() -> Result<()> {
+async fn network_faults_cut_only_the_intended_links() -> Result<()> {
     let net = TestNetwork::open(3).await?;
     let all = ["1>2", "1>3", "2>1", "2>3", "3>1", "3>2"];
     ensure!(net.reachable_pairs().await? == all);
@@ -140,7 +140,7 @@ async fn faults_cut_what_they_say_and_no_more() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_narrow_cable_is_slow() -> Result<()> {
+async fn bandwidth_limit_slows_a_link_down() -> Result<()> {
     let net = TestNetwork::open(2).await?;
     // Two megabits through a cable of one megabit.
     std::fs::write(net.directory.path().join("large"), vec![b'x'; 256 * 1024])?;
@@ -201,7 +201,7 @@ async fn a_machine_has_a_boot_id_of_its_own() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_a_dead_test_left_is_removed_by_the_next() -> Result<()> {
+async fn leftovers_of_a_killed_test_are_removed_by_the_next_test() -> Result<()> {
     /// Held by who owns or removes what has this number, which no network takes.
     const LOCK: &str = "/run/paasmaker-test-networks/250";
     require(&[need::ROOT, need::IPROUTE, need::NFTABLES]);

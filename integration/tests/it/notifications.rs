@@ -184,7 +184,7 @@ async fn check_formats(receivers: &Receivers) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> Result<()> {
+async fn failed_deployment_and_its_resolution_are_reported_in_every_format() -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
     let dev = DevProcess::start().await?;
     for name in ["shop", "blog"] {
@@ -235,8 +235,7 @@ async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> 
 }
 
 #[tokio::test]
-async fn email_is_sent_with_tls_and_a_login_and_the_replies_of_the_server_stay_private()
--> Result<()> {
+async fn email_uses_tls_and_authentication_and_server_replies_stay_private() -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
     let options = DevOptions {
         trusted: Some(receivers.directory.path().join("certificate.pem")),
@@ -297,7 +296,7 @@ async fn email_is_sent_with_tls_and_a_login_and_the_replies_of_the_server_stay_p
 }
 
 #[tokio::test]
-async fn the_end_of_a_deployment_counts_the_requests_during_the_switch() -> Result<()> {
+async fn finished_deployment_reports_request_counts_during_the_switchover() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("shop", "one")?).await?;
     let load = dev.load(&DevProcess::host("shop"), 1)?;

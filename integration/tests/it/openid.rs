@@ -96,7 +96,7 @@ async fn with_device(dev: &DevProcess, user: &str) -> Result<(bool, String)> {
 }
 
 #[tokio::test]
-async fn people_log_in_at_a_provider_whose_groups_have_roles() -> Result<()> {
+async fn users_log_in_with_openid_and_get_roles_from_their_groups() -> Result<()> {
     require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
     let modules = need::OIDC_PROVIDER.path();
     let dev = DevProcess::start().await?;

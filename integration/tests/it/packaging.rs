@@ -51,7 +51,7 @@ fn unpack(package: &Path, root: &Path) -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_the_package_installs_serves_an_application() -> Result<()> {
+async fn installed_package_serves_an_application() -> Result<()> {
     require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
     let root = directory.path().join("root");
@@ -75,7 +75,7 @@ async fn what_the_package_installs_serves_an_application() -> Result<()> {
 }
 
 #[test]
-fn what_goes_with_the_program_is_in_its_place() -> Result<()> {
+fn package_installs_the_unit_file_config_docs_and_completions() -> Result<()> {
     require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
     let root = directory.path().join("root");
@@ -123,7 +123,7 @@ fn what_goes_with_the_program_is_in_its_place() -> Result<()> {
 }
 
 #[test]
-fn equal_packages_have_equal_bytes() -> Result<()> {
+fn package_builds_are_reproducible() -> Result<()> {
     require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
 

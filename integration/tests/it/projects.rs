@@ -34,7 +34,7 @@ fn write(directory: &Path) -> Result<()> {
 }
 
 #[tokio::test]
-async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
+async fn procfile_is_enough_and_workers_stay_scaled_across_deployments() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("shop");
@@ -89,7 +89,7 @@ async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
 }
 
 #[tokio::test]
-async fn manifest_that_is_written_down_does_the_same() -> Result<()> {
+async fn manifest_written_by_pm_init_behaves_like_the_detected_one() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("shop");
@@ -161,7 +161,7 @@ fn write_server(directory: &Path, hook: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn applications_of_old_platforms_find_their_directories_again() -> Result<()> {
+async fn applications_from_old_platforms_get_the_directories_they_expect() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let (first, second) = (
@@ -195,7 +195,7 @@ async fn applications_of_old_platforms_find_their_directories_again() -> Result<
 }
 
 #[tokio::test]
-async fn database_of_a_compose_file_is_created_only_for_an_application_without_one() -> Result<()> {
+async fn compose_database_is_created_only_if_the_application_has_none() -> Result<()> {
     const COMPOSE: &str = r#"
 services:
   web:

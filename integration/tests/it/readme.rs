@@ -73,7 +73,7 @@ fn the_readme_starts_with_the_commands_for_a_fresh_clone() -> Result<()> {
 }
 
 #[test]
-fn the_example_of_a_cron_is_a_manifest() -> Result<()> {
+fn cron_example_is_a_valid_manifest() -> Result<()> {
     const BEFORE: &str = "\
 manifest: {format: 1}
 application: {name: chores}
@@ -95,7 +95,7 @@ instances:
 }
 
 #[test]
-fn the_examples_of_manifests_are_manifests() -> Result<()> {
+fn manifest_examples_are_valid() -> Result<()> {
     for text in [parts()?.1, page("reference/manifest.md")?] {
         let (_, rest) = text
             .split_once("```yaml\nmanifest:")
@@ -109,7 +109,7 @@ fn the_examples_of_manifests_are_manifests() -> Result<()> {
 }
 
 #[test]
-fn the_samples_are_what_the_page_says() -> Result<()> {
+fn samples_match_the_readme() -> Result<()> {
     let (_, text) = parts()?;
     let sample = |path: &str| std::fs::read_to_string(root().join("manifests").join(path));
     let (_, rest) = text.split_once("```yaml\n").context("a manifest")?;
@@ -154,7 +154,7 @@ fn the_signature_is_checked_as_the_sample_checks_it() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_tour_works_as_it_stands() -> Result<()> {
+async fn tour_works_as_written() -> Result<()> {
     let options = integration::DevOptions {
         deploy: Some(root().join("manifests/hello")),
         ..integration::DevOptions::default()
@@ -229,7 +229,7 @@ impl DevCluster {
 }
 
 #[tokio::test]
-async fn the_part_about_clusters_works_as_it_stands() -> Result<()> {
+async fn cluster_section_works_as_written() -> Result<()> {
     let (text, _) = parts()?;
     let mut lines = shell_lines(&text).into_iter();
     let script = lines.next().context("a cluster is started first")?;

@@ -75,7 +75,7 @@ async fn migration_runs_once_for_each_release_and_one_that_fails_changes_nothing
 }
 
 #[tokio::test]
-async fn migration_that_was_interrupted_is_told_and_not_run_again() -> Result<()> {
+async fn interrupted_migration_is_reported_and_not_rerun() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     let mut shop = MigratingApp::new(&dev, "slow")?;
     let commands = ["echo begun >> $RECORD", "sleep 600"];
@@ -108,7 +108,7 @@ async fn migration_that_was_interrupted_is_told_and_not_run_again() -> Result<()
 }
 
 #[tokio::test]
-async fn deployments_that_meet_follow_each_other() -> Result<()> {
+async fn concurrent_deployments_run_one_after_another() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut shop = MigratingApp::new(&dev, "meet")?;
     let gate = dev.shared().join("gate");

@@ -156,7 +156,7 @@ async fn wait_for_body(dev: &DevProcess, text: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn push_to_a_forge_deploys_when_its_hook_is_genuine() -> Result<()> {
+async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
 
@@ -325,7 +325,7 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
 }
 
 #[tokio::test]
-async fn commit_is_one_package_whichever_way_it_comes() -> Result<()> {
+async fn commit_yields_the_same_package_however_it_is_deployed() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
     for workspace in ["pushed", "fetched"] {
@@ -475,7 +475,7 @@ impl Ssh {
 }
 
 #[tokio::test]
-async fn repository_is_read_by_a_deploy_key() -> Result<()> {
+async fn repository_is_fetched_with_a_deploy_key() -> Result<()> {
     require(&[need::SSHD]);
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;

@@ -127,7 +127,7 @@ async fn an_exclusive_type_never_runs_in_two_versions_and_loses_no_request() -> 
 }
 
 #[tokio::test]
-async fn the_version_before_is_stopped_when_its_watch_ends() -> Result<()> {
+async fn previous_release_is_stopped_when_the_watch_window_ends() -> Result<()> {
     let options = integration::DevOptions {
         watch_window: Some(1),
         ..integration::DevOptions::default()

@@ -38,7 +38,7 @@ fn command(dev: &DevProcess, words: &[&str]) -> Result<Command> {
 }
 
 #[tokio::test]
-async fn command_has_the_files_the_words_and_the_exit_code() -> Result<()> {
+async fn command_gets_its_files_and_arguments_and_returns_its_exit_code() -> Result<()> {
     let dev = deployed("desk").await?;
     let home = dev.directory().join("config");
     let set = ["env", "set", "desk", "API_KEY"];
@@ -70,7 +70,7 @@ async fn command_has_the_files_the_words_and_the_exit_code() -> Result<()> {
 }
 
 #[tokio::test]
-async fn hundred_megabytes_pass_whole() -> Result<()> {
+async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
     let dev = deployed("pipe").await?;
     let (input_file, output_file) = (dev.directory().join("given"), dev.directory().join("taken"));
     let mut file = File::create(&input_file)?;
@@ -101,7 +101,7 @@ async fn hundred_megabytes_pass_whole() -> Result<()> {
 }
 
 #[tokio::test]
-async fn program_has_a_terminal_where_there_is_one() -> Result<()> {
+async fn command_gets_a_terminal_if_the_client_has_one() -> Result<()> {
     let dev = deployed("term").await?;
     // Python lends its own terminal, types a name, and presses Ctrl-C.
     let typist = r#"
@@ -149,7 +149,7 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 }
 
 #[tokio::test]
-async fn command_ends_with_who_runs_it() -> Result<()> {
+async fn command_stops_when_its_client_is_killed() -> Result<()> {
     let dev = deployed("left").await?;
     let record = dev.shared().join("record");
     let script = format!(
@@ -187,7 +187,7 @@ async fn runs(dev: &DevProcess, state: &str) -> Result<Vec<String>> {
 }
 
 #[tokio::test]
-async fn detached_command_goes_on_as_a_job() -> Result<()> {
+async fn detached_command_continues_as_a_job() -> Result<()> {
     let dev = deployed("night").await?;
     let home = dev.directory().join("config");
     let set = ["env", "set", "night", "API_KEY"];
@@ -252,7 +252,7 @@ fn is_running(command: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn command_that_somebody_waits_for_is_listed_and_ended_by_others() -> Result<()> {
+async fn attached_command_can_be_listed_and_stopped_from_another_client() -> Result<()> {
     let dev = deployed("watched").await?;
     let run = command(&dev, &["run", "watched", "--", "sleep", "1001"])?.spawn()?;
     let listed = || async { runs(&dev, "running").await.ok()?.pop() };
@@ -273,7 +273,7 @@ async fn command_that_somebody_waits_for_is_listed_and_ended_by_others() -> Resu
 }
 
 #[tokio::test]
-async fn command_beside_an_instance_sees_what_it_does() -> Result<()> {
+async fn exec_sees_the_files_of_the_running_instance() -> Result<()> {
     let dev = DevProcess::start().await?;
     let launch = "sh -c 'echo changed > greeting; echo mine > /tmp/own; exec python3 -u -m http.server %(port)d'";
     let application = TestApp::command("room", launch)?;

@@ -45,7 +45,7 @@ fn files_with(directory: &Path, text: &str, found: &mut Vec<String>) -> Result<(
 }
 
 #[tokio::test]
-async fn secret_reaches_the_application_and_no_file_and_no_log() -> Result<()> {
+async fn secret_reaches_the_application_without_leaking_to_files_or_logs() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     let home = dev.directory().join("config");
     let set = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
@@ -106,7 +106,7 @@ async fn secret_reaches_the_application_and_no_file_and_no_log() -> Result<()> {
 }
 
 #[tokio::test]
-async fn settings_change_without_a_lost_request_and_come_back_with_their_release() -> Result<()> {
+async fn settings_change_without_losing_requests_and_roll_back_with_their_release() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command("level", "python3 -u server.py %(port)d")?;
     application.file("server.py", SERVER)?;

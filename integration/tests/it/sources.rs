@@ -56,7 +56,7 @@ pub(crate) async fn commit(directory: &Path, subject: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn repository_is_deployed_by_its_address() -> Result<()> {
+async fn git_repository_is_deployed_from_its_url() -> Result<()> {
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;
     let address = format!("file://{}", directory.display());
@@ -103,7 +103,7 @@ pub(crate) async fn push(
 }
 
 #[tokio::test]
-async fn push_deploys_and_is_refused_with_its_build() -> Result<()> {
+async fn push_deploys_and_is_rejected_if_its_build_fails() -> Result<()> {
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;
     let program = integration::pm_program()?;
@@ -176,7 +176,7 @@ async fn push_deploys_and_is_refused_with_its_build() -> Result<()> {
 }
 
 #[tokio::test]
-async fn archive_is_deployed_as_what_is_in_it() -> Result<()> {
+async fn deploying_an_archive_deploys_its_contents() -> Result<()> {
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;
     let archive = dev.directory().join("shop-1.0.tar.gz");
@@ -195,7 +195,7 @@ async fn archive_is_deployed_as_what_is_in_it() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_very_package_goes_to_the_next_stage() -> Result<()> {
+async fn next_stage_gets_the_identical_package() -> Result<()> {
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;
     dev.pm(&["deploy", &directory.display().to_string()])
@@ -236,7 +236,7 @@ async fn the_very_package_goes_to_the_next_stage() -> Result<()> {
 }
 
 #[tokio::test]
-async fn repository_of_mercurial_is_deployed_by_its_address() -> Result<()> {
+async fn mercurial_repository_is_deployed_from_its_url() -> Result<()> {
     require(&[need::MERCURIAL]);
     let dev = DevProcess::start().await?;
     let directory = dev.directory().join("shop");
@@ -276,7 +276,7 @@ required = true
 ";
 
 #[tokio::test]
-async fn large_files_of_a_pushed_commit_come_along() -> Result<()> {
+async fn large_files_of_a_pushed_commit_are_included() -> Result<()> {
     require(&[need::GIT_LFS]);
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;

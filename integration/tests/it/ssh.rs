@@ -191,7 +191,7 @@ async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_key_opens_only_what_its_user_may_see() -> Result<()> {
+async fn ssh_key_grants_only_the_permissions_of_its_user() -> Result<()> {
     require(&[need::SSH]);
     let cluster = SshCluster::open().await?;
     for name in ["shop", "payroll"] {

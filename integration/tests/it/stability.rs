@@ -4,7 +4,7 @@ use anyhow::Result;
 use integration::{Cluster, DevProcess, TestApp, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_and_restarts_go_on_without_a_pacemaker() -> Result<()> {
+async fn requests_and_restarts_continue_without_a_pacemaker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let mut application = TestApp::server("steady", "body")?;
     application.set("/instances/0/quantity", 2.into())?;

@@ -70,7 +70,7 @@ async fn outsider_client(cluster: &NamespaceCluster) -> Result<Client> {
 }
 
 #[tokio::test]
-async fn what_an_application_does_is_told_by_every_pacemaker_also_when_one_is_lost() -> Result<()> {
+async fn every_pacemaker_serves_application_statistics_even_when_one_is_down() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&[ALL_ROLES; 3]).await?;
     let mut application = TestApp::server(APPLICATION, "body")?;
     application.file("unhealthy", "")?;

@@ -22,7 +22,7 @@ async fn pm(dev: &DevProcess, variables: &[(&str, &str)], words: &[&str]) -> Res
 }
 
 #[tokio::test]
-async fn names_of_applications_know_no_case() -> Result<()> {
+async fn application_names_are_case_insensitive() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("crlf", "one")?).await?;
     deploy(&dev, &TestApp::site("CRLF", "two")?).await?;
@@ -47,7 +47,7 @@ async fn names_of_applications_know_no_case() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_messages_write_can_be_typed() -> Result<()> {
+async fn identifiers_printed_in_messages_are_accepted_as_arguments() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;
     deploy(&dev, &TestApp::site("hello", "two")?).await?;
@@ -79,7 +79,7 @@ async fn what_messages_write_can_be_typed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn variables_that_say_nothing_count_as_none_and_wrong_ones_are_named() -> Result<()> {
+async fn empty_variables_count_as_unset_and_invalid_ones_are_named() -> Result<()> {
     let dev = DevProcess::start().await?;
 
     let empty = ["PM_WORKSPACE", "PM_URL", "PM_CA", "PM_TOKEN"].map(|name| (name, ""));
@@ -94,7 +94,7 @@ async fn variables_that_say_nothing_count_as_none_and_wrong_ones_are_named() -> 
 }
 
 #[tokio::test]
-async fn an_address_is_understood_or_its_mistake_is_named() -> Result<()> {
+async fn address_is_parsed_or_rejected_with_the_reason() -> Result<()> {
     let dev = DevProcess::start().await?;
     let address = dev.api()?.trim_start_matches("http://").to_owned();
 
@@ -123,7 +123,7 @@ async fn an_address_is_understood_or_its_mistake_is_named() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_manifest_is_validated_as_a_deployment_would_take_it() -> Result<()> {
+async fn manifest_validation_applies_the_same_checks_as_a_deployment() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let home = tempfile::tempdir()?;
     let text = "\

@@ -10,7 +10,7 @@ use testing::{need, require};
 use crate::support::body;
 
 #[tokio::test]
-async fn data_of_pm_dev_of_the_first_release_opens_whole_and_goes_on() -> Result<()> {
+async fn dev_data_from_the_first_pm_version_loads_and_keeps_working() -> Result<()> {
     let dev = DevProcess::start_on_data_of(Released::FIRST).await?;
     has_applications(&dev, 2, &[]).await?;
     rolls_back(&dev, 1).await?;
@@ -19,7 +19,7 @@ async fn data_of_pm_dev_of_the_first_release_opens_whole_and_goes_on() -> Result
 }
 
 #[tokio::test]
-async fn data_of_pm_dev_of_the_second_release_opens_whole_and_goes_on() -> Result<()> {
+async fn dev_data_from_the_second_pm_version_loads_and_keeps_working() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start_on_data_of(Released::SECOND).await?;
     has_applications(&dev, 4, &[("notes", 1), ("db.notes", 1)]).await?;
@@ -30,7 +30,7 @@ async fn data_of_pm_dev_of_the_second_release_opens_whole_and_goes_on() -> Resul
 }
 
 #[tokio::test]
-async fn data_of_pm_dev_of_the_third_release_opens_whole_and_continues() -> Result<()> {
+async fn dev_data_from_the_third_pm_version_loads_and_keeps_working() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start_on_data_of(Released::THIRD).await?;
     has_applications(&dev, 4, &[("notes", 1), ("db.notes", 1), ("wiki", 2)]).await?;

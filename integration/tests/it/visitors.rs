@@ -25,7 +25,7 @@ fn administrator(dev: &DevProcess) -> Result<String> {
 }
 
 #[tokio::test]
-async fn pm_works_through_the_https_of_routers() -> Result<()> {
+async fn pm_works_over_https_through_routers() -> Result<()> {
     let options = DevOptions {
         https: true,
         ..DevOptions::default()
@@ -135,7 +135,7 @@ async fn try_password(target: Target<'_>, from: u8, password: &str) -> Result<Re
 }
 
 #[tokio::test]
-async fn visitors_are_told_apart_and_cannot_pretend_to_be_elsewhere() -> Result<()> {
+async fn clients_are_identified_by_address_and_cannot_spoof_it() -> Result<()> {
     let dev = DevProcess::start().await?;
     let invite = [
         "user", "invite", "ada", "--role", "viewer", "--format", "json",

@@ -102,8 +102,7 @@ async fn a_free_workspace_gives_its_applications_variables_machines_and_limits()
 }
 
 #[tokio::test]
-async fn publishing_brings_settings_data_and_domains_and_a_pulled_file_reaches_the_database()
--> Result<()> {
+async fn publish_carries_settings_data_and_domains_and_pulled_variables_work() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let mut shop = TestApp::server("shop", "ready")?;

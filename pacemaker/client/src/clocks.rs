@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_of_the_way_is_counted_and_a_long_way_says_nothing() {
+    fn clock_offset_allows_for_half_the_round_trip_and_ignores_slow_replies() {
         let comparison = Comparison {
             sent_at: Instant::now(),
             local_time: Timestamp(10_000),

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_node_opens_what_it_sealed() {
+    fn only_the_node_that_sealed_data_can_unseal_it() {
         let directory = tempfile::tempdir().unwrap();
         let key = DiskKey::load(&directory.path().join("key")).unwrap();
         let sealed = key.seal(b"open sesame").unwrap();

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_as_people_write_them() {
+    fn common_dotenv_syntax_is_parsed() {
         for (text, value) in [
             ("A=1", "1"),
             ("export A=1\n", "1"),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn line_that_sets_nothing_is_named() {
+    fn line_without_an_assignment_is_reported() {
         let error = parse("A=\"1\n2\"\n\nnothing here\n").unwrap_err();
         assert_eq!(
             error.to_string(),
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn variables_round_trip_through_a_dotenv_file() {
         let values = [
             "",
             "a b",

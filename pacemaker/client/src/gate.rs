@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn pacemakers_and_bearers_of_a_known_token_pass_and_nobody_else() {
+    fn only_pacemakers_and_known_tokens_are_admitted() {
         let gate = Gate::new(vec![Digest::of(b"known").to_string()]);
         let no_headers = HeaderMap::new();
         let with_bearer = |text: &str| {

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn token_that_no_header_can_carry_is_refused_at_once() {
+    fn token_that_is_not_a_valid_header_value_is_rejected_immediately() {
         let error = Client::new(&[ENDPOINT.to_owned()], "line\nbreak").unwrap_err();
 
         assert!(matches!(error, Error::Configuration { .. }), "{error}");

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_are_typed_at_providers_that_speak_tls() {
+    fn issuer_url_must_use_https_unless_it_is_local() {
         for (url, is_allowed) in [
             ("https://login.example.com/realms/company", true),
             ("http://127.0.0.1:9000", true),

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_upload_says_how_far_it_is_while_it_goes_on() {
+    async fn upload_reports_its_progress() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("package");
         std::fs::File::create(&file).unwrap().set_len(SIZE).unwrap();

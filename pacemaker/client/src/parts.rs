@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_found_again_behind_what_was_inserted() {
+    fn insertion_changes_at_most_two_parts() {
         // Numbers without repetition.
         let numbers =
             (0_u32..200_000).flat_map(|number| number.wrapping_mul(2_654_435_761).to_be_bytes());

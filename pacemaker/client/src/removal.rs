@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_answers_that_go_on_saying_so_are_believed() {
+    fn node_accepts_its_removal_only_after_persistent_refusals() {
         let (removed, unavailable) = (refused(403, "node_removed"), refused(503, "not_ready"));
         let start = Instant::now();
         let mut removal = Removal::default();

@@ -337,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_browser_comes_back_to_where_it_was() {
+    fn log_resume_positions_round_trip() {
         let positions = Positions(BTreeMap::from([
             (InstanceId(12), 3456),
             (InstanceId(13), 0),

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_known_is_a_gap() {
+    fn missing_values_are_drawn_as_gaps() {
         let values = [Some(0), Some(10), None, Some(5)];
 
         assert_eq!(path(&values, 10), "M0 98h.1L200 2M600 50h.1");

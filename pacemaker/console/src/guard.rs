@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_count_only_from_the_same_hostname() {
+    fn forms_are_accepted_only_from_the_same_hostname() {
         let host = ("host", "paasmaker.example.com");
         for (line, counts) in [
             (("sec-fetch-site", "same-origin"), true),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_machine_needs_no_https() {
+    fn localhost_does_not_require_https() {
         for (host, is_here) in [
             ("localhost:4250", true),
             ("paasmaker.localhost:8080", true),

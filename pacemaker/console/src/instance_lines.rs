@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_found_line_is_text_and_links_to_itself() {
+    fn matching_line_is_rendered_as_text_with_a_permalink() {
         let source = Source {
             instance: InstanceId(7),
             instance_type: "web".parse().unwrap(),

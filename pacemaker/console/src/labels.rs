@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short() {
+    fn numbers_are_formatted_compactly() {
         assert_eq!(milli(1), "0.01");
         assert_eq!(milli(1500), "1.5");
         assert_eq!(milli(250_000), "250");

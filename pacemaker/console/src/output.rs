@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn output_is_text_in_pages() {
+    fn output_is_rendered_as_paginated_text() {
         let mut lines = Lines::default();
 
         assert!(lines.push(b"<script>alert(1)").is_empty());

@@ -514,7 +514,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_api_says_is_a_sentence_with_names() {
+    fn api_messages_are_rendered_as_sentences_with_code_spans() {
         for (text, expected) in [
             ("there is no `a<b`", "There is no <code>a&lt;b</code>."),
             (

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_common_schedules_are_put_into_words() {
+    fn only_common_schedules_get_a_description() {
         for (expression, expected) in [
             ("* * * * *", Some("Every minute")),
             ("*/5 * * * *", Some("Every 5 minutes")),

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ticket_counts_once() {
+    fn ticket_can_be_used_only_once() {
         let tickets = Tickets::default();
         let token = HeaderValue::from_static("Bearer one");
         let insert = |ticket: &str| {

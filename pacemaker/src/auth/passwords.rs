@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_password_is_right_from_every_keyboard() {
+    async fn only_the_right_password_matches_in_any_unicode_normalization() {
         let passwords = Passwords::default();
         let hash = passwords.hash(&secret("Gr\u{fc}n ist Tee")).await.unwrap();
 

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_crons_come_of_seeds_but_for_those_of_the_first_release() {
+    fn cron_keys_are_derived_from_seeds_except_for_legacy_keys() {
         let sealer = Sealer::new("a key");
         let old = Secret::new("0a".repeat(32));
         assert_eq!(sealer.cron_key(&old), old);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_opened_with_the_same_key_and_name_only() {
+    fn secrets_unseal_only_with_the_same_key_and_name() {
         let sealer = Sealer::new("a key");
         let Sealed(sealed) = sealer.seal("PASSWORD", "open sesame \u{1f511}");
 

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_goes_on_though_the_wall_clock_is_set_back() {
+    fn time_advances_even_if_the_wall_clock_is_set_back() {
         let mut clock = Clock::default();
         let start = Instant::now();
         let mut at = |elapsed, wall, floor| {
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn time_goes_on_however_often_it_is_asked_for() {
+    fn time_advances_however_often_it_is_read() {
         let mut clock = Clock::default();
         let start = Instant::now();
         let floor = Timestamp(1_000);

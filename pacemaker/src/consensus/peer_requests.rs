@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn majority_is_one_of_every_set_of_voters() {
+    fn quorum_needs_a_majority_of_every_voter_set() {
         let check = |voters: &[&[u64]], stored: &[u64], expected: bool| {
             let group = Group {
                 voters: voters

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn tasks_are_repeated_until_they_are_done_a_few_at_once() {
+    async fn tasks_are_retried_until_done_with_limited_concurrency() {
         let duty = FailingDuty(Arc::default());
         let attempts = || {
             let attempts = duty.0.iter();

@@ -200,7 +200,7 @@ mod tests {
 
     /// The example from GitHub's documentation.
     #[test]
-    fn signatures_are_checked_as_the_forges_make_them() {
+    fn webhook_signatures_are_verified_in_the_format_of_each_forge() {
         let (secret, body) = ("It's a Secret to Everybody", b"Hello, World!");
         let digits = "757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
         let signed = |forge, name: &'static str, value: &str| {
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn payload_may_be_in_a_form() {
+    fn payload_may_be_form_encoded() {
         let body = b"payload=%7B%22ref%22%3A%22a+b%26c%22%7D&more=1";
         assert_eq!(payload(body, true).unwrap()["ref"], "a b&c");
         assert_eq!(payload(b"{\"ref\": 1}", false).unwrap()["ref"], 1);

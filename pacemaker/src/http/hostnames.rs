@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificate_is_refused_before_it_begins_and_after_its_end() {
+    fn certificate_is_rejected_outside_its_validity_period() {
         let reason = |now: u64| validity_error(Timestamp(1_000), Timestamp(2_000), Timestamp(now));
 
         assert_eq!(

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_has_the_key_is_believed() {
+    fn forwarded_client_address_is_trusted_only_with_the_right_key() {
         let key = Secret::new("key".to_owned());
         for (header, visitor) in [
             ("192.0.2.7 key", Some("192.0.2.7")),

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_news_make_a_pass_due_and_late_reports_are_ignored() {
+    fn only_changes_trigger_planning_and_late_reports_are_ignored() {
         let mut reports = LatestReports::default();
         let mut record = |incarnation, sequence, routes| {
             let report = Report {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_not_blamed_for_what_a_stalled_leader_did_not_hear() {
+    fn nodes_are_not_blamed_for_reports_that_a_stalled_leader_missed() {
         let mut reports = LatestReports::default();
         reports.reports.elected = Timestamp(1_000);
 

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_makes_room_is_taken_in_while_the_log_has_some() {
+    fn commands_that_free_disk_space_are_accepted_while_the_log_has_room() {
         let log = Arc::new(AtomicU64::new(0));
         let full = Some((Instant::now() + Duration::from_secs(3600), 0));
         let space = DiskSpace {

@@ -181,7 +181,7 @@ mod tests {
     use crate::raft::tests::{initialize, start, workspace};
 
     #[test]
-    fn release_is_common_when_every_member_is_there_and_has_it() {
+    fn common_protocol_version_is_the_lowest_and_needs_all_members_connected() {
         let check = |members: &[(Option<u32>, bool)], common: Option<u32>| {
             let members: Vec<MemberProtocol> = (1..)
                 .zip(members)
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lone_pacemaker_adopts_its_release_and_names_what_has_a_key() {
+    async fn lone_pacemaker_adopts_its_protocol_version_and_fingerprints_keyed_commands() {
         let directory = tempfile::tempdir().unwrap();
         let (proposer, replica) = start(&directory).await;
         let term = proposer.status().term;
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_member_may_not_know_is_refused_with_its_name() {
+    async fn command_that_a_member_may_not_support_is_refused_naming_that_member() {
         let directory = tempfile::tempdir().unwrap();
         let (proposer, replica) = start(&directory).await;
         proposer.propose(initialize()).await.unwrap().unwrap();

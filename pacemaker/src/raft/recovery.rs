@@ -177,7 +177,7 @@ mod tests {
     use crate::raft::tests::{initialize, start, workspace};
 
     #[tokio::test]
-    async fn one_that_goes_on_alone_has_all_it_knew_and_is_newer_than_all_that_was() {
+    async fn sole_survivor_keeps_its_state_and_supersedes_the_old_group() {
         let directory = tempfile::tempdir().unwrap();
         let (proposer, replica) = start(&directory).await;
         proposer.propose(initialize()).await.unwrap().unwrap();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_was_never_in_a_group_has_nothing_to_go_on_with() {
+    async fn pacemaker_that_never_joined_a_group_cannot_continue_alone() {
         let directory = tempfile::tempdir().unwrap();
         let refused = Survivor::open(directory.path(), 1).await.unwrap_err();
         assert!(matches!(refused, RecoveryError::NotMember), "{refused:?}");

@@ -15,7 +15,7 @@ use crate::consensus::replica::Replica;
 use crate::monitoring::metrics::Metrics;
 
 #[tokio::test]
-async fn log_of_the_first_release_gives_the_very_snapshot_that_it_wrote() {
+async fn log_from_the_first_pm_version_reproduces_its_snapshot_exactly() {
     let data = tempfile::tempdir().unwrap();
     Released::FIRST.data("dev", data.path()).unwrap();
     let pacemaker = data.path().join("data/pacemaker");

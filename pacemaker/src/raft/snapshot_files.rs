@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damaged_snapshot_gives_way_to_the_one_before() {
+    fn corrupt_snapshot_falls_back_to_the_previous_one() {
         let directory = tempfile::tempdir().unwrap();
         let files = SnapshotFiles::open(directory.path().to_owned()).unwrap();
         let image = |now| Image {

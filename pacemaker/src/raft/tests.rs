@@ -46,7 +46,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
 }
 
 #[test]
-fn store_passes_the_suite_of_openraft() {
+fn store_passes_the_openraft_test_suite() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(Suite::test_all(Builder)).unwrap();
 }
@@ -124,7 +124,7 @@ async fn damaged_log_is_refused() {
 }
 
 #[tokio::test]
-async fn log_of_a_newer_version_is_not_called_damaged() {
+async fn log_from_a_newer_version_is_not_reported_as_corrupt() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(&directory).unwrap();
     let node = common::id::NodeId(1);
@@ -146,7 +146,7 @@ async fn log_of_a_newer_version_is_not_called_damaged() {
 }
 
 #[tokio::test]
-async fn end_of_a_log_that_is_torn_is_cut_off() {
+async fn torn_end_of_the_log_is_truncated() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(&directory).unwrap();
     append(&mut log, 0..5).await;
@@ -183,7 +183,7 @@ async fn end_of_a_log_that_is_torn_is_cut_off() {
 }
 
 #[tokio::test]
-async fn log_of_many_segments_is_read_and_what_is_purged_goes() {
+async fn log_spans_many_segments_and_purged_ones_are_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let lengths = SegmentLengths {
         first: 4_096,
@@ -257,7 +257,7 @@ async fn large_entries_are_sent_a_few_at_a_time_from_memory_and_disk() {
 }
 
 #[tokio::test]
-async fn append_of_nothing_and_a_hole_do_no_harm() {
+async fn empty_append_and_gap_in_the_log_are_harmless() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(&directory).unwrap();
     append(&mut log, 0..5).await;
@@ -278,7 +278,7 @@ async fn append_of_nothing_and_a_hole_do_no_harm() {
 }
 
 #[tokio::test]
-async fn first_frame_that_is_longer_than_the_first_segment_may_be_lost() {
+async fn log_opens_after_an_oversized_first_frame_is_lost_in_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
     let lengths = SegmentLengths {
         first: 4_096,
@@ -298,7 +298,7 @@ async fn first_frame_that_is_longer_than_the_first_segment_may_be_lost() {
 }
 
 #[tokio::test]
-async fn log_that_misses_a_segment_is_refused() {
+async fn log_with_a_missing_segment_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let lengths = SegmentLengths {
         first: 4_096,
@@ -373,7 +373,7 @@ impl Wake for WakeCounter {
 }
 
 #[tokio::test]
-async fn writes_wake_nobody_who_waits_for_another_leader_or_group() {
+async fn writes_do_not_wake_leadership_or_membership_watchers() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, _replica) = start(&directory).await;
     proposer.propose(initialize()).await.unwrap().unwrap();
@@ -396,7 +396,7 @@ async fn writes_wake_nobody_who_waits_for_another_leader_or_group() {
 }
 
 #[tokio::test]
-async fn what_is_committed_goes_to_the_disk_with_a_later_write_or_at_the_end() {
+async fn commit_index_is_persisted_with_a_later_write_or_at_shutdown() {
     let directory = tempfile::tempdir().unwrap();
     let metrics = Metrics::new();
     let flushes = || {
@@ -459,7 +459,7 @@ async fn state_is_the_same_after_snapshots_a_purge_and_a_restart() {
 
 /// Raft has a single thread here, as it has on a node.
 #[tokio::test]
-async fn who_looks_at_the_state_for_long_holds_up_what_is_applied_and_no_heartbeat() {
+async fn slow_state_reader_delays_applying_but_not_heartbeats() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, replica) = start(&directory).await;
     proposer.propose(initialize()).await.unwrap().unwrap();

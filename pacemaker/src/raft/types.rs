@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_of_an_entry_are_kept_with_it_and_are_of_that_entry_only() {
+    fn encoded_bytes_are_cached_only_for_the_same_entry() {
         let command = Arc::new(Command::ForgetPackages(ForgetPackages {
             digests: BTreeSet::new(),
         }));
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn record_survives_the_disk_and_a_flipped_bit_is_seen() {
+    fn record_round_trips_and_a_flipped_bit_is_detected() {
         let id = LogId::new(LeaderId { term: 3 }, 7);
         let members = Membership::new(
             vec![BTreeSet::from([1])],

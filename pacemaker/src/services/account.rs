@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_whose_they_are_and_are_never_the_same() {
+    fn account_names_identify_their_owner_and_are_unique() {
         assert_eq!(name("Shop", "db", "_5_a1b2"), "shop_db_5_a1b2");
         let long = [
             "a-database-with-a-long-name-1",

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn databases_of_others_are_never_taken_for_leftovers() {
+    fn unrelated_databases_are_never_mistaken_for_leftovers() {
         let now = 1_766_000_000_000;
         let names = [
             "shop_db_5_a1b2",

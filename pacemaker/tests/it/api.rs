@@ -49,7 +49,7 @@ async fn request_without_a_known_token_is_refused_everywhere() {
 }
 
 #[tokio::test]
-async fn report_of_a_heart_whose_every_instance_has_failed_is_taken() {
+async fn large_report_in_which_every_instance_failed_is_accepted() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.node();
     let node = client
@@ -88,7 +88,7 @@ async fn report_of_a_heart_whose_every_instance_has_failed_is_taken() {
 }
 
 #[tokio::test]
-async fn token_of_a_node_serves_hearts_and_routers_only() {
+async fn node_token_works_only_for_heart_and_router_endpoints() {
     let (_directory, pacemaker) = fresh().await;
     let allowed = [
         "POST /v1/nodes",
@@ -156,7 +156,7 @@ async fn every_documented_operation_is_served_and_takes_no_other_method() {
 }
 
 #[tokio::test]
-async fn idempotency_key_is_documented_wherever_it_counts() {
+async fn idempotency_key_is_documented_wherever_it_applies() {
     let (_directory, pacemaker) = fresh().await;
     let document = document(&pacemaker).await;
     let paths = document["paths"].as_object().unwrap().values();
@@ -182,7 +182,7 @@ async fn idempotency_key_is_documented_wherever_it_counts() {
 }
 
 #[tokio::test]
-async fn id_that_tries_to_escape_leads_nowhere() {
+async fn path_traversal_in_an_id_is_rejected() {
     let (_directory, pacemaker) = fresh().await;
     let long = "9".repeat(5_000);
     let tricks = [
@@ -229,7 +229,7 @@ async fn id_that_tries_to_escape_leads_nowhere() {
 }
 
 #[tokio::test]
-async fn refusals_of_bodies_and_queries_are_problems() {
+async fn invalid_bodies_and_queries_get_problem_responses() {
     let (_directory, pacemaker) = fresh().await;
     let post = |path: &str| pacemaker.request(Method::POST, path);
 

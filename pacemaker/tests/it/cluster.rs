@@ -11,7 +11,7 @@ use crate::group::{Group, workspace};
 use crate::harness::{NODE, eventually};
 
 #[tokio::test]
-async fn any_pacemaker_takes_writes_and_all_have_them() {
+async fn any_pacemaker_accepts_writes_and_all_replicate_them() {
     let group = Group::with_voters(3).await;
 
     for (member, pacemaker) in &group.running {
@@ -38,7 +38,7 @@ async fn any_pacemaker_takes_writes_and_all_have_them() {
 }
 
 #[tokio::test]
-async fn writes_go_on_when_the_leader_dies_and_it_catches_up_when_it_returns() {
+async fn writes_continue_when_the_leader_dies_and_it_catches_up_on_return() {
     let mut group = Group::with_voters(3).await;
     let client = group.client();
     client
@@ -65,7 +65,7 @@ async fn writes_go_on_when_the_leader_dies_and_it_catches_up_when_it_returns() {
 }
 
 #[tokio::test]
-async fn a_leader_that_hears_no_majority_acknowledges_no_report() {
+async fn leader_without_a_majority_acknowledges_no_report() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
     let node = Client::new(&[group.running[&leader].url.clone()], NODE).unwrap();
@@ -99,7 +99,7 @@ async fn a_leader_that_hears_no_majority_acknowledges_no_report() {
 }
 
 #[tokio::test]
-async fn member_whose_log_is_damaged_does_not_vote_and_the_others_go_on() {
+async fn member_with_a_corrupt_log_does_not_vote_and_the_others_continue() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
     let damaged = *group

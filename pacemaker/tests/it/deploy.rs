@@ -32,7 +32,7 @@ instances:
 ";
 
 #[tokio::test]
-async fn deployment_runs_to_its_end_and_is_routed() {
+async fn deployment_completes_and_is_routed() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
@@ -68,7 +68,7 @@ async fn deployment_runs_to_its_end_and_is_routed() {
 }
 
 #[tokio::test]
-async fn secrets_are_for_nodes_and_not_for_administrators() {
+async fn secrets_are_visible_to_nodes_but_not_to_administrators() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
@@ -105,7 +105,7 @@ async fn secrets_are_for_nodes_and_not_for_administrators() {
 }
 
 #[tokio::test]
-async fn second_version_takes_over_and_rollback_goes_back() {
+async fn second_release_takes_over_and_rollback_restores_the_first() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
@@ -125,7 +125,7 @@ async fn second_version_takes_over_and_rollback_goes_back() {
 }
 
 #[tokio::test]
-async fn deployment_goes_on_after_the_pacemaker_crashed() {
+async fn deployment_continues_after_a_pacemaker_crash() {
     let (directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
@@ -142,7 +142,7 @@ async fn deployment_goes_on_after_the_pacemaker_crashed() {
 }
 
 #[tokio::test]
-async fn broken_manifest_is_refused_with_its_faults() {
+async fn invalid_manifest_is_rejected_with_its_errors() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let source = upload(&client, b"source").await;
@@ -190,7 +190,7 @@ async fn source_that_was_never_uploaded_is_refused() {
 }
 
 #[tokio::test]
-async fn same_key_deploys_once() {
+async fn same_idempotency_key_deploys_once() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;

@@ -65,7 +65,7 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
 }
 
 #[tokio::test]
-async fn key_that_was_used_before_a_crash_still_has_one_effect() {
+async fn idempotency_key_survives_a_crash() {
     let (directory, pacemaker) = fresh().await;
     let created = pacemaker
         .administrator()
@@ -89,7 +89,7 @@ async fn key_that_was_used_before_a_crash_still_has_one_effect() {
 }
 
 #[tokio::test]
-async fn damaged_data_directory_is_refused_with_what_to_do() {
+async fn corrupt_data_directory_is_rejected_with_advice() {
     let (directory, pacemaker) = fresh().await;
     pacemaker.crash();
     // Waits until the crashed one has let go, and leaves a file that was closed in order.
@@ -122,7 +122,7 @@ async fn second_pacemaker_on_a_data_directory_is_refused() {
 }
 
 #[tokio::test]
-async fn disk_that_is_full_under_the_log_is_read_only_until_there_is_room() {
+async fn full_disk_makes_the_pacemaker_read_only_until_space_is_freed() {
     require(&[need::ROOT]);
     let directory = tempfile::tempdir().unwrap();
     let _disk = SmallDisk::mount(directory.path(), SMALL_DISK_BYTES);

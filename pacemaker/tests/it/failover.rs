@@ -20,7 +20,7 @@ const CONCURRENCY: usize = 200;
 const LONG_LOG: usize = 11_000;
 
 #[tokio::test]
-async fn leader_whose_process_ends_is_succeeded_at_once() {
+async fn leader_whose_process_exits_is_replaced_immediately() {
     let mut group = Group::with_voters(3).await;
     let mut times = Vec::new();
     while times.iter().filter(|time| **time < FAST_FAILOVER).count() < 2 {
@@ -43,7 +43,7 @@ async fn leader_whose_process_ends_is_succeeded_at_once() {
 }
 
 #[tokio::test]
-async fn leader_that_stops_in_order_costs_no_write() {
+async fn graceful_leader_shutdown_fails_no_write() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
     let writer = group.running.iter().find(|(member, _)| **member != leader);
@@ -80,7 +80,7 @@ async fn leader_that_stops_in_order_costs_no_write() {
 }
 
 #[tokio::test]
-async fn member_that_was_away_for_long_is_brought_up_by_a_snapshot() {
+async fn member_that_was_offline_for_long_catches_up_from_a_snapshot() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
     let offline = *group

@@ -55,7 +55,7 @@ async fn builder_appends_and_a_reader_follows_to_the_end() {
 }
 
 #[tokio::test]
-async fn log_of_no_job_is_refused() {
+async fn log_of_an_unknown_job_is_refused() {
     let (_directory, pacemaker) = fresh().await;
 
     let answer = pacemaker

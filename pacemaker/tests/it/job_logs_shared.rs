@@ -15,7 +15,7 @@ use crate::harness::{NODE, eventually};
 use crate::node::description;
 
 #[tokio::test]
-async fn piece_that_any_pacemaker_takes_is_shown_by_all() {
+async fn chunk_sent_to_any_pacemaker_is_readable_from_all() {
     let group = Group::with_voters(3).await;
     let job = job(&group).await;
     let mut followers = Vec::new();
@@ -45,7 +45,7 @@ async fn piece_that_any_pacemaker_takes_is_shown_by_all() {
 }
 
 #[tokio::test]
-async fn builder_goes_on_after_the_leader_died_and_nothing_is_lost() {
+async fn builder_continues_without_loss_after_the_leader_dies() {
     let mut group = Group::with_voters(3).await;
     let job = job(&group).await;
     let mut expected = String::new();
@@ -97,7 +97,7 @@ async fn log_that_only_the_majority_has_outlives_its_leader() {
 }
 
 #[tokio::test]
-async fn log_of_a_job_that_has_ended_is_closed_and_ends_everywhere() {
+async fn log_of_a_finished_job_is_closed_on_every_pacemaker() {
     let group = Group::with_voters(3).await;
     let job = job(&group).await;
     append(&builder(&group), job, "", "last words\n").await;

@@ -63,7 +63,7 @@ async fn group_goes_from_one_to_three_to_five_and_back_while_members_die() {
 }
 
 #[tokio::test]
-async fn removed_member_that_was_away_does_not_disturb_when_it_returns() {
+async fn member_removed_while_offline_does_not_disrupt_the_group_on_return() {
     let mut group = Group::with_voters(3).await;
     let (removed, _) = two_followers(&group).await;
     group.crash(removed);
@@ -104,7 +104,7 @@ async fn last_voters_are_not_removed_when_the_rest_would_have_no_majority() {
 }
 
 #[tokio::test]
-async fn member_with_a_wiped_disk_is_kept_out_until_it_joins_as_another() {
+async fn member_with_a_wiped_disk_is_excluded_until_it_joins_as_a_new_member() {
     let mut group = Group::with_voters(3).await;
     group.write("before").await;
     let (wiped, _) = two_followers(&group).await;
@@ -135,7 +135,7 @@ async fn member_with_a_wiped_disk_is_kept_out_until_it_joins_as_another() {
 }
 
 #[tokio::test]
-async fn strangers_are_refused_at_the_door() {
+async fn invalid_peers_are_rejected_during_the_handshake() {
     let group = Group::bootstrap().await;
     let url = format!("{}/v1/peer", group.running[&1].url);
     let http = reqwest::Client::new();
@@ -180,7 +180,7 @@ async fn strangers_are_refused_at_the_door() {
 }
 
 #[tokio::test]
-async fn pacemaker_that_moves_is_followed() {
+async fn group_follows_a_pacemaker_to_its_new_address() {
     let mut group = Group::with_voters(3).await;
     let (moved, _) = two_followers(&group).await;
     group.crash(moved);

@@ -24,7 +24,7 @@ const SMALL_DISK_BYTES: usize = 1024 * 1024;
 const PAGE_BYTES: usize = 4096;
 
 #[tokio::test]
-async fn package_is_stored_and_comes_back() {
+async fn package_can_be_uploaded_and_downloaded() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.node();
     let content = noise(3_000_000);
@@ -51,7 +51,7 @@ async fn package_is_stored_and_comes_back() {
 }
 
 #[tokio::test]
-async fn broken_upload_is_gone_on_with_even_after_a_crash() {
+async fn interrupted_upload_resumes_even_after_a_crash() {
     let (directory, pacemaker) = fresh().await;
     let content = noise(1_000_000);
     let (file, package) = package(&content);
@@ -78,7 +78,7 @@ async fn broken_upload_is_gone_on_with_even_after_a_crash() {
 }
 
 #[tokio::test]
-async fn file_that_has_become_shorter_is_not_taken_for_uploaded() {
+async fn upload_fails_if_the_file_has_shrunk() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.node();
     let (file, package) = package(&noise(100_000));
@@ -97,7 +97,7 @@ async fn file_that_has_become_shorter_is_not_taken_for_uploaded() {
 }
 
 #[tokio::test]
-async fn upload_that_breaks_off_keeps_what_arrived() {
+async fn interrupted_upload_keeps_the_received_bytes() {
     use tokio::io::AsyncWriteExt as _;
 
     let (_directory, pacemaker) = fresh().await;
@@ -182,7 +182,7 @@ async fn many_pushes_of_one_package_all_succeed() {
 }
 
 #[tokio::test]
-async fn full_disk_refuses_a_package_whole_and_clearly() {
+async fn full_disk_rejects_the_whole_package_with_a_clear_error() {
     require(&[need::ROOT]);
     let directory = tempfile::tempdir().unwrap();
     let packages = directory.path().join("packages");
@@ -246,7 +246,7 @@ async fn scoped_client(pacemaker: &Pacemaker, name: &str) -> Client {
 }
 
 #[tokio::test]
-async fn who_may_not_read_a_package_has_to_send_all_of_it() {
+async fn user_without_access_to_a_package_must_upload_it_in_full() {
     let (_directory, pacemaker) = fresh().await;
     let content = noise(300_000);
     let (file, package) = package(&content);

@@ -19,7 +19,7 @@ use crate::packages::{download, noise, package, put};
 const SIZE: usize = 3_000_000;
 
 #[tokio::test]
-async fn package_is_on_a_majority_when_its_upload_is_answered_and_on_all_soon() {
+async fn acknowledged_package_is_on_a_majority_and_soon_on_all_pacemakers() {
     let group = Group::with_voters(3).await;
     for member in 1..=3 {
         let (file, package) = package(&noise(SIZE + usize::try_from(member).unwrap()));
@@ -102,7 +102,7 @@ async fn upload_without_a_majority_is_refused_and_nothing_is_sent_twice_later() 
 }
 
 #[tokio::test]
-async fn emptied_pacemaker_streams_what_it_lacks_and_becomes_complete() {
+async fn wiped_pacemaker_relays_missing_packages_and_catches_up() {
     let mut group = Group::with_voters(3).await;
     let emptied = other_than(group.leader().await);
     let mut packages = Vec::new();

@@ -1,4 +1,4 @@
-//! Who may do what, and until when: joins (S1), rights (S2), revocation (S3), expiry (S7).
+//! Who may do what, and until when: joins, rights, revocation (S3), expiry.
 
 mod names;
 mod rights;
@@ -35,7 +35,7 @@ fn code(refused: Result<impl Sized, Error>) -> String {
 }
 
 #[tokio::test]
-async fn s1_a_machine_joins_with_one_command() {
+async fn machine_joins_with_one_command() {
     let cluster = SecureCluster::start().await;
     let token = cluster.token(&[Role::Heart, Role::Router], MINUTE).await;
 
@@ -62,7 +62,7 @@ async fn s1_a_machine_joins_with_one_command() {
 }
 
 #[tokio::test]
-async fn s1_tokens_are_known_unused_of_the_role_and_end() {
+async fn join_token_must_be_known_unused_unexpired_and_grant_the_role() {
     let cluster = SecureCluster::start().await;
     let used = cluster.token(&[Role::Heart], MINUTE).await;
     join(&used, "machine-2", Role::Heart).await.unwrap();
@@ -96,7 +96,7 @@ async fn s1_tokens_are_known_unused_of_the_role_and_end() {
 }
 
 #[tokio::test]
-async fn s1_who_cannot_show_the_authority_never_hears_the_secret() {
+async fn join_secret_is_never_sent_to_a_server_with_the_wrong_ca() {
     let cluster = SecureCluster::start().await;
     let token = cluster.token(&[Role::Heart], MINUTE).await;
     // Another cluster of the same name, which would answer anything.
@@ -135,7 +135,7 @@ async fn s1_who_cannot_show_the_authority_never_hears_the_secret() {
 }
 
 #[tokio::test]
-async fn s1_the_same_idempotency_key_gives_the_same_token() {
+async fn same_idempotency_key_returns_the_same_token() {
     let cluster = SecureCluster::start().await;
     let administrator = cluster.administrator();
 
@@ -157,7 +157,7 @@ async fn s1_the_same_idempotency_key_gives_the_same_token() {
 }
 
 #[tokio::test]
-async fn s2_a_node_speaks_for_itself_only() {
+async fn node_cannot_act_on_behalf_of_another_node() {
     let cluster = SecureCluster::start().await;
     let heart = cluster.join("machine-2", Role::Heart).await;
     let router = cluster.join("machine-3", Role::Router).await;
@@ -194,7 +194,7 @@ fn empty_report() -> Report {
 }
 
 #[tokio::test]
-async fn s3_a_removed_node_is_refused_at_once_with_what_it_waits_for() {
+async fn removed_node_is_refused_immediately_including_its_pending_requests() {
     let cluster = SecureCluster::start().await;
     let tls = cluster.join("machine-2", Role::Heart).await;
     let client = cluster.client(&tls);
@@ -228,7 +228,7 @@ async fn s3_a_removed_node_is_refused_at_once_with_what_it_waits_for() {
 }
 
 #[tokio::test]
-async fn s7_an_expired_certificate_is_good_for_its_renewal_only() {
+async fn expired_certificate_is_accepted_only_for_its_renewal() {
     let cluster = SecureCluster::start().await;
     let present = cluster.join("machine-2", Role::Heart).await;
     let expired = cluster.expired(NodeId(2), Role::Heart);
@@ -266,7 +266,7 @@ async fn s7_an_expired_certificate_is_good_for_its_renewal_only() {
 }
 
 #[tokio::test]
-async fn s7_a_pacemaker_whose_certificate_has_ended_is_not_talked_to() {
+async fn pacemaker_with_an_expired_certificate_is_not_trusted() {
     let authority = Arc::new(Authority::create("c1", wall_clock()).unwrap());
     let long_ago = Timestamp(wall_clock().0 - 2 * TTL.0);
     let ended = authority.issue(&subject(NodeId(1), Role::Pacemaker), long_ago, TTL);

@@ -10,7 +10,7 @@ use crate::harness::{Pacemaker, config, eventually};
 const FILE_BYTES: u64 = 96 * 1024 * 1024;
 
 #[tokio::test]
-async fn an_upload_goes_on_where_a_killed_pacemaker_had_come_to() {
+async fn upload_resumes_where_a_killed_pacemaker_left_off() {
     let directory = tempfile::tempdir().unwrap();
     let first = Pacemaker::start(directory.path()).await;
     let mut again = config(directory.path());

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_that_does_not_end_is_a_stall() {
+    fn unfinished_request_head_counts_as_a_stall() {
         let (clock, activity) = activity();
         assert_eq!(expired_after(&clock, &activity, LIMITS.head), None);
         assert_eq!(
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_has_begun_from_its_first_byte_on() {
+    fn request_head_starts_with_its_first_byte() {
         let (_clock, activity) = activity();
         assert!(!activity.is_in_head(), "nothing was sent");
         activity.on_read();
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_call_is_for_who_has_sent_nothing() {
+    fn drain_timeout_applies_only_to_clients_that_have_sent_nothing() {
         let (clock, activity) = activity();
         activity.start_drain();
         assert_eq!(expired_after(&clock, &activity, DRAIN_GRACE_SECONDS), None);
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_to_send_keeps_an_idle_connection_while_it_moves() {
+    fn idle_connection_stays_open_while_pending_output_makes_progress() {
         let (clock, activity) = activity();
         activity.on_request(true);
         activity.request_ends();

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_certificates_are_read_again_and_by_nobody_else() {
+    fn saved_certificates_are_reloaded_and_private() {
         let directory = tempfile::tempdir().unwrap();
         let file = CertificateFile::in_directory(directory.path());
         assert_eq!(file.load("a"), None);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_opened_is_none() {
+    fn unreadable_file_is_treated_as_missing() {
         let directory = tempfile::tempdir().unwrap();
         let file = CertificateFile::in_directory(directory.path());
         file.save(&certificates(), String::new()).unwrap();

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lack_of_descriptors_counts_as_one() {
+    fn only_descriptor_errors_count_as_descriptor_exhaustion() {
         for (errno, expected) in [
             (Errno::MFILE, true),
             (Errno::NFILE, true),

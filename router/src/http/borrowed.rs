@@ -211,7 +211,7 @@ mod tests {
     const LIMIT: u32 = 60;
 
     #[test]
-    fn a_stream_of_a_slow_connection_waits_longer_but_not_for_ever() {
+    fn stream_on_a_slow_connection_gets_a_longer_but_bounded_timeout() {
         let started = Wait {
             since: 1,
             limits: 1,

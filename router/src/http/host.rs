@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_hostname_is_refused() {
+    fn invalid_hostnames_are_rejected() {
         for bad in [
             "",
             ".",
@@ -117,7 +117,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_give_a_name_in_lower_case_or_none(
+        fn arbitrary_bytes_yield_a_lowercase_hostname_or_none(
             bytes in proptest::collection::vec(any::<u8>(), 0..300)
         ) {
             if let Ok(host) = HostName::parse(&bytes) {

@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_stands_at_its_index_and_has_its_own_code() {
+    fn every_refusal_matches_its_index_and_has_a_unique_code() {
         let mut codes = std::collections::BTreeSet::new();
         for (index, refusal) in Refusal::ALL.into_iter().enumerate() {
             assert_eq!(refusal.index(), index);

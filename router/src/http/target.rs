@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn one_host_is_one_host() {
+    fn request_with_one_consistent_host_is_accepted() {
         check("/a?b", &["x.test"], Ok(("x.test", "/a?b")));
         check("*", &["x.test"], Ok(("x.test", "*")));
         check("http://x.test/a?b", &["X.test"], Ok(("x.test", "/a?b")));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn no_host_and_two_hosts_are_refused() {
+    fn missing_or_multiple_hosts_are_rejected() {
         check("/", &[], Err(Refusal::NoHost));
         check("/", &[""], Err(Refusal::NoHost));
         check("/", &["x.test", "x.test"], Err(Refusal::HostMismatch));

@@ -84,7 +84,7 @@ mod tests {
     };
 
     #[test]
-    fn a_subscriber_gets_one_burst_and_then_the_rate() {
+    fn ipv6_subnet_gets_one_burst_and_then_the_steady_rate() {
         let (mut limit, start) = (RateLimit::new(TEN), Instant::now());
 
         let allowed = (0..5000).filter(|ms| {

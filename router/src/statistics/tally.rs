@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn each_request_is_read_once_though_its_instance_is_gone() {
+    fn each_request_is_counted_once_even_if_its_instance_is_gone() {
         let (channel, mut counters) = TallySender::pair();
         let tallies = Tallies::new(subject(1), 2, channel.clone());
         let mut read = || {
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_while_it_is_read() {
+    fn no_count_is_lost_during_a_concurrent_read() {
         const REQUESTS: u64 = 20_000;
         let (channel, mut counters) = TallySender::pair();
         let tallies = Tallies::new(subject(1), 2, channel);

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_table_is_read_again() {
+    fn last_saved_table_is_reloaded() {
         let directory = tempfile::tempdir().unwrap();
         let file = TableFile::in_directory(directory.path());
         assert_eq!(file.load(""), None);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newer_of_both_files_counts() {
+    fn newer_of_the_two_files_is_used() {
         let directory = tempfile::tempdir().unwrap();
         let file = TableFile::in_directory(directory.path());
         let table = |generation| RoutingTable {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_no_table() {
+    fn corrupt_table_file_is_ignored() {
         let directory = tempfile::tempdir().unwrap();
         let file = TableFile::in_directory(directory.path());
         for damaged in [

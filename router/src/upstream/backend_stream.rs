@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_old_servers_with_chunks_are_taken() {
+    fn chunked_http_1_0_responses_are_rewritten_to_http_1_1() {
         let check = |answer: &str, expected: Option<&str>| {
             let mut bytes = answer.as_bytes().to_vec();
             let changed = fix_version(&mut bytes).then(|| String::from_utf8(bytes).unwrap());

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_fails_for_a_while_is_said() {
+    fn only_persistent_failures_are_reported() {
         let reach = Reachability::default();
         let start = Instant::now();
         let after = |time| start + time;
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_told_for_a_while() {
+    fn probe_results_are_reported_until_they_expire() {
         let reach = Reachability::default();
         let now = Instant::now();
         reach.should_report.store(true, Ordering::Relaxed);

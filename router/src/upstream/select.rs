@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_less_loaded_of_two_is_taken() {
+    fn less_loaded_of_two_backends_is_chosen() {
         for random in 0..1000_u64 {
             let random = random.wrapping_mul(0x9E37_79B9_7F4A_7C15);
             assert_eq!(
@@ -98,7 +98,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_usable_one_is_found_whenever_there_is_one(list in candidates(), random: u64) {
+        fn usable_backend_is_always_found_if_one_exists(list in candidates(), random: u64) {
             let chosen = choose(list.len(), random, |index| list[index]);
             let has_usable = list.iter().any(|found| matches!(found, Candidate::Usable(_)));
             let has_ejected = list.contains(&Candidate::Ejected);

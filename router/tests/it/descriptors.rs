@@ -14,14 +14,14 @@ const INNER: &str = "ROUTER_TEST_DESCRIPTORS";
 const IDLE_CLIENTS: usize = 8;
 
 #[tokio::test]
-async fn without_descriptors_idle_clients_make_room() {
+async fn idle_clients_are_closed_when_descriptors_run_out() {
     if std::env::var_os(INNER).is_some() {
         return use_up_descriptors().await;
     }
     let inner = tokio::process::Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "descriptors::without_descriptors_idle_clients_make_room",
+            "descriptors::idle_clients_are_closed_when_descriptors_run_out",
         ])
         .env(INNER, "1")
         .output();

@@ -42,7 +42,7 @@ async fn requests_in_flight_end_and_their_connections_close() {
 }
 
 #[tokio::test]
-async fn who_has_connected_before_the_end_may_still_ask() {
+async fn client_that_connected_before_the_drain_can_still_send_a_request() {
     let application = Application::start("one").await;
     let world = World::start().await;
     world
@@ -67,7 +67,7 @@ async fn who_has_connected_before_the_end_may_still_ask() {
 }
 
 #[tokio::test]
-async fn a_busy_client_is_told_before_its_connection_closes() {
+async fn busy_client_gets_connection_close_before_it_is_disconnected() {
     let application = Application::start("one").await;
     let world = World::start().await;
     world
@@ -93,7 +93,7 @@ async fn a_busy_client_is_told_before_its_connection_closes() {
 }
 
 #[tokio::test]
-async fn the_drain_ends_at_its_limit() {
+async fn drain_ends_at_its_timeout() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.drain_limit = Duration::from_millis(100)).await;
     world

@@ -24,7 +24,7 @@ async fn read_and_close(mut stream: TcpStream) {
 }
 
 #[tokio::test]
-async fn a_backend_that_refuses_is_answered_for_by_another() {
+async fn request_fails_over_when_a_backend_refuses_the_connection() {
     let stopped = Application::start("gone").await.stop().await;
     let alive = Application::start("alive").await;
     let world = World::start().await;
@@ -48,7 +48,7 @@ async fn a_backend_that_refuses_is_answered_for_by_another() {
 }
 
 #[tokio::test]
-async fn an_application_that_refuses_everywhere_is_a_502() {
+async fn client_gets_502_when_all_backends_refuse() {
     let stopped = Application::start("gone").await.stop().await;
     let world = World::start().await;
     world
@@ -249,7 +249,7 @@ async fn a_truncated_body_is_an_error_for_the_client() {
 }
 
 #[tokio::test]
-async fn a_truncated_body_arrives_as_far_as_it_came() {
+async fn truncated_body_is_forwarded_up_to_the_cut() {
     let (world, _backend) =
         truncated(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this").await;
     for _ in 0..50 {
@@ -265,7 +265,7 @@ async fn a_truncated_body_arrives_as_far_as_it_came() {
 }
 
 #[tokio::test]
-async fn a_truncated_body_is_no_clean_end_for_an_http_1_0_client_either() {
+async fn truncated_body_is_also_an_error_for_an_http_1_0_client() {
     let (world, _backend) =
         truncated(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nonly this\r\n").await;
     let mut wire = Wire::connect(world.address()).await;
@@ -277,7 +277,7 @@ async fn a_truncated_body_is_no_clean_end_for_an_http_1_0_client_either() {
 }
 
 #[tokio::test]
-async fn a_truncated_body_with_a_length_ends_in_order_for_an_http_1_0_client() {
+async fn truncated_body_with_a_length_closes_cleanly_for_an_http_1_0_client() {
     let (world, _backend) =
         truncated(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this").await;
     let mut wire = Wire::connect(world.address()).await;
@@ -294,7 +294,7 @@ async fn a_truncated_body_with_a_length_ends_in_order_for_an_http_1_0_client() {
 }
 
 #[tokio::test]
-async fn an_upload_that_goes_on_may_take_longer_than_an_answer() {
+async fn active_upload_may_outlast_the_response_timeout() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         config.response_limit = Duration::from_secs(2);
@@ -317,7 +317,7 @@ async fn an_upload_that_goes_on_may_take_longer_than_an_answer() {
 }
 
 #[tokio::test]
-async fn an_upload_may_pause_for_longer_than_an_answer_may_take() {
+async fn upload_may_pause_for_longer_than_the_response_timeout() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         config.response_limit = Duration::from_secs(1);
@@ -339,7 +339,7 @@ async fn an_upload_may_pause_for_longer_than_an_answer_may_take() {
 }
 
 #[tokio::test]
-async fn a_post_waits_for_its_answer_no_longer_than_a_get() {
+async fn post_has_the_same_response_timeout_as_get() {
     const LIMIT: Duration = Duration::from_secs(3);
     let (silent, _received) = Script::recording(|_| None).await;
     let world = World::start_with(|config| config.response_limit = LIMIT).await;
@@ -356,7 +356,7 @@ async fn a_post_waits_for_its_answer_no_longer_than_a_get() {
 }
 
 #[tokio::test]
-async fn half_a_head_is_a_502() {
+async fn incomplete_response_head_yields_502() {
     for answer in [
         &b"HTTP/1.1 200 OK\r\ncontent-le"[..],
         b"",
@@ -405,7 +405,7 @@ fn with_timeouts(address: SocketAddr, answer_ms: u64, idle_ms: u64) -> Route {
 }
 
 #[tokio::test]
-async fn an_instance_type_has_its_own_limits() {
+async fn instance_type_can_override_the_timeouts() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         config.response_limit = Duration::from_millis(50);
@@ -447,7 +447,7 @@ async fn an_instance_type_has_its_own_limits() {
 }
 
 #[tokio::test]
-async fn an_answer_that_stops_is_cut_off_when_the_manifest_says_so() {
+async fn stalled_response_is_cut_off_at_the_manifest_timeout() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 4096];
         let _read = stream.read(&mut buffer).await;
@@ -466,7 +466,7 @@ async fn an_answer_that_stops_is_cut_off_when_the_manifest_says_so() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_frees_the_backend_and_ejects_nobody() {
+async fn client_disconnect_frees_the_backend_without_ejecting_it() {
     let application = Application::start("one").await;
     let world = World::start().await;
     world

@@ -17,7 +17,7 @@ const HUGE_BYTES: usize = 256 * 1024 * 1024;
 const BUFFERED_MAX: usize = 32 * 1024 * 1024;
 
 #[tokio::test]
-async fn the_backend_learns_who_asked_and_nothing_that_a_stranger_forged() {
+async fn backend_gets_the_client_address_and_no_forged_headers() {
     let application = Application::start("one").await;
     let world = World::start().await;
     world
@@ -65,7 +65,7 @@ async fn the_backend_learns_who_asked_and_nothing_that_a_stranger_forged() {
 }
 
 #[tokio::test]
-async fn a_trusted_clients_word_is_passed_on() {
+async fn headers_from_a_trusted_client_are_forwarded() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         config.trusted_clients = vec!["127.0.0.0/8".parse().unwrap()];
@@ -136,7 +136,7 @@ async fn visitor_behind_two_proxies_is_the_last_address_that_is_not_trusted() {
 }
 
 #[tokio::test]
-async fn hop_by_hop_headers_of_a_response_stay_behind() {
+async fn hop_by_hop_response_headers_are_stripped() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut wire = [0; 1024];
         let _read = stream.read(&mut wire).await;
@@ -187,7 +187,7 @@ async fn large_bodies_pass_both_ways_unchanged() {
 }
 
 #[tokio::test]
-async fn a_conversation_goes_both_ways_at_once() {
+async fn request_and_response_bodies_stream_simultaneously() {
     let application = Application::start("one").await;
     let world = World::start().await;
     world
@@ -231,7 +231,7 @@ async fn plateau(count: &AtomicUsize) -> usize {
 }
 
 #[tokio::test]
-async fn a_slow_reader_holds_the_backend_up() {
+async fn slow_reader_applies_backpressure_to_the_backend() {
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&sent);
     let backend = Script::start(move |mut stream: TcpStream, _| {
@@ -263,7 +263,7 @@ async fn a_slow_reader_holds_the_backend_up() {
 }
 
 #[tokio::test]
-async fn a_slow_backend_holds_the_upload_up() {
+async fn slow_backend_applies_backpressure_to_the_upload() {
     let backend = Script::start(|stream: TcpStream, _| async move {
         std::future::pending::<()>().await;
         drop(stream);

@@ -36,7 +36,7 @@ async fn world_of(backend: &Script) -> World {
 }
 
 #[tokio::test]
-async fn requests_say_that_they_came_by_https() {
+async fn https_requests_are_marked_as_https_for_the_backend() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         listen_for_https(config);
@@ -67,7 +67,7 @@ async fn requests_say_that_they_came_by_https() {
 }
 
 #[tokio::test]
-async fn http_2_is_chosen_by_clients_that_know_it() {
+async fn http_2_is_negotiated_with_clients_that_support_it() {
     let application = Application::start("one").await;
     let world = World::with_https().await;
     world
@@ -122,7 +122,7 @@ async fn a_websocket_echoes_through_tls() {
 }
 
 #[tokio::test]
-async fn an_upload_that_is_refused_early_is_heard_whole() {
+async fn upload_rejected_early_gets_its_response_without_a_reset() {
     let answer = b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n";
     let backend = canned_backend(answer).await;
     let world = world_of(&backend).await;
@@ -147,7 +147,7 @@ async fn an_upload_that_is_refused_early_is_heard_whole() {
 }
 
 #[tokio::test]
-async fn an_answer_that_breaks_off_is_told_from_a_whole_one() {
+async fn truncated_response_is_distinguishable_from_a_complete_one() {
     let complete = &b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\nall of it"[..];
     let with_length = b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this";
     let in_chunks = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nonly this\r\n";
@@ -169,7 +169,7 @@ async fn an_answer_that_breaks_off_is_told_from_a_whole_one() {
 }
 
 #[tokio::test]
-async fn interim_answers_come_first() {
+async fn interim_responses_arrive_first() {
     let answer = b"HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n\
                    HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
     let backend = canned_backend(answer).await;
@@ -183,7 +183,7 @@ async fn interim_answers_come_first() {
 }
 
 #[tokio::test]
-async fn a_silent_connection_is_closed_in_order_and_a_drain_waits_for_requests() {
+async fn idle_connection_closes_cleanly_and_a_drain_waits_for_requests() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         listen_for_https(config);
@@ -212,7 +212,7 @@ async fn a_silent_connection_is_closed_in_order_and_a_drain_waits_for_requests()
 }
 
 #[tokio::test]
-async fn a_client_that_stops_reading_is_given_up() {
+async fn client_that_stops_reading_is_disconnected() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;
@@ -243,7 +243,7 @@ async fn a_client_that_stops_reading_is_given_up() {
 }
 
 #[tokio::test]
-async fn handshakes_that_stop_keep_nobody_out() {
+async fn stalled_handshakes_do_not_block_other_clients() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         listen_for_https(config);

@@ -48,7 +48,7 @@ async fn check_resumes<S: AsyncRead + AsyncWrite + Unpin>(world: World, mut wire
 }
 
 #[tokio::test]
-async fn a_connection_goes_on_after_a_rest() {
+async fn parked_idle_connection_serves_further_requests() {
     let application = Application::start("one").await;
     let world = World::start().await;
     world
@@ -59,7 +59,7 @@ async fn a_connection_goes_on_after_a_rest() {
 }
 
 #[tokio::test]
-async fn a_connection_below_tls_goes_on_after_a_rest() {
+async fn parked_idle_tls_connection_serves_further_requests() {
     let application = Application::start("one").await;
     let world = World::with_https().await;
     world
@@ -71,7 +71,7 @@ async fn a_connection_below_tls_goes_on_after_a_rest() {
 }
 
 #[tokio::test]
-async fn a_client_that_pauses_in_a_body_does_not_rest() {
+async fn connection_is_not_parked_in_the_middle_of_a_body() {
     // It answers before the body has come whole.
     let hasty = Script::start(|mut stream, _| async move {
         let mut wire = Wire::new(&mut stream);

@@ -96,7 +96,7 @@ async fn a_head_that_is_too_large_is_refused() {
 }
 
 #[tokio::test]
-async fn a_response_that_an_http_2_client_does_not_take_frees_its_backend() {
+async fn backend_is_freed_when_an_http_2_client_stops_reading() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.write_limit = Duration::from_secs(1)).await;
     world
@@ -142,7 +142,7 @@ async fn with_two_slots() -> (Application, World) {
 }
 
 #[tokio::test]
-async fn when_all_places_are_busy_the_next_client_waits() {
+async fn next_client_waits_at_the_connection_limit() {
     let (application, world) = with_two_slots().await;
     let mut busy = Vec::new();
     for arrived in 1..=2 {
@@ -167,7 +167,7 @@ async fn when_all_places_are_busy_the_next_client_waits() {
 }
 
 #[tokio::test]
-async fn clients_that_only_sit_there_keep_nobody_out() {
+async fn idle_clients_do_not_lock_others_out() {
     let (application, world) = with_two_slots().await;
     let mut idle = Wire::connect(world.address()).await;
     idle.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
@@ -189,7 +189,7 @@ async fn clients_that_only_sit_there_keep_nobody_out() {
 }
 
 #[tokio::test]
-async fn one_connection_with_many_requests_takes_no_more_than_its_worker_has() {
+async fn multiplexed_requests_cannot_exceed_the_worker_limit() {
     let (application, world) = with_two_slots().await;
     let client = reqwest::Client::builder()
         .no_proxy()

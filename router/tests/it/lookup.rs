@@ -5,7 +5,7 @@ use crate::harness::wire::Wire;
 use crate::harness::{World, route};
 
 #[tokio::test]
-async fn hostnames_find_their_application() {
+async fn hostnames_route_to_their_application() {
     let exact = Application::start("exact").await;
     let wildcard = Application::start("wildcard").await;
     let deeper = Application::start("deeper").await;
@@ -34,7 +34,7 @@ async fn hostnames_find_their_application() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_routed_says_why() {
+async fn unroutable_request_gets_the_reason() {
     let world = World::start().await;
     world.publish(&[("empty.test", route(&[]))]).await;
 
@@ -121,7 +121,7 @@ async fn http_1_0_and_http_2_clients_are_served() {
 }
 
 #[tokio::test]
-async fn a_load_balancer_is_told_whether_the_router_serves() {
+async fn health_check_shows_load_balancers_whether_the_router_is_serving() {
     let application = Application::start("one").await;
     let world = World::start().await;
     let send = async |request: &str| {

@@ -146,7 +146,7 @@ async fn the_access_log_names_the_host_of_an_http_2_request() {
 }
 
 #[tokio::test]
-async fn the_api_says_which_table_is_applied() {
+async fn api_reports_which_table_is_applied() {
     use tower::ServiceExt as _;
 
     let world = World::start_with(|config| {

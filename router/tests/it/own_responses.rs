@@ -36,7 +36,7 @@ async fn get(world: &World, host: &str, path: &str) -> WireResponse {
 }
 
 #[tokio::test]
-async fn http_is_sent_to_https_where_that_is_wanted_and_can_be() {
+async fn http_redirects_to_https_when_enabled_and_available() {
     let application = Application::start("one").await;
     let address = application.address;
     let world = World::with_https().await;
@@ -107,7 +107,7 @@ async fn http_is_sent_to_https_where_that_is_wanted_and_can_be() {
 }
 
 #[tokio::test]
-async fn a_trusted_balancer_that_speaks_https_is_not_sent_there() {
+async fn https_request_through_a_trusted_balancer_is_not_redirected() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
         listen_for_https(config);
@@ -132,7 +132,7 @@ async fn a_trusted_balancer_that_speaks_https_is_not_sent_there() {
 }
 
 #[tokio::test]
-async fn browsers_are_told_to_stay_with_https_by_https_only() {
+async fn hsts_header_is_sent_only_over_https() {
     let application = Application::start("one").await;
     let address = application.address;
     let world = World::with_https().await;

@@ -46,7 +46,7 @@ fn addresses(headers: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn a_trusted_balancer_says_whose_a_connection_is() {
+async fn trusted_balancer_supplies_the_client_address() {
     let (world, _application) = world(&["127.0.0.0/8"]).await;
 
     for header in [TEXT, BINARY] {
@@ -67,7 +67,7 @@ async fn a_trusted_balancer_says_whose_a_connection_is() {
 }
 
 #[tokio::test]
-async fn whether_the_client_itself_is_trusted_is_decided_anew() {
+async fn trust_is_reevaluated_for_the_address_in_the_proxy_header() {
     let (world, _application) = world(&["127.0.0.1", "192.0.2.7"]).await;
 
     let seen = seen_addresses(&world, [TEXT, REQUEST.as_bytes()]).await;
@@ -90,7 +90,7 @@ async fn the_header_comes_before_tls() {
 }
 
 #[tokio::test]
-async fn what_only_begins_like_a_header_is_a_request() {
+async fn request_that_starts_like_a_proxy_header_is_treated_as_a_request() {
     let (world, _application) = world(&["127.0.0.0/8"]).await;
     let request = REQUEST.replacen("GET", "PROPFIND", 1);
 
@@ -106,7 +106,7 @@ async fn what_only_begins_like_a_header_is_a_request() {
 }
 
 #[tokio::test]
-async fn malformed_headers_end_the_connection_and_strangers_are_not_asked() {
+async fn malformed_or_untrusted_proxy_headers_are_rejected() {
     let (trusting, _other) = world(&["127.0.0.0/8"]).await;
     let (world, application) = world(&[]).await;
 

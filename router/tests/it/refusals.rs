@@ -194,7 +194,7 @@ async fn every_refusal_says_why_and_is_logged() {
 }
 
 #[tokio::test]
-async fn a_url_that_is_too_long_is_told_so() {
+async fn overlong_url_gets_a_specific_error() {
     let world = World::start().await;
     world.publish(&[]).await;
     for length in [65_535, 300_000] {
@@ -209,7 +209,7 @@ async fn a_url_that_is_too_long_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_refused_request_waits_for_the_answer_before_it() {
+async fn refusal_waits_for_the_previous_response() {
     let application = crate::harness::backend::Application::start("one").await;
     let world = World::start().await;
     world

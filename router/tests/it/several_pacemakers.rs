@@ -13,7 +13,7 @@ use crate::harness::wire::Wire;
 use crate::harness::{World, config, eventually, route, table, with_timeout};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pacemaker_that_hangs_delays_a_table_by_a_moment() {
+async fn hung_pacemaker_delays_a_table_only_briefly() {
     let application = Application::start("one").await;
     let pacemaker = Pacemaker::start().await;
     let others = [pacemaker.start_peer().await, pacemaker.start_peer().await];
@@ -79,7 +79,7 @@ async fn another_clusters_table_is_refused_whatever_its_generation() {
 }
 
 #[tokio::test]
-async fn a_kept_table_of_another_cluster_is_not_served() {
+async fn saved_table_from_another_cluster_is_not_served() {
     let application = Application::start("one").await;
     let world = World::start().await;
     world.pacemaker.publish_table(RoutingTable {

@@ -1,4 +1,4 @@
-//! Requests on whose borders two parsers could disagree (faults.md, D5).
+//! Requests on whose borders two parsers could disagree.
 //!
 //! For each the backend sees either nothing, and the client an error and a close, or exactly one
 //! request whose framing nobody can read in two ways.

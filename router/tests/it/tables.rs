@@ -86,7 +86,7 @@ async fn a_drained_router_answers_and_sends_load_balancers_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_removed_router_routes_nothing_any_more_and_neither_does_its_next_start() {
+async fn removed_router_stops_routing_even_after_a_restart() {
     let application = Application::start("one").await;
     let world = World::start().await;
     let routes = [("one.test", route(&[(1, application.address)]))];
@@ -176,7 +176,7 @@ async fn a_restarted_router_serves_its_last_table_without_a_pacemaker() {
 }
 
 #[tokio::test]
-async fn a_damaged_table_on_disk_is_no_table() {
+async fn corrupt_table_on_disk_is_ignored() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir(directory.path().join("router")).unwrap();
     std::fs::write(directory.path().join("router/routes.json"), "{\"form").unwrap();
@@ -254,7 +254,7 @@ async fn an_older_table_is_ignored() {
 }
 
 #[tokio::test]
-async fn a_held_request_goes_on_when_a_backend_appears() {
+async fn held_request_proceeds_when_a_backend_appears() {
     let application = Application::start("one").await;
     let world = World::start().await;
     let mut held_route = route(&[]);
@@ -284,7 +284,7 @@ async fn a_held_request_goes_on_when_a_backend_appears() {
 }
 
 #[tokio::test]
-async fn a_held_request_ends_with_its_limit() {
+async fn held_request_fails_at_its_timeout() {
     let world = World::start_with(|config| {
         config.hold_limit = std::time::Duration::from_millis(50);
     })

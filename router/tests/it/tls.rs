@@ -28,7 +28,7 @@ async fn is_served(wire: &mut TlsWire) -> bool {
 }
 
 #[tokio::test]
-async fn a_client_is_shown_the_certificate_of_the_hostname_that_it_names() {
+async fn certificate_is_selected_by_sni_hostname() {
     let exact = certificate(&["one.test"]);
     let wildcard = certificate(&["*.test"]);
     let (world, _application) = world(&[&exact, &wildcard]).await;
@@ -126,7 +126,7 @@ async fn certificates_change_without_a_failed_request() {
 }
 
 #[tokio::test]
-async fn plain_http_at_the_port_of_https_is_told_so() {
+async fn plain_http_on_the_https_port_gets_an_explanation() {
     let (world, _application) = world(&[]).await;
 
     let mut wire = Wire::connect(world.https()).await;
@@ -139,7 +139,7 @@ async fn plain_http_at_the_port_of_https_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_handshake_that_stops_is_given_up() {
+async fn stalled_handshake_times_out() {
     let world = World::start_with(|config| {
         listen_for_https(config);
         config.head_limit = std::time::Duration::from_secs(1);

@@ -60,7 +60,7 @@ async fn a_url_arrives_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn a_later_http_1_is_spoken_to_in_1_1() {
+async fn http_1_2_request_is_served_as_http_1_1() {
     let (world, _, _backend) = canned_backend(OK).await;
     let mut wire = Wire::connect(world.address()).await;
     for _ in 0..2 {
@@ -90,7 +90,7 @@ async fn hundreds_of_header_lines_pass_both_ways() {
 }
 
 #[tokio::test]
-async fn a_get_keeps_its_body_and_leaves_nothing_behind() {
+async fn get_body_is_forwarded_and_its_backend_connection_is_not_reused() {
     let (world, received, backend) = canned_backend(OK).await;
     let mut wire = Wire::connect(world.address()).await;
     wire.send(
@@ -113,7 +113,7 @@ async fn a_get_keeps_its_body_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn answers_are_read_as_clients_read_them() {
+async fn nonstandard_responses_are_parsed_leniently() {
     for (answer, body) in [
         (
             &b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\ntransfer-encoding: chunked\r\n\r\n\
@@ -147,7 +147,7 @@ async fn answers_are_read_as_clients_read_them() {
 }
 
 #[tokio::test]
-async fn an_old_answer_with_chunks_may_come_in_pieces() {
+async fn chunked_http_1_0_response_may_arrive_in_pieces() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;
@@ -175,7 +175,7 @@ async fn an_old_answer_with_chunks_may_come_in_pieces() {
 }
 
 #[tokio::test]
-async fn interim_answers_come_before_the_last_one() {
+async fn interim_responses_arrive_before_the_final_one() {
     let (world, _, _backend) = canned_backend(
         b"HTTP/1.1 103 Early Hints\r\nlink: </a.css>; rel=preload\r\nconnection: x\r\n\r\n\
           HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok",
@@ -201,7 +201,7 @@ async fn interim_answers_come_before_the_last_one() {
 }
 
 #[tokio::test]
-async fn an_interim_answer_does_not_wait_for_the_last_one() {
+async fn interim_response_does_not_wait_for_the_final_one() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;

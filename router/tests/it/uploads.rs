@@ -36,7 +36,7 @@ async fn upload(world: &World, host: &str) -> Wire {
 }
 
 #[tokio::test]
-async fn an_application_that_refuses_an_upload_is_heard() {
+async fn client_receives_the_response_when_the_application_rejects_an_upload() {
     for (answer, says_so) in [
         (
             &b"HTTP/1.0 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n"[..],
@@ -68,7 +68,7 @@ async fn an_application_that_refuses_an_upload_is_heard() {
 }
 
 #[tokio::test]
-async fn the_routers_own_refusal_of_an_upload_is_heard() {
+async fn client_receives_the_response_when_the_router_rejects_an_upload() {
     let world = World::start().await;
     world.publish(&[("empty.test", route(&[]))]).await;
     for (host, status) in [("unknown.test", 404), ("empty.test", 503), ("a b", 400)] {

@@ -103,7 +103,7 @@ async fn a_get_that_waits_for_a_vanished_machine_is_answered_by_another() {
 }
 
 #[tokio::test]
-async fn a_backend_out_of_reach_is_passed_over_and_reported_and_others_are_when_asked_for() {
+async fn unreachable_backend_is_skipped_and_reported_and_others_are_probed_on_request() {
     let machine = Machine::start();
     let address = machine.address;
     let other = Application::start("other").await;
@@ -163,7 +163,7 @@ async fn a_post_that_waits_for_a_vanished_machine_is_not_sent_to_another() {
 }
 
 #[tokio::test]
-async fn a_slow_backend_that_leaves_the_table_answers_what_it_has_begun() {
+async fn slow_backend_removed_from_the_table_finishes_its_requests() {
     let release = std::sync::Arc::new(tokio::sync::Notify::new());
     let released = std::sync::Arc::clone(&release);
     let slow = Script::start(move |mut stream, _| {

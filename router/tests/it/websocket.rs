@@ -122,7 +122,7 @@ async fn nothing_is_forwarded_before_the_backend_agrees() {
 }
 
 #[tokio::test]
-async fn an_upgrade_that_is_refused_is_an_ordinary_answer() {
+async fn refused_upgrade_is_forwarded_as_an_ordinary_response() {
     let application = Application::start("plain").await;
     let world = World::start().await;
     world
@@ -138,7 +138,7 @@ async fn an_upgrade_that_is_refused_is_an_ordinary_answer() {
 }
 
 #[tokio::test]
-async fn no_other_protocol_is_tunnelled() {
+async fn h2c_upgrade_is_not_tunneled() {
     let application = Application::start("plain").await;
     let world = World::start().await;
     world
@@ -161,7 +161,7 @@ async fn no_other_protocol_is_tunnelled() {
 }
 
 #[tokio::test]
-async fn any_protocol_but_http_is_tunnelled_also_after_a_body() {
+async fn any_protocol_except_http_is_tunneled_even_after_a_request_body() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut wire = Wire::new(stream);
         let head = wire.read_head().await.unwrap();
@@ -195,7 +195,7 @@ async fn any_protocol_but_http_is_tunnelled_also_after_a_body() {
 }
 
 #[tokio::test]
-async fn a_connection_is_as_before_when_an_upgrade_is_declined() {
+async fn connection_stays_usable_after_a_declined_upgrade() {
     let application = Application::start("plain").await;
     let world = World::start().await;
     world
@@ -214,7 +214,7 @@ async fn a_connection_is_as_before_when_an_upgrade_is_declined() {
 }
 
 #[tokio::test]
-async fn an_unasked_101_is_a_bad_answer() {
+async fn unsolicited_101_is_an_invalid_response() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;

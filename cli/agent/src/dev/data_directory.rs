@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_made_once_and_private() {
+    fn secrets_are_generated_once_and_kept_private() {
         let parent = tempfile::tempdir().unwrap();
         let directory = DataDirectory::lock(&parent.path().join("data")).unwrap();
 

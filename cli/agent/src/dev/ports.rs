@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_port_of_the_router_is_not_free_for_others_while_the_roles_start() {
+    fn router_port_stays_reserved_while_the_roles_start() {
         let reservation = reserve(0, &["router_port"]).unwrap();
 
         assert!(!host::port::is_free(reservation.address().port()));
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_port_is_named_with_its_setting() {
+    fn busy_port_is_reported_with_its_setting() {
         let holder = bind(0, "router", &["router_port"]).unwrap();
         let busy_port = holder.local_addr().unwrap().port();
 

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn visitor_is_who_stands_before_those_that_are_trusted() {
+    fn client_address_is_the_last_one_before_the_trusted_proxies() {
         let trusted = ["10.0.0.0/8".parse().unwrap()];
         for (list, visitor) in [
             ("192.0.2.7", Some("192.0.2.7")),

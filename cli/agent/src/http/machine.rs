@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_without_certificates_tells_of_its_disk() {
+    fn node_without_certificates_still_reports_disk_metrics() {
         let text = metrics(Path::new("/"), None);
 
         let of = |name: &str| -> u64 {

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_that_was_taken_counts_while_no_pacemaker_answers() {
+    async fn accepted_token_stays_valid_while_pacemakers_are_unreachable() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let routes = Router::new().route(cluster::STATUS.path, get(cluster));

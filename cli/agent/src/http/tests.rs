@@ -50,7 +50,7 @@ async fn a_request_waits_for_the_role_that_answers_it() {
 }
 
 #[tokio::test]
-async fn a_node_is_ready_when_all_is_done_that_it_is_for() {
+async fn readiness_check_waits_until_startup_is_complete() {
     let port = Port::expecting(&["pacemaker"]).defer_ready();
     let routes = Router::new().route(READYZ, get(|| async { "ready" }));
     port.add("pacemaker", routes, Arc::new(|_| String::new()));
@@ -71,7 +71,7 @@ async fn a_node_is_ready_when_all_is_done_that_it_is_for() {
 }
 
 #[tokio::test]
-async fn a_request_that_goes_on_does_not_keep_the_port() {
+async fn endless_request_does_not_block_shutdown() {
     let port = Port::expecting(&["heart"]);
     let (arrived, mut arrivals) = tokio::sync::mpsc::channel(1);
     let endless = move || async move {
@@ -104,7 +104,7 @@ async fn a_request_that_goes_on_does_not_keep_the_port() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_role_that_never_starts_is_not_waited_for_without_end() {
+async fn waiting_for_a_role_that_never_starts_times_out() {
     let port = Port::expecting(&["pacemaker"]);
     assert_eq!(send(&port, "/one").await.status(), 503);
 }

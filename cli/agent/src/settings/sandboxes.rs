@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_read_as_they_are_written_down() {
+    fn sandbox_settings_round_trip_through_text() {
         for text in ["memory=512M", "cpu=0.5", "pids=10", "disk=2G"] {
             assert_eq!(String::from(text.parse::<DefaultLimit>().unwrap()), text);
         }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused() {
+    fn invalid_sandbox_settings_are_refused() {
         for text in ["memory", "memory=5", "cpu=x", "pids=0", "time=5"] {
             assert!(text.parse::<DefaultLimit>().is_err(), "{text}");
         }

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processors_that_wait_do_not_work() {
+    fn idle_and_iowait_time_do_not_count_as_busy() {
         let stat = "cpu  10 1 5 1000 500 2 3 70 4 0\ncpu0 1 2 3\ncpu1 1 2 3\nintr 5\n";
 
         let expected = Processors {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_all_of_it() {
+    fn cpu_memory_and_disk_of_this_machine_are_measured() {
         let mut machine = Machine::new(Path::new("/"));
         assert_eq!(machine.sample(Span(0)), None);
         let used = machine.sample(Span::seconds(1)).unwrap();

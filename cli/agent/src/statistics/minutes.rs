@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_record_costs_itself_and_nothing_else() {
+    fn torn_record_does_not_affect_other_records() {
         let temp_dir = tempfile::tempdir().unwrap();
         let mut minutes = Minutes::new(temp_dir.path());
         for index in 0..3 {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_record_costs_itself_and_nothing_else() {
+    fn damaged_record_does_not_affect_other_records() {
         let temp_dir = tempfile::tempdir().unwrap();
         let mut minutes = Minutes::new(temp_dir.path());
         for index in 0..3 {
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_another_format_is_written_anew() {
+    fn file_in_another_format_is_overwritten() {
         let temp_dir = tempfile::tempdir().unwrap();
         let mut minutes = Minutes::new(temp_dir.path());
         fs::write(minutes.path(20_000), b"something else").unwrap();
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_wrong_for_a_moment_costs_nothing() {
+    fn brief_clock_jump_loses_no_history() {
         let temp_dir = tempfile::tempdir().unwrap();
         let mut minutes = Minutes::new(temp_dir.path());
         minutes.add(TODAY, &minute(1)).unwrap();
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_days_go_when_they_are_old_or_too_large() {
+    fn oldest_days_are_deleted_at_the_age_or_size_limit() {
         let temp_dir = tempfile::tempdir().unwrap();
         let mut minutes = Minutes::new(temp_dir.path());
         minutes.settled = 1;

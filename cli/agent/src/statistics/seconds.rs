@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_hour_is_kept() {
+    fn one_hour_of_samples_is_kept() {
         let mut seconds = Seconds::default();
         assert_eq!(seconds.since(), None);
         for second in 1000..=9000 {
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_ahead_leaves_nothing() {
+    fn future_samples_are_dropped_when_the_clock_is_set_back() {
         let mut seconds = Seconds::default();
         for second in (9000..9010).chain(5000..5005) {
             seconds.add(second, &Moment::default());

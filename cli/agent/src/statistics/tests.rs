@@ -70,7 +70,7 @@ fn amounts(record: &Record) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn steps_are_made_of_seconds_while_these_are_here() {
+fn recent_steps_are_computed_from_per_second_samples() {
     let dir = tempfile::tempdir().unwrap();
     let mut keeper = collector(dir.path());
     run(&mut keeper, START, 200);
@@ -84,7 +84,7 @@ fn steps_are_made_of_seconds_while_these_are_here() {
 }
 
 #[test]
-fn minutes_are_there_after_a_restart_and_for_as_long_as_it_took() {
+fn per_minute_totals_survive_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut before = collector(dir.path());
     run(&mut before, START, 150);
@@ -105,7 +105,7 @@ fn minutes_are_there_after_a_restart_and_for_as_long_as_it_took() {
 }
 
 #[test]
-fn a_clock_that_differs_moves_nothing() {
+fn queries_are_corrected_for_clock_skew() {
     let dir = tempfile::tempdir().unwrap();
     let mut keeper = collector(dir.path());
     run(&mut keeper, START, 10);
@@ -127,7 +127,7 @@ fn a_clock_that_differs_moves_nothing() {
 }
 
 #[test]
-fn a_disk_that_takes_nothing_stops_nothing() {
+fn statistics_keep_working_when_disk_writes_fail() {
     let dir = tempfile::tempdir().unwrap();
     let mut keeper = collector(dir.path());
     std::fs::write(dir.path().join(DIRECTORY), "in the way").unwrap();

@@ -48,7 +48,7 @@ fn never(_: &Path) -> Result<(), ToolError> {
 }
 
 #[test]
-fn replaced_files_are_kept_and_come_back() {
+fn replaced_files_are_kept_and_can_be_restored() {
     let temp_dir = tempfile::tempdir().unwrap();
     let live = temp_dir.path().join("uploads");
     write(&live, &["both", "old/file"]);
@@ -160,7 +160,7 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
 }
 
 #[test]
-fn archive_keeps_modes_times_links_and_holes_and_is_refused_wherever_it_is_cut_off() {
+fn archive_keeps_modes_times_links_and_holes_and_is_refused_if_truncated() {
     let temp_dir = tempfile::tempdir().unwrap();
     let [old, new] = ["old", "new"].map(|name| temp_dir.path().join(name));
     write(&old, &["shared/file", "program", "closed/deep/file"]);
@@ -319,7 +319,7 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
 }
 
 #[test]
-fn damaged_database_is_named() {
+fn damaged_database_is_reported() {
     let temp_dir = tempfile::tempdir().unwrap();
     let path = temp_dir.path().join("site.db");
     let database = Connection::open(&path).unwrap();

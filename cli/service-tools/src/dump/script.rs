@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn statements_of_postgres_end_where_psql_ends_them() {
+    fn postgres_statements_are_split_as_in_psql() {
         let statements = [
             "SELECT 'it''s; -- no comment', E'it\\'s;', \"a;\"\"b\", U&'\\0441;';",
             "SELECT a$b$c, $1, $$;$$, $a_1$ ; $$ ; $a_1$; ",
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn backslashes_escape_in_strings_of_old_dumps_of_postgres() {
+    fn backslash_is_an_escape_in_strings_of_old_postgres_dumps() {
         let script = "SET standard_conforming_strings = off;SELECT 'it\\'s;';SELECT 2;";
         let expected = [
             "SET standard_conforming_strings = off;",
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_copy_are_no_statements() {
+    fn copy_rows_are_not_parsed_as_statements() {
         for end in ["\n", "\r\n"] {
             let rows = format!(" {end}1\tDROP TABLE a; '{end}\\.x{end}\\.{end}");
             let copy = "COPY \"from\".stdin (a, b) FROM stdin;";
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn statements_of_mysql_end_where_its_client_ends_them() {
+    fn mysql_statements_are_split_as_in_the_mysql_client() {
         let expected = [
             "INSERT INTO `a;``b` VALUES ('it\\'s;','a''b;',\"c\\\";\");",
             "SELECT 1 -- ;\n, 2--3 # ;\n;",
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn long_statements_and_rows_come_in_several_pieces() {
+    fn long_statements_and_rows_are_read_in_chunks() {
         let long = "x'';\n".repeat(STATEMENT_MAX_BYTES);
         let insert = format!("INSERT INTO t VALUES ('{long}');");
         let rows = format!(
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_is_cut_off_is_recognized() {
+    fn truncated_script_is_detected() {
         let postgres = |text: &str| parse_error(Dialect::Postgres, text);
         assert_eq!(
             postgres("SELECT 1;\nSELECT 'a;\n"),

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_is_said_in_words() {
+    fn status_describes_cluster_problems() {
         let mut status = ClusterStatus {
             id: "c1".to_owned(),
             answered_by: NodeId(1),

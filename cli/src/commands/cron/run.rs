@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_run_says_what_why_and_next() {
+    fn failed_run_shows_the_action_reason_and_next_step() {
         let run = ended(CronRunState::TimedOut, "no answer within 5m");
 
         let answer = "HTTP/1.1 500\u{1b}".to_owned();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_answer_is_cut_and_says_where_the_rest_is() {
+    fn long_response_is_truncated_with_a_pointer_to_the_rest() {
         let run = ended(CronRunState::Succeeded, "200");
         let text = "line\n".repeat(LINES_SHOWN + 3);
 

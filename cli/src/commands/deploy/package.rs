@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_of_a_node_that_is_not_upgraded_names_that() {
+    fn refusal_by_an_outdated_node_suggests_an_upgrade() {
         let next = |reason: &str| {
             let error =
                 CommandError::new(code::JOB_FAILED, "deploy `shop`", reason).next("`pm why`");

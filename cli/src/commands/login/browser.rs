@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_belongs_to_this_login_ends_it() {
+    fn only_a_callback_with_matching_state_ends_the_login() {
         let found = |query: &str| match code(query, "mine") {
             None => "nothing".to_owned(),
             Some(Ok(code)) => format!("code {code}"),

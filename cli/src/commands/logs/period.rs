@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn periods_are_read_as_people_mean_them() {
+    fn periods_are_parsed_in_everyday_formats() {
         for (since, until, expected) in [
             ("tuesday", "14:00", "21T23:00:00Z 22T13:00:00Z"),
             ("Tue", "tuesday", "21T23:00:00Z 22T23:00:00Z"),

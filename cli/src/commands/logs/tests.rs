@@ -130,7 +130,7 @@ fn type_that_is_scaled_to_zero_shows_its_last_instances() {
 }
 
 #[test]
-fn version_that_did_not_come_up_is_shown_beside_the_current_one() {
+fn release_that_failed_to_start_is_shown_with_the_current_one() {
     use VersionState::{Prepared, Running};
     let versions = vec![version(3, Prepared, &[]), version(2, Running, &[5])];
     let mut view = application(Some(2), versions);
@@ -143,7 +143,7 @@ fn version_that_did_not_come_up_is_shown_beside_the_current_one() {
 }
 
 #[test]
-fn first_deployment_that_failed_shows_what_it_said() {
+fn failed_first_deployment_shows_its_output() {
     let mut view = application(None, vec![version(1, VersionState::Prepared, &[])]);
     view.gone = vec![gone_instance(1, 1)];
 

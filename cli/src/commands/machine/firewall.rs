@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_chain_for_input_that_drops_is_a_firewall() {
+    fn only_an_input_chain_that_drops_packets_counts_as_a_firewall() {
         let chain = |name, hook, policy| {
             format!(
                 "\tchain {name} {{\n\t\ttype filter hook {hook} priority filter; policy {policy};\n\t}}\n"

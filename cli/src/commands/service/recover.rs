@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_local_and_today_unless_they_say_otherwise() {
+    fn times_default_to_today_in_the_local_time_zone() {
         let now: Zoned = "2026-12-25T15:00[Europe/Berlin]".parse().unwrap();
         let read = |typed: &str| parse(typed, &now).map(|time| time.to_string());
 

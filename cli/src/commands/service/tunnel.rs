@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn url_leads_to_this_machine() {
+    fn tunnel_url_points_to_this_machine() {
         let url = "postgres://shop:secret-A@db1:5432/shop";
         assert_eq!(
             with_address(url, "127.0.0.1:9"),

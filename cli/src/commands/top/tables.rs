@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn few_requests_are_not_none() {
+    fn low_request_rate_is_not_rounded_to_zero() {
         let step = Span::seconds(60);
         for (count, text) in [(0, "0"), (1, "<0.1"), (30, "0.5"), (600, "10")] {
             assert_eq!(rate(count, step), text);

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_url_is_named() {
+    fn invalid_url_is_quoted_in_the_error() {
         for typed in [
             "",
             ",",

@@ -172,7 +172,7 @@ fn output_for(name: &str) -> String {
 }
 
 #[test]
-fn nothing_of_another_platform_is_misread_in_silence() {
+fn projects_from_other_platforms_are_never_silently_misread() {
     for (name, expected) in EXPECTED {
         let output = output_for(name);
         for part in expected {

@@ -28,7 +28,7 @@ fn segments_left(log: &StoredLog) -> Vec<u64> {
 }
 
 #[test]
-fn the_size_of_the_newest_version_holds_for_all_instances_together() {
+fn size_limit_of_the_newest_release_applies_to_all_instances_combined() {
     let root = tempfile::tempdir().unwrap();
     let mut newest = owner(1, 3);
     newest.retention.bytes = 3 * STORED;
@@ -48,7 +48,7 @@ fn the_size_of_the_newest_version_holds_for_all_instances_together() {
 }
 
 #[test]
-fn old_segments_go_except_the_one_that_is_being_written() {
+fn old_segments_are_deleted_except_the_active_one() {
     let root = tempfile::tempdir().unwrap();
     let mut owners = [owner(1, 1), owner(1, 2)];
     owners[1].retention.age = Span(3 * DAY);
@@ -76,7 +76,7 @@ fn on_a_small_disk_the_largest_logs_shrink() {
 }
 
 #[test]
-fn lower_limits_apply_only_once_their_version_has_lasted() {
+fn lower_limits_apply_only_after_their_release_has_run_for_a_while() {
     let root = tempfile::tempdir().unwrap();
     let mut new = owner(1, 2);
     (new.retention.bytes, new.is_settled) = (2 * STORED, false);

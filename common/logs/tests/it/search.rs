@@ -36,7 +36,7 @@ fn lines_of(instance: u64) -> impl Iterator<Item = (u64, String)> {
 }
 
 #[test]
-fn every_search_equals_the_plain_way() {
+fn every_search_matches_a_naive_scan() {
     let root = tempfile::tempdir().unwrap();
     let written = |instance| lines_of(instance).map(|(time, text)| (time, text + "\n"));
     let logs = [3, 1, 2].map(|id| store(root.path(), &owner(1, id), 100_003, written(id)));
@@ -73,7 +73,7 @@ fn every_search_equals_the_plain_way() {
 }
 
 #[test]
-fn a_line_belongs_to_the_time_of_its_beginning() {
+fn line_is_timestamped_by_its_first_byte() {
     let root = tempfile::tempdir().unwrap();
     let chunks = [(100, "one\ntw"), (200, "o\nthr"), (300, "ee\nfour")];
     let chunks = chunks.map(|(time, text)| (time, text.to_owned()));
@@ -90,7 +90,7 @@ fn a_line_belongs_to_the_time_of_its_beginning() {
 }
 
 #[test]
-fn a_line_without_an_end_is_split_and_complete() {
+fn unterminated_line_is_split_without_losing_text() {
     let root = tempfile::tempdir().unwrap();
     let log = [store(
         root.path(),
@@ -131,7 +131,7 @@ fn a_search_continues_when_its_log_is_rotated_and_moved() {
 }
 
 #[test]
-fn the_log_of_an_older_pm_is_found_by_its_place() {
+fn log_from_an_older_pm_is_identified_by_its_path() {
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().join("5/7");
     std::fs::create_dir_all(&directory).unwrap();

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_the_systems_is_left_out() {
+    fn system_package_commands_are_dropped() {
         let npm = || Some("npm ci".to_owned());
 
         assert_eq!(
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_port_is_the_platforms() {
+    fn hardcoded_port_is_replaced_with_the_port_variable() {
         let with = |text, port| with_port(text, port);
 
         assert_eq!(

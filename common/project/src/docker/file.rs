@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instructions_go_on_behind_a_backslash() {
+    fn backslash_continues_an_instruction_on_the_next_line() {
         let read = read("# no\nfrom python:3\nRUN a \\\n  # no\n  && b\n\nCMD x");
 
         let read: Vec<_> = read

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_paths_are_moved() {
+    fn only_whole_path_prefixes_are_rewritten() {
         let layout = Layout {
             image_root: "/src".to_owned(),
             sandbox_root: "/app".to_owned(),

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_mean_what_they_do_to_their_tools() {
+    fn ranges_follow_the_rules_of_their_package_managers() {
         for (range, inside, outside) in [
             ("20.x || 22.x", "20.20.2", "21.0.0"),
             (">= 18 < 22", "21.9.0", "22.0.0"),

@@ -123,7 +123,7 @@ fn an_administration_tool_keeps_its_own_password() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_its_line() {
+fn unsupported_compose_settings_are_refused_with_their_line() {
     let two_servers = "  a: {image: a:1, environment: {DATABASE_URL: 'postgres://db/a'}}
   b: {image: b:1, environment: {DATABASE_URL: 'postgres://db.example.com/b'}}
   db: {image: postgres}";

@@ -55,7 +55,7 @@ services:
 ";
 
 #[test]
-fn variables_that_lead_to_a_container_lead_to_its_service() {
+fn variables_that_point_to_a_container_are_redirected_to_its_service() {
     let files = [("compose.yaml", COMPOSE)];
 
     assert_eq!(
@@ -90,7 +90,7 @@ fn old_platforms_get_their_own_variables() {
 }
 
 #[test]
-fn unused_database_does_not_cost_an_application_its_files() {
+fn sqlite_files_are_kept_despite_an_unused_database_container() {
     let files = [
         ("manage.py", ""),
         ("shop/wsgi.py", ""),

@@ -117,7 +117,7 @@ fn package_managers_follow_their_lock_files() {
 }
 
 #[test]
-fn the_newest_version_of_the_cluster_that_a_project_allows_is_used() {
+fn newest_available_version_that_the_project_allows_is_used() {
     let runtimes =
         ["18", "18.19", "18.19.1", "20", "20.20", "20.20.2", "latest"].map(|version| RuntimeView {
             plugin: manifest::runtime::NODE.to_owned(),

@@ -52,7 +52,7 @@ pub(crate) fn launch_command(files: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn each_framework_is_served_by_what_it_wants() {
+fn each_framework_gets_a_suitable_server() {
     let flask = "from flask import Flask\napp = Flask(__name__)\n";
     let fastapi = "api = FastAPI()\n";
     let start = r#"{"scripts": {"start": "node x.js", "build": "tsc"}}"#;
@@ -172,7 +172,7 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
 }
 
 #[test]
-fn what_says_nothing_is_refused_with_what_was_looked_for() {
+fn unrecognized_project_is_refused_with_what_is_missing() {
     let reason = |files: &[(&str, &str)]| detect_files(files).unwrap_err().to_string();
 
     assert!(reason(&[("README", "")]).contains("Procfile, requirements.txt"));
@@ -239,7 +239,7 @@ fn dockerfile_of_an_official_image_is_carried_over() {
 }
 
 #[test]
-fn processes_and_variables_of_fly_are_carried_over() {
+fn fly_processes_and_variables_are_carried_over() {
     let file = "app = 'shop'\n[env]\nPORT = '8080'\nLEVEL = 3\n[processes]\napp = 'node web.js'\njobs = 'node jobs.js'\n\
                 [deploy]\nrelease_command = 'node migrate.js'\n[mounts]\nsource = 'x'\n";
 
@@ -263,7 +263,7 @@ fn processes_and_variables_of_fly_are_carried_over() {
 }
 
 #[test]
-fn versions_are_where_tools_keep_them() {
+fn language_versions_are_read_from_tool_files() {
     let version = |files: &[(&str, &str)]| {
         let spec = manifest::parse(&detect_files(files).unwrap().manifest)
             .unwrap()
@@ -296,7 +296,7 @@ fn versions_are_where_tools_keep_them() {
 }
 
 #[test]
-fn files_of_images_lie_where_commands_look_for_them() {
+fn dockerfile_paths_are_mapped_to_the_application_directory() {
     let file = "ARG V=3.9\nFROM python:${V}-slim\nWORKDIR /src\nARG MODE=prod\nENV PORT=8000 MODE=${MODE} PATH=\"/src/bin:$PATH\"\n\
                 COPY . .\nCOPY deploy/prod.txt ./requirements.txt\nWORKDIR /src/web\nRUN [\"pip\", \"install\", \"x\"]\nEXPOSE\n\
                 CMD python lib/src/main.py /src/x\n";
@@ -337,7 +337,7 @@ fn services_of_a_compose_file_keep_their_names() {
 }
 
 #[test]
-fn fly_says_itself_who_serves() {
+fn fly_toml_decides_which_process_serves_http() {
     let file = "[http_service]\ninternal_port = 8080\nprocesses = ['server']\n\
                 [processes]\nserver = 'gunicorn -b :8080 a'\njobs = 'python jobs.py'\n";
     let image = ("Dockerfile", "FROM python:3\nCMD python a.py\n");
@@ -352,7 +352,7 @@ fn fly_says_itself_who_serves() {
 }
 
 #[test]
-fn equal_names_and_odd_schedules_are_told() {
+fn name_collisions_and_invalid_schedules_are_reported() {
     let reason = detect_files(&[("Procfile", "web: a\nmail_worker: b\nmail-worker: c\n")]);
     assert!(
         reason
@@ -382,7 +382,7 @@ fn equal_names_and_odd_schedules_are_told() {
 }
 
 #[test]
-fn processes_of_30loops_are_all_there() {
+fn all_30loops_processes_are_carried_over() {
     let file = "[environment]\ngunicorn = False\n[app:processes]\nmailer = python mail.py\nserver = gunicorn app:app\n\
                 [variables]\nUP = $MEDIA_ROOT/up\n";
 
@@ -399,7 +399,7 @@ fn processes_of_30loops_are_all_there() {
 }
 
 #[test]
-fn packages_are_installed_anew_when_any_of_their_files_changes() {
+fn dependencies_are_reinstalled_when_any_of_their_files_changes() {
     let files = [
         ("requirements.txt", "-r base.txt\n-c limits.txt\nflask"),
         ("base.txt", "six"),
@@ -419,7 +419,7 @@ fn packages_are_installed_anew_when_any_of_their_files_changes() {
 }
 
 #[test]
-fn configurations_of_servers_are_named() {
+fn ignored_web_server_configuration_is_reported() {
     let text = render(&[("index.html", ""), ("nginx.conf", ""), ("netlify.toml", "")]);
 
     has_all(

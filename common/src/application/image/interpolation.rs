@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_compose_is_replaced() {
+    fn every_compose_variable_syntax_is_interpolated() {
         for (template, expected) in [
             ("$SET/${SET}s", "$value/$values"),
             ("${EMPTY:-a}${EMPTY-b}${UNSET-c}", "ac"),

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_volume_never_leaves_its_service() {
+    fn volume_name_cannot_escape_its_service_directory() {
         let web = InstanceTypeName::parse("web").unwrap();
         let name = |text| Volume::parse(text, &web).map(|volume| volume.name);
 

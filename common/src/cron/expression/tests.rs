@@ -46,7 +46,7 @@ fn expressions_of_every_form_are_accepted() {
 }
 
 #[test]
-fn expressions_that_mean_nothing_are_refused() {
+fn invalid_expressions_are_refused() {
     for text in [
         "",
         "* * * *",
@@ -106,14 +106,14 @@ fn expression_that_never_fires_is_refused() {
 }
 
 #[test]
-fn fault_names_the_field() {
+fn error_names_the_invalid_field() {
     let message = Schedule::parse("* 24 * * *").unwrap_err().to_string();
 
     assert!(message.contains("the hour `24`"), "{message}");
 }
 
 #[test]
-fn range_past_the_end_begins_again() {
+fn range_past_the_end_wraps_around() {
     for (wrapping, listed) in [
         ("0 22-6 * * *", "0 22,23,0,1,2,3,4,5,6 * * *"),
         ("30-10/7 * * * *", "30,37,44,51,58,5 * * * *"),

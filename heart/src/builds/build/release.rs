@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_begin_once() {
+    fn release_command_state_is_persisted() {
         let temp_dir = tempfile::tempdir().unwrap();
         let path = temp_dir.path().join("releases/7");
 

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_files_are_understood() {
+    fn kernel_statistics_files_are_parsed() {
         let memory = "MemTotal:       16384 kB\nMemFree: 1 kB\nMemAvailable:    8192 kB\n";
 
         assert_eq!(memory_field(memory, "MemTotal:"), 16 << 20);

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_counts_as_on_disk_until_the_next_boot_once_the_disk_has_not_taken_something() {
+    fn after_a_failed_flush_nothing_counts_as_synced_until_reboot() {
         let temp_dir = tempfile::tempdir().unwrap();
         let directories = Directories::new(temp_dir.path().to_owned());
         let directory = unpacked(&directories);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_of_deleted_services_go_unless_they_are_in_use() {
+    fn directories_of_deleted_services_are_removed_unless_in_use() {
         let mut instance = samples::instance(1);
         instance.directories = vec!["files@1".to_owned()];
         let (user, other) = (instance.subject.application_id, ApplicationId(9));

@@ -496,7 +496,7 @@ mod tests {
     use crate::samples;
 
     #[tokio::test]
-    async fn a_start_that_waits_for_the_journal_can_be_given_up() {
+    async fn start_that_waits_for_the_journal_can_be_cancelled() {
         let temp_dir = tempfile::tempdir().unwrap();
         let (executor, _events) = samples::executor(temp_dir.path());
         // The disk is full, so the journal is never written.

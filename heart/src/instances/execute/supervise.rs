@@ -278,7 +278,7 @@ mod tests {
     use crate::samples;
 
     #[tokio::test]
-    async fn who_was_told_to_end_need_not_listen() {
+    async fn stopping_instance_does_not_fail_the_listening_check() {
         let temp_dir = tempfile::tempdir().unwrap();
         let (executor, mut events) = samples::executor(temp_dir.path());
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

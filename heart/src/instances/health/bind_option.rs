@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_known_server_is_found_behind_what_starts_it() {
+    fn known_server_is_recognized_behind_a_wrapper_command() {
         for (launch_command, expected) in [
             ("python3 -m http.server %(port)d", Some("--bind ADDRESS")),
             (

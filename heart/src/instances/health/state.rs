@@ -91,14 +91,14 @@ mod tests {
     }
 
     #[test]
-    fn failures_in_a_row_cost_the_traffic_and_then_the_process() {
+    fn consecutive_failures_stop_traffic_and_then_restart_the_process() {
         let seen = verdicts(HealthState::begin(true), "-+--+-+----");
 
         assert_eq!(String::from_iter(seen), "...ur...u.h");
     }
 
     #[test]
-    fn who_was_never_well_is_not_started_anew() {
+    fn instance_that_was_never_healthy_is_not_restarted() {
         let seen = verdicts(HealthState::begin(false), "--------+----");
 
         assert_eq!(String::from_iter(seen), "........r.u.h");

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crash_restarts_at_once_then_waits_twice_as_long_each_time() {
+    fn first_restart_is_immediate_and_then_the_delay_doubles() {
         let waits: Vec<u64> = (0..12)
             .map(|restarts| delay_before_restart(restarts, true).0 / 1000)
             .collect();
@@ -38,14 +38,14 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_failed_is_not_repeated_at_once() {
+    fn failed_start_is_not_retried_immediately() {
         assert_eq!(delay_before_restart(0, false), BACKOFF_FIRST);
         assert_eq!(delay_before_restart(1, false), BACKOFF_FIRST);
         assert_eq!(delay_before_restart(2, false), Span::seconds(2));
     }
 
     #[test]
-    fn no_number_of_restarts_passes_the_limit() {
+    fn restart_delay_never_exceeds_the_limit() {
         for restarts in [63, 64, 65, u32::MAX] {
             assert_eq!(delay_before_restart(restarts, true), BACKOFF_LIMIT);
         }

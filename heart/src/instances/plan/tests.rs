@@ -83,7 +83,7 @@ fn a_new_instance_is_laid_out_then_launched() {
 }
 
 #[test]
-fn an_instance_that_is_to_be_registered_is_laid_out_and_no_more() {
+fn registered_instance_is_laid_out_but_not_launched() {
     let assigned = registered();
 
     check(
@@ -100,7 +100,7 @@ fn an_instance_that_is_to_be_registered_is_laid_out_and_no_more() {
 }
 
 #[test]
-fn what_is_as_it_should_be_is_left_alone() {
+fn instance_in_its_desired_state_needs_no_action() {
     check(Some(samples::instance(1)), in_condition(running()), &[]);
     let starting = in_condition(Condition::Starting(samples::process(7)));
     check(Some(samples::instance(1)), starting, &[]);
@@ -119,7 +119,7 @@ fn an_unassigned_instance_is_stopped_then_removed() {
 }
 
 #[test]
-fn an_unassigned_instance_is_removed_at_once_however_long_its_back_off() {
+fn unassigned_instance_is_removed_without_waiting_for_its_backoff() {
     let mut local_instance = in_condition(Condition::Idle);
     local_instance.entry.failure = Some(failed());
     local_instance.retry_at = Some(Moment(300_000));
@@ -131,7 +131,7 @@ fn an_unassigned_instance_is_removed_at_once_however_long_its_back_off() {
 }
 
 #[test]
-fn a_failed_instance_waits_for_its_time() {
+fn failed_instance_waits_for_its_retry_time() {
     let mut local_instance = in_condition(Condition::Idle);
     local_instance.retry_at = Some(Moment(10_001));
     check(Some(samples::instance(1)), local_instance.clone(), &[]);
@@ -166,7 +166,7 @@ fn a_process_that_failed_its_check_is_stopped() {
 }
 
 #[test]
-fn work_that_is_no_longer_wanted_is_given_up() {
+fn work_that_is_no_longer_needed_is_cancelled() {
     let with_work = |work| {
         let mut local_instance = in_condition(Condition::Idle);
         local_instance.work = Some(work);
@@ -185,7 +185,7 @@ fn work_that_is_no_longer_wanted_is_given_up() {
 }
 
 #[test]
-fn an_instance_with_other_code_is_replaced() {
+fn instance_is_replaced_when_its_code_changes() {
     let mut assigned = samples::instance(1);
     assigned.package = samples::package("other");
 
@@ -231,7 +231,7 @@ fn exclusive_instances_obey_the_fence() {
 }
 
 #[test]
-fn the_grace_of_the_manifest_holds_but_behind_a_closed_fence() {
+fn manifest_grace_period_applies_unless_the_node_is_fenced() {
     let mut exclusive = samples::instance(1);
     exclusive.exclusive = true;
     exclusive.stop.grace = Span::seconds(30);
@@ -247,7 +247,7 @@ fn the_grace_of_the_manifest_holds_but_behind_a_closed_fence() {
 }
 
 #[test]
-fn builds_begin_once_and_are_given_up_or_forgotten() {
+fn builds_start_once_and_are_later_cancelled_or_forgotten() {
     let job = JobId(3);
     let mut assignment = samples::assignment(Vec::new());
     assignment.builds = vec![samples::build(3)];
@@ -457,7 +457,7 @@ fn apply_step(model: &mut Model, step: &Step) {
 
 proptest! {
     #[test]
-    fn no_instance_is_named_twice_and_no_port_shared(steps in prop::collection::vec(step(), 0..200)) {
+    fn plan_never_repeats_an_instance_or_shares_a_port(steps in prop::collection::vec(step(), 0..200)) {
         let mut model = Model::new();
         for step in &steps {
             apply_step(&mut model, step);
@@ -478,7 +478,7 @@ proptest! {
     }
 
     #[test]
-    fn a_plan_that_is_carried_out_is_not_made_again(steps in prop::collection::vec(step(), 0..200)) {
+    fn executed_actions_are_not_planned_again(steps in prop::collection::vec(step(), 0..200)) {
         let mut model = Model::new();
         for step in &steps {
             apply_step(&mut model, step);

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_of_a_home_is_let_in_but_the_toolchain() {
+    fn only_the_toolchain_is_exposed_from_a_home_directory() {
         let homes = [PathBuf::from("/root")];
         for (program, expected) in [
             (
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn system_is_let_in_and_private_directories_are_not() {
+    fn system_directories_are_exposed_and_private_ones_are_not() {
         let seen: BTreeSet<PathBuf> = mounts().map(|one| one.inside).collect();
 
         assert!(seen.contains(Path::new("/usr")) && seen.contains(Path::new(NODE_SETTINGS)));

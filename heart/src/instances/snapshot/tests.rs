@@ -35,7 +35,7 @@ fn an_instance_is_allocated_until_it_is_laid_out() {
 }
 
 #[test]
-fn startup_commands_belong_to_registering() {
+fn instance_stays_registered_while_startup_commands_run() {
     let mut instance = samples::laid_out(&samples::instance(1));
     instance.work = Some(Work::Launching);
     check(&instance, RUNNING, InstanceState::Registered);
@@ -72,7 +72,7 @@ fn a_process_starts_runs_and_stops() {
 }
 
 #[test]
-fn a_failed_start_is_told_before_its_process_has_ended() {
+fn failed_start_is_reported_before_its_process_exits() {
     let process = samples::process(7);
     let failing = in_condition(Condition::Failing {
         process: process.clone(),
@@ -92,7 +92,7 @@ fn a_failed_start_is_told_before_its_process_has_ended() {
 }
 
 #[test]
-fn a_stranger_on_the_port_is_told_only_when_no_other_port_is_tried() {
+fn port_conflict_is_reported_only_after_the_last_try() {
     let mut instance = in_condition(Condition::Failing {
         process: samples::process(7),
         failure: failed(FailureCode::PortTaken),
@@ -104,7 +104,7 @@ fn a_stranger_on_the_port_is_told_only_when_no_other_port_is_tried() {
 }
 
 #[test]
-fn a_failure_is_told_while_the_next_try_is_awaited() {
+fn failure_is_reported_while_waiting_to_retry() {
     let mut instance = in_condition(Condition::Idle);
     instance.entry.failure = Some(failed(FailureCode::Exited));
 
@@ -117,7 +117,7 @@ fn a_failure_is_told_while_the_next_try_is_awaited() {
 }
 
 #[test]
-fn a_snapshot_names_everything_that_is_held() {
+fn snapshot_lists_everything_on_the_node() {
     let local = Local {
         instances: [1, 2]
             .map(|id| {

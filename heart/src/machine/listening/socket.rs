@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_get_to_the_address_and_to_all_addresses() {
+    fn connections_reach_sockets_bound_to_their_address_or_a_wildcard() {
         for (bound, target, expected) in [
             ("0.0.0.0", "10.0.0.5", true),
             ("0.0.0.0", "fd00::5", false),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_a_gateway_leads_to_any_but_loopback() {
+    fn gateway_address_reaches_any_socket_except_loopback() {
         for (bound, expected) in [
             ("0.0.0.0", true),
             ("::", true),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_its_own_addresses_only() {
+    fn only_addresses_of_this_machine_count_as_local() {
         assert!(is_local(Ipv4Addr::LOCALHOST.into()));
         assert!(!is_local("192.0.2.1".parse().unwrap()));
     }

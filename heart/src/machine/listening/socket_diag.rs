@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_without_ipv4_is_told_apart() {
+    fn ipv6_only_socket_is_recognized() {
         let socket = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None);
         let socket = socket.unwrap();
         socket.set_only_v6(true).unwrap();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_answer_is_an_error() {
+    fn truncated_response_is_an_error() {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0] = 200;
         assert!(read_answer(&bytes, read_socket, &mut Vec::new()).is_err());

@@ -287,7 +287,7 @@ mod tests {
     use crate::samples;
 
     #[tokio::test]
-    async fn a_pacemaker_that_never_answers_is_given_up() {
+    async fn download_times_out_if_the_pacemaker_never_responds() {
         let (failure, length) = download_from("").await;
 
         assert!(failure.message.contains("for 100ms"), "{failure:?}");
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pacemaker_that_stops_sending_is_given_up_and_what_it_sent_is_kept() {
+    async fn stalled_download_times_out_and_keeps_the_partial_data() {
         let begin = "HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\ncon";
 
         let (failure, length) = download_from(begin).await;

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_another_boot_or_damaged_is_no_lease() {
+    fn lease_record_is_ignored_if_damaged_or_from_another_boot() {
         let boot = [7; BOOT_ID_BYTES];
         let record = encode(&boot, BootTime(1 << 40));
 
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_is_over_or_damaged_does_not_hold() {
+    fn expired_or_damaged_lease_is_not_valid() {
         let directory = tempfile::tempdir().unwrap();
         let lease = Lease {
             file: directory.path().join("lease"),

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_the_platform_begins_a_line() {
+    fn platform_message_starts_on_a_new_line() {
         let log = tempfile::tempdir().unwrap();
         std::fs::write(segment_path(log.path(), 0), "a\nbc").unwrap();
         let limits = LogLimits {

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_leave_the_environment_and_arrive_as_they_were() {
+    fn secrets_are_removed_from_the_environment_and_passed_on_intact() {
         let services = r#"{"db":{"password":"wxyz1234","host":"db.example.com"}}"#;
         let mut environment: BTreeMap<String, String> = [
             ("API_KEY", "sesame opens"),

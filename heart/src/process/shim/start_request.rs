@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_arrives_as_it_was_sent() {
+    fn start_request_arrives_unchanged() {
         let request = LaunchRequest {
             run_directory: Path::new(OsStr::from_bytes(b"/a b/\xff")).to_owned(),
             marker: "0123".to_owned(),

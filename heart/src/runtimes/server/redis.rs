@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn administrator_gets_in_whatever_the_server_has_kept() {
+    fn administrator_password_is_added_to_any_existing_acl() {
         let password = Secret::new("new".to_owned());
 
         let first = with_administrator("", &password);

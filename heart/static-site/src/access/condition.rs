@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_in_every_form_that_apache_has() {
+    fn every_apache_address_format_is_parsed() {
         for text in [
             "10.1",
             "10.1.",

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_keep_blanks_and_patterns() {
+    fn word_splitting_preserves_quoted_spaces_and_patterns() {
         for (line, found) in [
             (r#"Files  "a b.txt""#, vec!["Files", "a b.txt"]),
             (

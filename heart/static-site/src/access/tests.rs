@@ -49,7 +49,7 @@ fn a_denied_directory_is_denied_in_every_spelling() {
 }
 
 #[test]
-fn what_is_allowed_stays_public() {
+fn allowed_files_stay_public() {
     for text in [
         "",
         "Require all granted",
@@ -71,7 +71,7 @@ fn what_is_allowed_stays_public() {
 }
 
 #[test]
-fn an_inner_directory_lifts_what_an_outer_one_says() {
+fn subdirectory_rules_override_those_of_the_parent() {
     let (denied, granted) = ("Require all denied", "Require all granted");
     assert!(gets("a.css", &[denied, granted]));
     assert!(gets("a.css", &["Deny from all", "Allow from all"]));
@@ -87,7 +87,7 @@ fn an_inner_directory_lifts_what_an_outer_one_says() {
 }
 
 #[test]
-fn what_cannot_be_evaluated_denies_and_is_named() {
+fn unsupported_condition_denies_access_and_is_reported() {
     for (text, line) in [
         ("AuthType Basic\nRequire valid-user", 2),
         ("Require host example.com", 1),
@@ -133,7 +133,7 @@ fn scripts_do_not_run_where_php_is_turned_off() {
 }
 
 #[test]
-fn visitors_are_sorted_out_by_variables() {
+fn clients_are_filtered_by_environment_variables() {
     let text = "SetEnvIfNoCase User-Agent \"badbot\" bad=1\nSetEnvIf Remote_Addr \"^10\\.1\\.\" !bad near\nOrder allow,deny\nAllow from all\n";
     assert!(gets("a", &[&format!("{text}Deny from env=bad")]));
     assert!(!gets("a", &[&format!("{text}Deny from env=near")]));

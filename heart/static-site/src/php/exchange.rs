@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_head_of_an_answer_ends_with_an_empty_line() {
+    fn response_headers_end_at_an_empty_line() {
         assert_eq!(head_length(b"A: 1\r\n\r\nbody"), Some(8));
         assert_eq!(head_length(b"A: 1\n\nbody"), Some(6));
         assert_eq!(head_length(b"A: 1\r\n"), None);

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_for_a_record_is_divided() {
+    fn oversized_content_is_split_across_records() {
         let mut records = Vec::new();
         write(&mut records, RecordKind::Body, &vec![7; CONTENT_MAX + 1]);
 

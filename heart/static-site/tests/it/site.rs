@@ -49,7 +49,7 @@ async fn files_directories_and_types_are_served() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_or_not_public_is_not_found() {
+async fn missing_and_private_files_return_404() {
     let site = Site::start().await;
 
     for path in [
@@ -79,7 +79,7 @@ async fn what_is_not_there_or_not_public_is_not_found() {
 }
 
 #[tokio::test]
-async fn paths_that_a_client_would_tidy_up_lead_nowhere() {
+async fn unnormalized_paths_are_not_served() {
     let site = Site::start().await;
 
     for path in [
@@ -99,7 +99,7 @@ async fn paths_that_a_client_would_tidy_up_lead_nowhere() {
 }
 
 #[tokio::test]
-async fn head_and_other_methods() {
+async fn head_is_supported_and_post_is_not_allowed() {
     let site = Site::start().await;
 
     let response = site.send(Method::HEAD, "/large.bin", &[]).await;
@@ -209,7 +209,7 @@ async fn ranges_are_served() {
 }
 
 #[tokio::test]
-async fn large_file_has_one_tag_on_all_instances_of_a_version() {
+async fn large_file_has_the_same_etag_on_all_instances_of_a_release() {
     const LENGTH: usize = 9 << 20;
     let tag_of = async |package: &str, content: &[u8]| {
         let project = tempfile::tempdir().unwrap();
@@ -232,7 +232,7 @@ async fn large_file_has_one_tag_on_all_instances_of_a_version() {
 }
 
 #[tokio::test]
-async fn manifest_of_the_project_is_no_part_of_its_site() {
+async fn project_manifest_is_not_served() {
     let project = || {
         let project = tempfile::tempdir().unwrap();
         fs::create_dir(project.path().join("public")).unwrap();
@@ -262,7 +262,7 @@ async fn manifest_of_the_project_is_no_part_of_its_site() {
 }
 
 #[tokio::test]
-async fn files_that_the_site_forbids_are_served_to_nobody() {
+async fn files_denied_by_htaccess_are_not_served() {
     let project = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
         let path = project.path().join(name);
@@ -310,7 +310,7 @@ async fn files_that_the_site_forbids_are_served_to_nobody() {
 }
 
 #[tokio::test]
-async fn sources_and_manifests_are_served_under_no_name() {
+async fn source_files_and_manifests_are_not_served_under_any_name() {
     let manifest = "manifest: {format: 1}\napplication: {name: a}\ninstances: []\n";
     let project = tempfile::tempdir().unwrap();
     let files = [
@@ -374,7 +374,7 @@ async fn links_are_followed_inside_the_application_only() {
 }
 
 #[tokio::test]
-async fn site_says_what_moved_and_what_is_kept() {
+async fn redirect_and_cache_header_rules_are_applied() {
     let project = tempfile::tempdir().unwrap();
     fs::create_dir(project.path().join("assets")).unwrap();
     let page = "one page for all of them. ".repeat(100);
@@ -418,7 +418,7 @@ async fn site_says_what_moved_and_what_is_kept() {
 }
 
 #[tokio::test]
-async fn texts_are_compressed_for_who_takes_it() {
+async fn text_is_compressed_for_clients_that_accept_it() {
     let project = tempfile::tempdir().unwrap();
     let page = "again and again. ".repeat(1000);
     fs::write(project.path().join("index.html"), &page).unwrap();
@@ -446,7 +446,7 @@ async fn texts_are_compressed_for_who_takes_it() {
 }
 
 #[tokio::test]
-async fn what_is_in_flight_at_shutdown_is_finished() {
+async fn in_flight_requests_finish_during_shutdown() {
     let site = Site::start().await;
     fs::write(site.root().join("huge.bin"), vec![7; 30 << 20]).unwrap();
     let idle = TcpStream::connect(site.address).unwrap();

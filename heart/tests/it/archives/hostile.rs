@@ -20,7 +20,7 @@ use super::pieces::{
 const HOSTILE_ARCHIVES: u32 = 300;
 
 #[test]
-fn each_hostile_kind_is_refused() {
+fn each_kind_of_malicious_archive_is_refused() {
     let cases = [
         hostile_paths(),
         hostile_links(),
@@ -200,7 +200,7 @@ fn generated_archives_never_reach_outside() {
 }
 
 #[test]
-fn a_directory_swapped_for_a_link_meanwhile_leads_nowhere() {
+fn directory_swapped_for_a_symlink_midway_is_not_followed() {
     let guarded = GuardedDir::new();
     let bytes = archive(&[
         directory("a"),

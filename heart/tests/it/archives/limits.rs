@@ -12,7 +12,7 @@ use super::pieces::{TarEntry, archive, directory, hard_link, header, long_name};
 use super::{pack, sample};
 
 #[test]
-fn a_cut_is_noticed_and_a_flipped_bit_does_no_harm() {
+fn truncation_is_detected_and_a_flipped_bit_does_no_harm() {
     let temp = tempfile::tempdir().unwrap();
     let directory = sample(&temp.path().join("first"));
     let package = temp.path().join("package");
@@ -104,7 +104,7 @@ fn bombs_are_stopped_early() {
 }
 
 #[test]
-fn a_disk_that_fills_up_anywhere_leaves_nothing() {
+fn full_disk_at_any_point_leaves_no_partial_files() {
     require(&[need::ROOT]);
     let disk = SmallDisk::new(2 << 20);
     let temp = tempfile::tempdir().unwrap();

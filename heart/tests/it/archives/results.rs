@@ -50,7 +50,7 @@ fn a_build_keeps_modes_and_times() {
 }
 
 #[test]
-fn a_build_has_what_pmignore_names() {
+fn build_output_includes_files_listed_in_pmignore() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("built");
     fs::create_dir_all(directory.join("node_modules")).unwrap();
@@ -69,7 +69,7 @@ fn a_build_has_what_pmignore_names() {
 }
 
 #[test]
-fn what_python_compiled_in_a_build_is_used() {
+fn python_bytecode_from_the_build_is_reused() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("built");
     fs::create_dir(&directory).unwrap();
@@ -130,7 +130,7 @@ fn a_source_has_plain_modes_and_the_time_of_its_deployment() {
 
 /// Zip knows no time before 1980, and browsers keep for years what seems to be old.
 #[test]
-fn a_package_of_the_first_release_has_the_time_of_its_deployment() {
+fn files_of_a_legacy_package_get_the_deployment_time() {
     let temp = tempfile::tempdir().unwrap();
     let package = temp.path().join("package");
     fs::write(&package, archive(&[file("page")])).unwrap();

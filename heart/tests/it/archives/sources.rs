@@ -18,7 +18,7 @@ use super::{mode, pack, permissions, unpacked};
 const LARGE: u64 = 11_000_000;
 
 #[test]
-fn links_arrive_as_they_are_wherever_they_lead() {
+fn symlinks_are_preserved_whatever_their_target() {
     let temp = tempfile::tempdir().unwrap();
     let (directory, package) = (temp.path().join("source"), temp.path().join("package"));
     fs::create_dir_all(directory.join("bin")).unwrap();
@@ -53,7 +53,7 @@ fn links_arrive_as_they_are_wherever_they_lead() {
 }
 
 #[test]
-fn sockets_and_pipes_are_left_out_and_named() {
+fn sockets_and_pipes_are_skipped_and_reported() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("source");
     fs::create_dir_all(directory.join("tmp/sockets")).unwrap();
@@ -73,7 +73,7 @@ fn sockets_and_pipes_are_left_out_and_named() {
 }
 
 #[test]
-fn what_vanishes_or_becomes_a_link_meanwhile_is_left_out() {
+fn files_that_vanish_or_become_symlinks_during_packing_are_skipped() {
     let temp = tempfile::tempdir().unwrap();
     let (directory, outside) = (temp.path().join("source"), temp.path().join("outside"));
     for path in ["a", "b", "c"] {
@@ -100,7 +100,7 @@ fn what_vanishes_or_becomes_a_link_meanwhile_is_left_out() {
 }
 
 #[test]
-fn a_log_that_is_rotated_meanwhile_is_packed_whole() {
+fn log_rotated_during_packing_is_packed_in_full() {
     let (temp, log) = large_log();
     let contents = Contents::from_source(&temp.path().join("source")).unwrap();
     let is_rotated = Cell::new(false);
@@ -118,7 +118,7 @@ fn a_log_that_is_rotated_meanwhile_is_packed_whole() {
 }
 
 #[test]
-fn a_file_that_becomes_shorter_all_the_time_is_left_out() {
+fn file_that_keeps_shrinking_is_skipped() {
     let (temp, log) = large_log();
     let contents = Contents::from_source(&temp.path().join("source")).unwrap();
     let shorten = |_| {
@@ -145,7 +145,7 @@ fn large_log() -> (tempfile::TempDir, File) {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_named() {
+fn unreadable_file_is_reported() {
     const NOBODY: u32 = 65_534;
     let temp = tempfile::tempdir().unwrap();
     fs::set_permissions(temp.path(), mode(0o777)).unwrap();
@@ -172,7 +172,7 @@ fn a_file_that_cannot_be_read_is_named() {
 }
 
 #[test]
-fn pmignore_names_what_is_left_out() {
+fn files_listed_in_pmignore_are_excluded() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("source");
     for path in [
@@ -222,7 +222,7 @@ fn pmignore_names_what_is_left_out() {
 }
 
 #[test]
-fn what_is_large_and_ignored_by_git_is_named_with_the_line_to_write() {
+fn large_gitignored_files_are_reported_with_a_pmignore_suggestion() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("services/[shop]");
     for path in [
@@ -277,7 +277,7 @@ fn what_is_large_and_ignored_by_git_is_named_with_the_line_to_write() {
 }
 
 #[test]
-fn odd_names_and_long_paths_arrive() {
+fn unusual_names_and_long_paths_are_preserved() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("source");
     let deep = vec!["d".repeat(200); 12].join("/");
@@ -327,7 +327,7 @@ fn a_log_of_equal_lines_is_packed_however_well_it_compresses() {
 }
 
 #[test]
-fn more_than_any_node_unpacks_is_refused_with_the_largest_files() {
+fn oversized_source_is_refused_with_a_list_of_its_largest_files() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("large");
     fs::create_dir_all(directory.join("data")).unwrap();
@@ -349,7 +349,7 @@ fn more_than_any_node_unpacks_is_refused_with_the_largest_files() {
 }
 
 #[test]
-fn a_tree_deeper_than_any_node_unpacks_is_not_packed() {
+fn tree_over_the_depth_limit_is_not_packed() {
     let temp = tempfile::tempdir().unwrap();
     let (directory, out) = (temp.path().join("deep"), temp.path().join("package"));
     let mut deep = directory.clone();
@@ -370,7 +370,7 @@ fn a_tree_deeper_than_any_node_unpacks_is_not_packed() {
 }
 
 #[test]
-fn progress_ends_with_all_bytes() {
+fn progress_ends_at_the_total_size() {
     let (temp, _log) = large_log();
     let contents = Contents::from_source(&temp.path().join("source")).unwrap();
     let reported = Cell::new(Vec::new());

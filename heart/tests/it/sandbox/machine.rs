@@ -34,7 +34,7 @@ fn group(node: &Node, controller: &str) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_weigh_four_times_as_much_as_builds() {
+async fn instances_get_four_times_the_cpu_weight_of_builds() {
     let (node, version) = node_with_groups().await;
 
     let group = group(&node, "cpu");
@@ -144,7 +144,7 @@ fn projects(node: &Node, id: u64) -> [u32; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quota_projects_are_counted_and_those_of_earlier_versions_stay() {
+async fn quota_projects_are_numbered_in_order_and_existing_ones_are_kept() {
     let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
     let mut old = inputs(&node, 6, 1, IDLE);
     node.pacemaker.assign_instances(vec![old.clone()]);

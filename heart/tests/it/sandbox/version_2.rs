@@ -37,7 +37,7 @@ cd "DIRECTORY"
 "#;
 
 #[test]
-fn version_2_keeps_applications_apart_too() {
+fn cgroup_v2_also_isolates_applications() {
     let ext4 = [
         "mkfs.ext4",
         "-q",
@@ -50,7 +50,7 @@ fn version_2_keeps_applications_apart_too() {
 }
 
 #[test]
-fn version_2_works_on_xfs_and_without_the_memory_controller() {
+fn cgroup_v2_works_on_xfs_and_without_the_memory_controller() {
     let filters = "missing_controller quota_projects";
     passes_in_guest(&["mkfs.xfs", "-q"], &["cgroup_disable=memory"], filters);
 }

@@ -83,7 +83,7 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
 }
 
 #[tokio::test]
-async fn records_come_and_go_at_providers_and_those_of_others_stay() -> Result<()> {
+async fn dns_records_are_added_and_removed_without_touching_unrelated_ones() -> Result<()> {
     let moto = need::MOTO.path().join("python");
     let (dev, ports) = (DevProcess::start().await?, PortRange::take()?);
     let port = *ports.ports().start();

@@ -34,7 +34,7 @@ async fn wait_unreachable(cluster: &NamespaceCluster, machine: u8) -> Result<Str
 }
 
 #[tokio::test]
-async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<()> {
+async fn machine_whose_address_changes_is_found_without_a_restart() -> Result<()> {
     let mut cluster = start_autodetecting().await?;
     // Whoever leads in the end was not told its address.
     while cluster.leader().await? == 1 {
@@ -99,7 +99,7 @@ async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<(
 }
 
 #[tokio::test]
-async fn a_wrong_address_that_was_given_is_said_and_counts_once_it_is_corrected() -> Result<()> {
+async fn wrong_configured_address_is_reported_and_can_be_corrected() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;

@@ -1,4 +1,4 @@
-//! E5: one machine's time of day is set by a day, and nobody else has to notice.
+//! One machine's time of day is set by a day, and nobody else has to notice.
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{ALL_ROLES, History, HistoryOptions, NamespaceCluster, eventually};
@@ -13,7 +13,7 @@ const DAY: i64 = 24 * 3_600;
 const HOUR: i64 = 3_600;
 
 #[tokio::test]
-async fn e5_commits_go_on_when_a_pacemakers_clock_is_set() -> Result<()> {
+async fn commits_continue_when_a_pacemakers_clock_jumps() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_clocks(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
@@ -40,7 +40,7 @@ async fn e5_commits_go_on_when_a_pacemakers_clock_is_set() -> Result<()> {
 }
 
 #[tokio::test]
-async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<()> {
+async fn machines_join_immediately_after_the_leaders_clock_was_ahead() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_clocks_and_spares(&THREE, 1).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
@@ -76,7 +76,7 @@ async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<
 }
 
 #[tokio::test]
-async fn e5_a_machine_whose_clock_is_set_runs_nothing_twice_and_loses_no_request() -> Result<()> {
+async fn clock_jump_runs_nothing_twice_and_drops_no_requests() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_clocks(&THREE).await?;
     let (mut single, overlap_file) = exclusive_app(&cluster)?;
     single.set("/application/name", "single".into())?;

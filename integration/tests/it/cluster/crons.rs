@@ -1,4 +1,4 @@
-//! Crons while leaders are paused, cut off and killed around a minute: C1, C2, and H8's rule that
+//! Crons while leaders are paused, cut off and killed around a minute, and the rule that
 //! nothing is a stale leader's.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,8 +61,7 @@ fn cron_app(slot: Slot) -> Result<Receiver> {
 }
 
 #[tokio::test]
-async fn c1_c2_whatever_happens_to_leaders_around_a_minute_each_cron_is_called_once() -> Result<()>
-{
+async fn each_cron_runs_exactly_once_despite_leader_failures() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_clocks(&MACHINES).await?;
     let slot = Slot::after(PREPARATION)?;
     for machine in 1..=cluster.network.machines() {

@@ -1,4 +1,4 @@
-//! D1: with every pacemaker dead, what serves goes on serving.
+//! With every pacemaker dead, what serves goes on serving.
 
 use anyhow::{Result, ensure};
 use integration::{NamespaceCluster, eventually};
@@ -6,7 +6,7 @@ use integration::{NamespaceCluster, eventually};
 use super::{SPLIT_ROLES, placements, servers};
 
 #[tokio::test]
-async fn d1_without_pacemakers_no_request_fails_while_hearts_and_routers_restart() -> Result<()> {
+async fn without_pacemakers_no_request_fails_while_hearts_and_routers_restart() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
     cluster.deploy(&servers(4)?).await?;
     cluster.answers_through(&[4, 5], "web").await?;

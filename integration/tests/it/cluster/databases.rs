@@ -52,8 +52,7 @@ async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn database_keeps_what_it_acknowledged_when_power_is_cut_and_a_backup_what_a_lost_machine_had()
--> Result<()> {
+async fn database_survives_power_loss_and_is_restored_after_losing_its_machine() -> Result<()> {
     require(&[need::POSTGRES]);
     let mut cluster = NamespaceCluster::start_realistic(&THREE, 3, MEBIBYTES).await?;
     cluster

@@ -1,4 +1,4 @@
-//! Machines that disappear and come back: the death of a node, H7.
+//! Machines that disappear and come back: the death of a node.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use super::{THREE, lasts, placements, servers};
 const SHORT: Duration = Duration::from_millis(1_500);
 
 #[tokio::test]
-async fn h7_a_machine_whose_cable_is_cut_is_replaced_and_routed() -> Result<()> {
+async fn instances_of_a_disconnected_machine_are_replaced_and_get_traffic() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     // A follower, and then whoever leads.
@@ -56,7 +56,7 @@ async fn h7_a_machine_whose_cable_is_cut_is_replaced_and_routed() -> Result<()> 
 }
 
 #[tokio::test]
-async fn h7_a_short_cut_moves_nothing() -> Result<()> {
+async fn short_network_outage_moves_no_instances() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     let before = placements(&cluster).await?;
@@ -76,7 +76,7 @@ async fn h7_a_short_cut_moves_nothing() -> Result<()> {
 }
 
 #[tokio::test]
-async fn h7_a_paused_machine_comes_back_to_exactly_the_wanted_number() -> Result<()> {
+async fn instance_count_is_correct_after_a_paused_machine_resumes() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     let leader = cluster.leader().await?;

@@ -10,7 +10,7 @@ const OVERLOAD_SECONDS: u32 = 12;
 const TWO_DAYS: i64 = 2 * 24 * 3_600;
 
 #[tokio::test]
-async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()> {
+async fn slow_application_is_diagnosed_but_not_moved() -> Result<()> {
     let roles = ["pacemaker", "heart,router", "heart,router"];
     let cluster = NamespaceCluster::start(&roles).await?;
     let application = TestApp::slow_server("web")?;
@@ -70,7 +70,7 @@ async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()>
 }
 
 #[tokio::test]
-async fn a_bad_cable_a_wrong_clock_and_slow_disks_are_named_with_their_remedies() -> Result<()> {
+async fn bad_network_clock_skew_and_slow_disks_are_reported_with_remedies() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_clocks(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;

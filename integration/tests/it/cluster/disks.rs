@@ -1,4 +1,4 @@
-//! Disks that lose what was not flushed, fail, are slow, full or damaged: R3, E1, E2, E3, E4.
+//! Disks that lose what was not flushed, fail, are slow, full or damaged.
 //!
 //! Each pacemaker has a file system of its own; see `integration::Disk` for how faults are made.
 
@@ -29,7 +29,7 @@ const STALLED: Duration = Duration::from_secs(4);
 const SLOW: Duration = Duration::from_secs(5);
 
 #[tokio::test]
-async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -> Result<()> {
+async fn acknowledged_writes_survive_power_loss_on_one_two_or_all_machines() -> Result<()> {
     let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
@@ -81,7 +81,7 @@ async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -
 }
 
 #[tokio::test]
-async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost() -> Result<()> {
+async fn pacemaker_whose_disk_fails_stops_without_losing_acknowledged_writes() -> Result<()> {
     let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
@@ -114,7 +114,7 @@ async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost()
 }
 
 #[tokio::test]
-async fn e2_a_pacemaker_whose_log_is_damaged_stays_out_and_the_others_go_on() -> Result<()> {
+async fn cluster_continues_without_a_pacemaker_whose_log_is_damaged() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let leader = cluster.leader().await?;
     let damaged = cluster.pacemakers_except(&[leader])[0];
@@ -154,7 +154,7 @@ async fn e2_a_pacemaker_whose_log_is_damaged_stays_out_and_the_others_go_on() ->
 }
 
 #[tokio::test]
-async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
+async fn stalled_follower_disk_does_not_slow_down_writes() -> Result<()> {
     let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
@@ -204,7 +204,7 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
 }
 
 #[tokio::test]
-async fn e3_a_leader_whose_disk_is_slow_costs_at_most_one_election() -> Result<()> {
+async fn slow_leader_disk_causes_at_most_one_election() -> Result<()> {
     let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
@@ -261,7 +261,7 @@ async fn wait_writable(cluster: &NamespaceCluster) -> Result<()> {
 }
 
 #[tokio::test]
-async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
+async fn cluster_keeps_running_with_full_disks() -> Result<()> {
     let disks = NamespaceCluster::start_realistic(&THREE, 0, MACHINE_MEBIBYTES);
     let mut cluster = disks.await?;
     let all = clients(&cluster)?;
@@ -333,7 +333,7 @@ async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
 }
 
 #[tokio::test]
-async fn e4_a_machine_starts_and_serves_with_a_full_disk() -> Result<()> {
+async fn machine_starts_and_serves_with_a_full_disk() -> Result<()> {
     let disks = NamespaceCluster::start_realistic(&THREE, 0, MACHINE_MEBIBYTES);
     let mut cluster = disks.await?;
     let mut application = TestApp::site("web", "one")?;
@@ -356,7 +356,7 @@ async fn e4_a_machine_starts_and_serves_with_a_full_disk() -> Result<()> {
 }
 
 #[tokio::test]
-async fn e2_machine_serves_while_its_pacemaker_cannot_run() -> Result<()> {
+async fn machine_serves_while_its_pacemaker_cannot_run() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     let mut application = TestApp::site("web", "one")?;
     application.set("/instances/0/quantity", 3.into())?;

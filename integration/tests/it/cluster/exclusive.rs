@@ -1,4 +1,4 @@
-//! H8: an exclusive type never runs twice, whatever its machine does.
+//! An exclusive type never runs twice, whatever its machine does.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -29,7 +29,7 @@ async fn host_machine(cluster: &NamespaceCluster) -> Result<u8> {
 }
 
 #[tokio::test]
-async fn h8_an_exclusive_instance_that_is_cut_off_ends_before_its_successor_starts() -> Result<()> {
+async fn partitioned_exclusive_instance_stops_before_its_replacement_starts() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
     let (application, overlap_file) = exclusive_app(&cluster)?;
     cluster.deploy(&application).await?;
@@ -50,8 +50,7 @@ async fn h8_an_exclusive_instance_that_is_cut_off_ends_before_its_successor_star
 }
 
 #[tokio::test]
-async fn h8_an_exclusive_instance_of_a_paused_heart_ends_before_its_successor_starts() -> Result<()>
-{
+async fn exclusive_instance_of_a_paused_heart_stops_before_its_replacement_starts() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     let (application, overlap_file) = exclusive_app(&cluster)?;
     cluster.deploy(&application).await?;

@@ -1,4 +1,4 @@
-//! Machines that come, go, or are not who they seem: R11, R12, S3.
+//! Machines that come, go, or are not who they seem.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ fn count_warnings(cluster: &NamespaceCluster) -> Result<usize> {
 }
 
 #[tokio::test]
-async fn s3_a_machine_that_was_removed_while_it_was_away_stops_what_it_runs() -> Result<()> {
+async fn machine_removed_while_offline_stops_its_instances() -> Result<()> {
     let cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
     cluster.deploy(&servers(4)?).await?;
     let offline = 5;
@@ -53,7 +53,7 @@ async fn s3_a_machine_that_was_removed_while_it_was_away_stops_what_it_runs() ->
 }
 
 #[tokio::test]
-async fn r11_pacemakers_come_and_go_and_nothing_is_lost() -> Result<()> {
+async fn adding_and_removing_pacemakers_loses_no_data() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_spares(&["pacemaker"], 4).await?;
     let history = History::start(&[cluster.client_of(1)?], &HistoryOptions::steady("kept"));
     for machines in [[2, 3], [4, 5]] {
@@ -101,7 +101,7 @@ async fn r11_pacemakers_come_and_go_and_nothing_is_lost() -> Result<()> {
 }
 
 #[tokio::test]
-async fn r12_a_pacemaker_of_another_cluster_is_not_listened_to() -> Result<()> {
+async fn pacemaker_of_another_cluster_is_ignored() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;

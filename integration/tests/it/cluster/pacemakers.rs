@@ -1,4 +1,4 @@
-//! Pacemakers that die: R1, R2, R8.
+//! Pacemakers that die.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const TOTAL_WRITES: usize = 900;
 const LONG: Duration = Duration::from_secs(5);
 
 #[tokio::test]
-async fn r1_killed_leaders_lose_nothing_that_was_acknowledged() -> Result<()> {
+async fn killing_leaders_loses_no_acknowledged_write() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let rounds = rounds::<usize>(2, 5, 50);
     let clients = clients(&cluster)?;
@@ -59,7 +59,7 @@ async fn r1_killed_leaders_lose_nothing_that_was_acknowledged() -> Result<()> {
 }
 
 #[tokio::test]
-async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result<()> {
+async fn killing_all_pacemakers_during_a_burst_loses_no_acknowledged_write() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
@@ -102,7 +102,7 @@ async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result
 }
 
 #[tokio::test]
-async fn r8_a_paused_leader_comes_back_as_a_follower_and_says_nothing_stale() -> Result<()> {
+async fn paused_leader_resumes_as_a_follower_and_serves_no_stale_data() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;

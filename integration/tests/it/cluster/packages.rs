@@ -1,4 +1,4 @@
-//! E1: a disk fails while it takes a package, and works again.
+//! A disk fails while it takes a package, and works again.
 
 use std::io::Read as _;
 
@@ -11,7 +11,7 @@ use testing::{need, require};
 const NOISE_BYTES: u64 = 4 << 20;
 
 #[tokio::test]
-async fn e1_a_package_that_did_not_reach_the_disk_is_sent_anew() -> Result<()> {
+async fn package_that_did_not_reach_the_disk_is_sent_again() -> Result<()> {
     require(&[need::EXT4, need::LOOP_DEVICES]);
     let cluster = NamespaceCluster::start(&[ALL_ROLES]).await?;
     let disk = cluster.put_packages_on_disk(1)?;

@@ -1,4 +1,4 @@
-//! Pacemakers that do not see each other: R4, R5, R6, R7.
+//! Pacemakers that do not see each other.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const ROUNDS: u64 = 4;
 const WRITES_PER_ROUND: usize = 200;
 
 #[tokio::test]
-async fn r4_an_isolated_leader_acknowledges_nothing() -> Result<()> {
+async fn isolated_leader_acknowledges_no_writes() -> Result<()> {
     let cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
@@ -94,7 +94,7 @@ async fn try_writes(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
 }
 
 #[tokio::test]
-async fn r5_a_leader_that_cannot_hear_or_cannot_speak_is_replaced() -> Result<()> {
+async fn leader_that_cannot_send_or_cannot_receive_is_replaced() -> Result<()> {
     let cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
@@ -130,7 +130,7 @@ async fn r5_a_leader_that_cannot_hear_or_cannot_speak_is_replaced() -> Result<()
 }
 
 #[tokio::test]
-async fn r6_two_that_do_not_see_each_other_change_the_leader_at_most_once() -> Result<()> {
+async fn partition_between_two_pacemakers_changes_the_leader_at_most_once() -> Result<()> {
     let cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
@@ -183,7 +183,7 @@ fn shuffled(mut seed: u64) -> Vec<(u8, u8)> {
 
 /// What is seen throughout is checked at the end: every acknowledged write is there, once, everywhere.
 #[tokio::test]
-async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> Result<()> {
+async fn cluster_recovers_when_stalled_links_clear_in_any_order() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();

@@ -19,7 +19,7 @@ const WRITES_BEFORE_THE_CUT: usize = 16;
 const ORDERS: [[u8; 3]; 3] = [[1, 2, 3], [3, 2, 1], [2, 3, 1]];
 
 #[tokio::test]
-async fn power_that_is_cut_again_and_again_comes_back_to_a_cluster_that_serves() -> Result<()> {
+async fn cluster_serves_again_after_repeated_power_cuts() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;

@@ -6,7 +6,7 @@ use integration::{NamespaceCluster, TestApp};
 use super::THREE;
 
 #[tokio::test]
-async fn three_machines_become_a_cluster_that_serves_and_changes_under_load() -> Result<()> {
+async fn three_machines_form_a_cluster_that_serves_and_accepts_changes_under_load() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
     let mut application = TestApp::site("web", "one")?;
     application.set("/instances/0/quantity", 3.into())?;

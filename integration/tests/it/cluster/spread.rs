@@ -31,8 +31,7 @@ async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
 }
 
 #[tokio::test]
-async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_lost_request()
--> Result<()> {
+async fn instances_rebalance_after_an_outage_or_a_join_without_losing_requests() -> Result<()> {
     let roles = ["pacemaker,router", WORKER_ROLES, WORKER_ROLES];
     let mut cluster = NamespaceCluster::start_with_spares(&roles, 1).await?;
     cluster.deploy(&servers(3)?).await?;

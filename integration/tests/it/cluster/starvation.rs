@@ -1,4 +1,4 @@
-//! E6: other work takes the processors, and nobody is declared dead for it.
+//! Other work takes the processors, and nobody is declared dead for it.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Drop for BusyLoops {
 }
 
 #[tokio::test]
-async fn e6_a_starved_machine_changes_no_leader_and_loses_no_node() -> Result<()> {
+async fn starved_machine_causes_no_election_and_no_lost_node() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     let leader = cluster.leader().await?;

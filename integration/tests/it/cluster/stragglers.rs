@@ -1,4 +1,4 @@
-//! Pacemakers that are slow, hang, or have lost their disk: R9, R10, R12.
+//! Pacemakers that are slow, hang, or have lost their disk.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const MAX_LATENCY: Duration = Duration::from_millis(500);
 const SAMPLE_SIZE: usize = 200;
 
 #[tokio::test]
-async fn r9_a_follower_behind_a_narrow_cable_catches_up_and_disturbs_nobody() -> Result<()> {
+async fn follower_on_a_slow_link_catches_up_without_disrupting_the_others() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
@@ -48,7 +48,7 @@ async fn r9_a_follower_behind_a_narrow_cable_catches_up_and_disturbs_nobody() ->
 }
 
 #[tokio::test]
-async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Result<()> {
+async fn hung_follower_at_most_doubles_write_latency() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
@@ -97,7 +97,7 @@ async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Res
 }
 
 #[tokio::test]
-async fn r12_a_pacemaker_without_its_disk_counts_for_nothing_until_it_joins_anew() -> Result<()> {
+async fn pacemaker_that_lost_its_disk_is_excluded_until_it_rejoins() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_spares(&PACEMAKERS, 1).await?;
     let leader = cluster.leader().await?;
     let emptied = cluster.pacemakers_except(&[leader])[0];

@@ -70,7 +70,7 @@ async fn end_of(push: Child) -> Result<(bool, String)> {
 }
 
 #[tokio::test]
-async fn push_has_a_stated_result_though_its_pacemaker_dies() -> Result<()> {
+async fn git_push_reports_a_result_even_if_its_pacemaker_dies() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     let work = WorkTree::new(&admin).await?;
     work.write("first").await?;

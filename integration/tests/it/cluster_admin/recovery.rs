@@ -73,7 +73,7 @@ fn tar(directory: &Path, arguments: &[&str]) -> Result<()> {
 }
 
 #[tokio::test]
-async fn last_pacemaker_goes_on_alone_when_it_is_told_to() -> Result<()> {
+async fn last_pacemaker_can_be_forced_to_continue_alone() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     let site = TestApp::site("hello", "one")?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;

@@ -131,20 +131,17 @@ fn workspace(stub: &str) -> Result<CreateWorkspace> {
 }
 
 #[tokio::test]
-async fn first_release_and_this_one_work_together_until_the_last_pacemaker_is_upgraded()
--> Result<()> {
+async fn first_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
     check_interop(Released::FIRST).await
 }
 
 #[tokio::test]
-async fn second_release_and_this_one_work_together_until_the_last_pacemaker_is_upgraded()
--> Result<()> {
+async fn second_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
     check_interop(Released::SECOND).await
 }
 
 #[tokio::test]
-async fn third_release_and_this_one_work_together_until_the_last_pacemaker_is_upgraded()
--> Result<()> {
+async fn third_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
     check_interop(Released::THIRD).await
 }
 
@@ -195,7 +192,7 @@ async fn check_interop(released: Released) -> Result<()> {
 }
 
 #[tokio::test]
-async fn released_machines_join_new_pacemakers_as_heart_and_router_only() -> Result<()> {
+async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
     let directory = admin.directory.path();
@@ -273,7 +270,7 @@ async fn old_routers_keep_a_private_application_closed(admin: &mut Admin) -> Res
 
 /// Its certificates ended while it was off.
 #[tokio::test]
-async fn data_of_released_agents_opens_whole() -> Result<()> {
+async fn data_written_by_older_agents_loads_completely() -> Result<()> {
     for released in Released::ALL {
         check_data_loads(released)
             .await

@@ -106,7 +106,7 @@ async fn deploy_both(admin: &Admin) -> Result<()> {
 }
 
 #[tokio::test]
-async fn colleagues_see_their_own_applications() -> Result<()> {
+async fn users_see_only_their_own_applications() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     deploy_both(&admin).await?;
     let laura = admin

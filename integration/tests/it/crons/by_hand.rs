@@ -9,7 +9,7 @@ use super::{APP, MANUAL, check_matches, cron_run, history, list};
 use crate::support::deploy;
 
 #[tokio::test]
-async fn a_run_is_asked_for_and_says_what_became_of_it() -> Result<()> {
+async fn manual_cron_run_reports_its_outcome() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut receiver = Receiver::new(APP)?;
     receiver

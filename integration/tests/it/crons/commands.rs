@@ -11,7 +11,7 @@ use super::{APP, MANUAL, cron_run, history, list};
 use crate::support::deploy;
 
 #[tokio::test]
-async fn a_command_runs_in_an_instance_of_its_own_and_says_what_became_of_it() -> Result<()> {
+async fn cron_command_runs_in_its_own_instance_and_reports_its_outcome() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut app = TestApp::command(APP, "sleep infinity")?;
     let record = dev.shared().join("record");

@@ -17,7 +17,7 @@ const BEFORE: Duration = Duration::from_millis(1500);
 const AFTER: Duration = Duration::from_millis(200);
 
 #[tokio::test]
-async fn killed_around_a_minute_nothing_is_called_twice_and_nothing_is_forgotten() -> Result<()> {
+async fn kill_near_a_scheduled_minute_neither_repeats_nor_loses_cron_runs() -> Result<()> {
     let slot = Slot::after(PREPARATION)?;
     let mut killed_case = start_before(slot).await?;
     let mut offline_case = start_before(slot).await?;

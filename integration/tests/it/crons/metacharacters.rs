@@ -1,4 +1,4 @@
-//! A1: whatever a shell, a URL, a header or a terminal could read in its own way stands in every
+//! Whatever a shell, a URL, a header or a terminal could read in its own way stands in every
 //! field of a cron, and arrives as it was written or is refused at its place.
 
 use std::collections::BTreeSet;
@@ -125,7 +125,7 @@ fn add(receiver: &mut Receiver, cron: &Value) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a1_hostile_texts_arrive_as_written_or_are_refused_at_their_place() -> Result<()> {
+async fn special_characters_in_cron_fields_arrive_unchanged_or_are_rejected() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut accepted = Vec::new();
     // A type has at most a hundred crons, a deployment of each field shows them all.

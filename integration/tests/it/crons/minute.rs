@@ -46,7 +46,7 @@ fn cron_app(slot: Slot) -> Result<Receiver> {
 }
 
 #[tokio::test]
-async fn everything_that_is_due_at_a_minute_happens_as_the_manifest_says() -> Result<()> {
+async fn crons_due_in_the_same_minute_all_run_as_configured() -> Result<()> {
     let slot = Slot::after(PREPARATION)?;
     let dev = start_before(slot).await?;
     let receiver = cron_app(slot)?;

@@ -34,7 +34,7 @@ async fn fake_icu_version(dev: &DevProcess, url: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn locks_are_shown_and_text_indexes_follow_icu() -> Result<()> {
+async fn locks_are_shown_and_text_indexes_are_rebuilt_when_icu_changes() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     deploy(&dev, &application("shop", POSTGRES, COUNT_IN_POSTGRES)?).await?;

@@ -158,7 +158,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
 }
 
 #[tokio::test]
-async fn directory_survives_mistakes() -> Result<()> {
+async fn backups_protect_a_directory_from_user_mistakes() -> Result<()> {
     let dev = DevProcess::start().await?;
     data_survives_mistakes(&dev, &DIRECTORY).await?;
     dev.mark_passed();
@@ -166,7 +166,7 @@ async fn directory_survives_mistakes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn mariadb_survives_mistakes() -> Result<()> {
+async fn backups_protect_mariadb_from_user_mistakes() -> Result<()> {
     let server = servers::mariadb().await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, MYSQL, "admin").await?;
@@ -176,7 +176,7 @@ async fn mariadb_survives_mistakes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn postgres_survives_mistakes() -> Result<()> {
+async fn backups_protect_postgres_from_user_mistakes() -> Result<()> {
     let server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, POSTGRES, "admin").await?;

@@ -118,7 +118,7 @@ pub(super) async fn keep_backups(dev: &DevProcess) -> Result<()> {
 }
 
 #[tokio::test]
-async fn backups_in_a_bucket_are_deleted_only_if_the_cluster_gave_them_up() -> Result<()> {
+async fn only_backups_that_the_cluster_discarded_are_deleted_from_a_bucket() -> Result<()> {
     let dev = DevProcess::start().await?;
     let root = dev.directory().join("buckets");
     fs::create_dir_all(root.join("backups"))?;

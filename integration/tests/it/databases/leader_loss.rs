@@ -25,7 +25,7 @@ async fn crash(dev: &mut DevProcess) -> Result<()> {
 }
 
 #[tokio::test]
-async fn one_account_is_made_and_none_is_left_whenever_the_leader_dies() -> Result<()> {
+async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<()> {
     let server = servers::postgres().await?;
     let mut dev = DevProcess::start().await?;
     server.offer(&dev, POSTGRES, "admin").await?;

@@ -36,7 +36,7 @@ async fn kill_server(dev: &DevProcess, name: &str) -> Result<()> {
 
 /// What was acknowledged survives the server, the agent, and both.
 #[tokio::test]
-async fn server_of_its_own_keeps_what_it_has_acknowledged() -> Result<()> {
+async fn managed_server_keeps_acknowledged_writes() -> Result<()> {
     require(&[need::POSTGRES]);
     let mut dev = DevProcess::start().await?;
     let shop = application(
@@ -81,7 +81,7 @@ async fn server_of_its_own_keeps_what_it_has_acknowledged() -> Result<()> {
 
 /// The sample of the README, on a machine that has PostgreSQL.
 #[tokio::test]
-async fn sample_has_a_database_after_the_first_command() -> Result<()> {
+async fn readme_sample_gets_a_database_with_a_single_command() -> Result<()> {
     require(&[need::POSTGRES]);
     let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/notes");
     let dev = DevProcess::start_with(DevOptions {
@@ -197,7 +197,7 @@ async fn has_its_schema_again(dev: &DevProcess, url: &str) -> Result<()> {
 
 /// The old password is good until no process has it, and no longer.
 #[tokio::test]
-async fn passwords_are_changed_by_a_release() -> Result<()> {
+async fn rotated_password_stays_valid_until_no_process_uses_it() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;

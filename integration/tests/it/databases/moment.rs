@@ -46,7 +46,7 @@ async fn shell(dev: &DevProcess, line: &str) -> Result<String> {
 }
 
 #[tokio::test]
-async fn mapped_files_of_an_instance_and_of_a_command_are_of_one_moment() -> Result<()> {
+async fn backup_of_memory_mapped_files_is_consistent_across_all_writers() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy_counter(&dev).await?;
     shell(&dev, "pm run shop --detach -- python3 counter.py command").await?;
@@ -90,7 +90,7 @@ async fn mapped_files_of_an_instance_and_of_a_command_are_of_one_moment() -> Res
 }
 
 #[tokio::test]
-async fn a_freeze_ends_although_the_agent_is_killed_or_hangs() -> Result<()> {
+async fn freeze_ends_even_if_the_agent_is_killed_or_hangs() -> Result<()> {
     require(&[need::ROOT]);
     let mut dev = DevProcess::start().await?;
     deploy_counter(&dev).await?;

@@ -24,7 +24,7 @@ esac
 "#;
 
 #[tokio::test]
-async fn program_provides_a_service_and_another_application_uses_it_too() -> Result<()> {
+async fn service_provided_by_a_program_can_be_shared_between_applications() -> Result<()> {
     let dev = DevProcess::start().await?;
     let add = ["offer", "add", "search", "--program"];
     let absent = dev.pm(&add).await?.failure()?.stderr;

@@ -88,7 +88,7 @@ async fn replace_leader(dev: &mut DevProcess) -> Result<()> {
 }
 
 #[tokio::test]
-async fn dropped_table_is_recovered_with_the_rows_of_that_time() -> Result<()> {
+async fn point_in_time_recovery_restores_a_dropped_table() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;

@@ -91,7 +91,7 @@ async fn with_redis(dev: &DevProcess, name: &str, plugin: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn keys_move_between_servers_of_both_kinds() -> Result<()> {
+async fn keys_move_between_managed_and_external_redis_servers() -> Result<()> {
     let server = servers::redis().await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, OFFERED, "default").await?;

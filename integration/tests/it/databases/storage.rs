@@ -109,7 +109,7 @@ async fn variables(dev: &DevProcess, application: &str) -> Result<Variables> {
 }
 
 #[tokio::test]
-async fn applications_have_buckets_and_keys_that_open_nothing_else() -> Result<()> {
+async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()> {
     let storage = Storage::start().await?;
     let dev = DevProcess::start().await?;
     let output = storage.offer(&dev).await?.success()?.stdout;

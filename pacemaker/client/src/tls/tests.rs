@@ -101,7 +101,7 @@ async fn handshake(config: Arc<ClientConfig>, port: u16) -> std::io::Result<()> 
 }
 
 #[tokio::test]
-async fn a_server_learns_whom_a_certificate_names() {
+async fn server_reads_the_client_identity_from_its_certificate() {
     let authority = Authority::new("c1");
     let (server, client) = (
         authority.tls(1, Role::Pacemaker),
@@ -126,7 +126,7 @@ async fn a_server_learns_whom_a_certificate_names() {
 }
 
 #[tokio::test]
-async fn only_the_expected_server_is_talked_to() {
+async fn client_connects_only_to_the_expected_server() {
     let authority = Authority::new("c1");
     let client = authority.tls(7, Role::Heart);
     let check = async |server: &Tls, expect: ExpectedPeer| {
@@ -155,7 +155,7 @@ async fn only_the_expected_server_is_talked_to() {
 }
 
 #[tokio::test]
-async fn strange_clients_are_refused_and_expired_ones_recorded() {
+async fn untrusted_clients_are_rejected_and_expired_ones_are_recorded() {
     let authority = Authority::new("c1");
     let server = authority.tls(1, Role::Pacemaker);
 
@@ -185,7 +185,7 @@ async fn strange_clients_are_refused_and_expired_ones_recorded() {
 }
 
 #[tokio::test]
-async fn a_replaced_identity_shows_from_the_next_connection_on() {
+async fn replaced_identity_is_used_from_the_next_connection() {
     let authority = Authority::new("c1");
     let server = authority.tls(1, Role::Pacemaker);
     let client = authority.tls(7, Role::Heart);
@@ -210,7 +210,7 @@ async fn a_replaced_identity_shows_from_the_next_connection_on() {
 }
 
 #[tokio::test]
-async fn an_authority_is_known_by_its_fingerprint() {
+async fn ca_is_identified_by_its_fingerprint() {
     let authority = Authority::new("c1");
     let (port, _serving) = serve(&authority.tls(1, Role::Pacemaker)).await;
     let endpoint = format!("127.0.0.1:{port}");
@@ -230,7 +230,7 @@ async fn an_authority_is_known_by_its_fingerprint() {
 }
 
 #[tokio::test]
-async fn who_says_nothing_keeps_nobody_waiting() {
+async fn silent_client_does_not_block_other_handshakes() {
     let authority = Authority::new("c1");
     let (port, serving) = serve(&authority.tls(1, Role::Pacemaker)).await;
     let mut silent = Vec::new();
@@ -246,7 +246,7 @@ async fn who_says_nothing_keeps_nobody_waiting() {
 }
 
 #[test]
-fn identities_are_kept_whole_and_private() {
+fn identities_are_stored_intact_and_private() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("tls");
     let authority = Authority::new("c1");
@@ -269,7 +269,7 @@ fn identities_are_kept_whole_and_private() {
 }
 
 #[test]
-fn parts_that_do_not_belong_together_are_refused() {
+fn identity_with_mismatched_parts_is_rejected() {
     let authority = Authority::new("c1");
     let good = authority.sign(7, Role::Heart);
 

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_answered_last_is_asked_first() {
+    fn pacemaker_that_responded_last_is_tried_first() {
         let route = route(&["a", "b", "c"]);
         let candidates = route.candidates();
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_move_is_told() {
+    async fn switching_pacemakers_notifies_watchers() {
         let route = route(&["a", "b"]);
         let mut switches = route.switches();
         let candidates = route.candidates();

@@ -79,7 +79,7 @@ fn transport_to(endpoints: &[&str]) -> Transport {
 }
 
 #[tokio::test]
-async fn the_next_one_is_asked_and_kept_to() {
+async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
     let (busy, good) = (
         ScriptedServer::start(&[BUSY]).await,
         ScriptedServer::start(&[DONE]).await,
@@ -95,7 +95,7 @@ async fn the_next_one_is_asked_and_kept_to() {
 }
 
 #[tokio::test]
-async fn those_who_will_answer_later_are_asked_again() {
+async fn busy_pacemakers_are_retried_except_for_reports() {
     let (one, other) = (
         ScriptedServer::start(&[BUSY]).await,
         ScriptedServer::start(&[BUSY, BUSY, DONE]).await,
@@ -113,7 +113,7 @@ async fn those_who_will_answer_later_are_asked_again() {
 }
 
 #[tokio::test]
-async fn one_that_is_alone_and_away_is_told_at_once() {
+async fn request_fails_immediately_if_the_only_pacemaker_is_unreachable() {
     let started = Instant::now();
     let transport = transport_to(&["http://127.0.0.1:1"]);
 
@@ -127,7 +127,7 @@ async fn one_that_is_alone_and_away_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_watch_moves_on_with_the_reports_when_a_pacemaker_is_paused() {
+async fn watch_fails_over_with_the_reports_when_a_pacemaker_is_paused() {
     let (paused, good) = (
         ScriptedServer::start(&[""]).await,
         ScriptedServer::start(&[DONE]).await,

@@ -423,7 +423,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_leads_to_pages_of_the_console_only() {
+    fn login_redirects_only_to_console_pages() {
         for (next, page) in [
             ("/apps/5/logs?q=a", "/apps/5/logs?q=a"),
             ("", "/"),

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_says_whose_a_connection_is() {
+    fn connection_owner_is_read_from_the_kernel() {
         const CONNECTED: u8 = 1;
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let sockets = [
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_of_this_process_is_of_its_user() {
+    fn connection_from_this_process_belongs_to_its_user() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let process = std::fs::metadata("/proc/self").unwrap();

@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn merged_route_holds_only_while_nothing_answers() {
+    fn merged_route_holds_requests_only_while_it_has_no_backends() {
         let holding = Route {
             hold: true,
             ..route("web", &[])

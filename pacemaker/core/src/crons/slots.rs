@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slot_is_due_alone() {
+    fn single_due_slot_has_no_older_slots() {
         let due = due_of("* * * * *", 10 * MINUTE, 11 * MINUTE).unwrap();
 
         assert_eq!(due.newest, Timestamp(11 * MINUTE));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn newest_of_a_year_of_slots_is_found_without_asking_for_each() {
+    fn newest_slot_in_a_year_is_found_without_visiting_each_one() {
         let year = 365 * 24 * 60 * MINUTE;
         let mut calls = 0_u32;
         let record = CronRecord::from_now(Timestamp(0));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn newest_of_slots_that_lie_far_back_is_found() {
+    fn newest_slot_is_found_even_far_in_the_past() {
         // Every minute, but only on January 1.
         let due = due_of("* * 1 1 *", 0, 300 * 24 * 60 * MINUTE).unwrap();
 
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn fired_slots_are_passed_over() {
+    fn fired_slots_are_skipped() {
         let mut record = CronRecord::from_now(Timestamp(0));
         for minute in [5, 6, 7] {
             record.fire(Timestamp(minute * MINUTE));

@@ -26,7 +26,7 @@ const FORM_1: &[u8] = include_bytes!("golden/state-1.msgpack");
 const FORM_1_WITH_CRONS: &[u8] = include_bytes!("golden/state-1-crons.msgpack");
 
 #[test]
-fn snapshot_of_the_first_form_still_loads() {
+fn snapshot_in_the_first_format_still_loads() {
     let state: State = rmp_serde::from_slice(FORM_1).unwrap();
 
     assert_eq!(state.invariants(), Vec::<String>::new());
@@ -45,7 +45,7 @@ fn snapshot_of_the_first_form_still_loads() {
 }
 
 #[test]
-fn snapshot_with_crons_still_loads_and_they_go_on() {
+fn snapshot_with_crons_still_loads_and_they_keep_firing() {
     write_if_requested();
 
     let state: State = rmp_serde::from_slice(FORM_1_WITH_CRONS).unwrap();
@@ -73,7 +73,7 @@ fn snapshot_with_crons_still_loads_and_they_go_on() {
 }
 
 #[test]
-fn snapshot_of_a_newer_release_is_refused_and_says_so() {
+fn snapshot_from_a_newer_pm_version_is_rejected_with_the_reason() {
     let mut value = serde_json::to_value(State::default()).unwrap();
     let found = ProtocolVersion(ProtocolVersion::CURRENT.0 + 1);
     value["format"] = found.0.into();

@@ -104,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn planner_that_remembers_wishes_for_the_same(ops in ops(OPS)) {
+    fn caching_planner_plans_the_same_as_a_fresh_one(ops in ops(OPS)) {
         let mut machine = Machine::new();
         let mut planner = Planner::default();
         for op in &ops {
@@ -163,7 +163,7 @@ proptest! {
     }
 
     #[test]
-    fn planning_comes_to_an_end(ops in ops(OPS)) {
+    fn planning_terminates(ops in ops(OPS)) {
         let mut machine = finish(&ops);
 
         for _ in 0..200 {
@@ -212,7 +212,7 @@ proptest! {
     }
 
     #[test]
-    fn workers_run_in_no_version_that_is_only_kept_warm(ops in ops(OPS)) {
+    fn workers_never_run_in_a_release_that_is_only_kept_warm(ops in ops(OPS)) {
         let mut machine = finish(&ops);
         machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
 
@@ -235,7 +235,7 @@ proptest! {
     }
 
     #[test]
-    fn release_in_force_only_rises(ops in ops(OPS), late in 1..3_u32) {
+    fn protocol_version_never_decreases(ops in ops(OPS), late in 1..3_u32) {
         run(&ops, |before, after, _, _| {
             assert!(before.state.protocol() <= after.state.protocol());
         });
@@ -258,7 +258,7 @@ proptest! {
     }
 
     #[test]
-    fn generations_change_exactly_when_what_they_count_changes(ops in ops(OPS)) {
+    fn generations_change_exactly_when_their_content_changes(ops in ops(OPS)) {
         run(&ops, |before, after, command, _| {
             let index = after.log.last().unwrap().1.index;
             check_generations(&before.state, &after.state, index, command);
@@ -281,7 +281,7 @@ proptest! {
     }
 
     #[test]
-    fn rollout_never_routes_to_fewer_than_asked_once_met(seed in 1_000_000..u64::MAX) {
+    fn rollout_never_drops_below_the_requested_number_of_backends(seed in 1_000_000..u64::MAX) {
         // Without faults the simulation asserts it of every table in every step.
         let mut simulation = Simulation::new(seed, false);
         simulation.run_fault_phase();

@@ -26,7 +26,7 @@ fn subject(node: u64) -> Subject {
 }
 
 #[test]
-fn what_it_signs_can_be_used_and_ends() {
+fn issued_certificates_are_usable_and_expire() {
     let authority = Authority::create("c1", now()).unwrap();
 
     let identity = authority.issue(&subject(7), now(), TTL).unwrap();
@@ -88,7 +88,7 @@ fn only_requests_of_the_right_kind_are_signed() {
 }
 
 #[test]
-fn authorities_are_kept_whole_and_private() {
+fn ca_is_stored_intact_and_private() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("tls");
     assert!(Authority::load(&path).unwrap().is_none());

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_that_differs_from_the_leaders_is_named_with_how_much() {
+    fn clock_skew_from_the_leader_is_reported_with_its_size() {
         assert_eq!(
             messages(&[0, 900, -900], &[(7, 1_000)]),
             Vec::<String>::new()
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_whose_clock_is_wrong_is_named_alone() {
+    fn only_the_leader_is_reported_when_its_own_clock_is_wrong() {
         let problems = messages(&[0, -86_400_000, -86_400_050], &[(7, -86_399_990)]);
 
         assert_eq!(
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn node_whose_clock_is_right_again_is_forgotten() {
+    fn skew_warning_clears_when_the_clock_is_corrected() {
         let clocks = Clocks::default();
 
         clocks.record(NodeId(4), 5_000);

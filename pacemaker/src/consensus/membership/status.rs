@@ -414,7 +414,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pacemaker_that_is_too_old_is_told_what_to_do_and_nothing_else() {
+    fn outdated_pacemaker_is_reported_only_as_needing_an_upgrade() {
         let member = MemberView {
             node: NodeId(3),
             name: "three".to_owned(),

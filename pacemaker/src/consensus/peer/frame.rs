@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn frames_survive_any_cut_and_nonsense_is_refused() {
+    async fn frames_survive_any_split_and_garbage_is_rejected() {
         let mut wire = BytesMut::new();
         put(7, &"seven", &mut wire).unwrap();
         put(8, &"eight", &mut wire).unwrap();

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_said_once_a_minute_and_each_on_its_own() {
+    fn each_distinct_refusal_is_logged_once_a_minute() {
         let refusals = Refusals::default();
         let start = Instant::now();
 
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_made_up_are_forgotten_and_never_said_without_end() {
+    fn bogus_member_ids_expire_and_cannot_flood_the_log() {
         let refusals = Refusals::default();
         let start = Instant::now();
 

@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn customer_keys_are_read_as_authorities_show_them() {
+    fn external_account_keys_are_accepted_in_any_base64_variant() {
         let key = Some(vec![0xfb, 0xff, 0x01, 0x02]);
         for text in ["-_8BAg", "-_8BAg==", "+/8BAg==", " -_8BAg\n"] {
             assert_eq!(read_eab_key(text), key, "{text}");

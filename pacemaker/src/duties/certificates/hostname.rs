@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn authority_that_refuses_for_a_week_is_asked_seldom_and_soon_after_it_agrees() {
+    fn ca_that_refuses_for_a_week_is_retried_rarely_but_soon_after_it_recovers() {
         let (hour, week) = (Span::seconds(3600), Span::seconds(7 * 24 * 3600));
         let (mut now, mut attempts) = (Timestamp(0), Vec::new());
         while now.0 < week.0 {
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn pause_is_short_for_a_certificate_that_ends_soon() {
+    fn retry_delay_is_short_for_a_certificate_that_expires_soon() {
         let delay = |hours_left: u64| delay_after(9, Some(Span::seconds(hours_left * 3600)));
 
         assert_eq!(delay(30 * 24), Span::seconds(12 * 3600));

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limit_of_one_domain_stops_no_other() {
+    fn rate_limit_on_one_domain_does_not_block_others() {
         let (mut limits, now) = (Limits::default(), Timestamp(1_000_000));
         for name in ["example.com", "a.example.com", "b.c.example.com", "a.test"] {
             limits.record_refusal("one", name, now.after(DELAY));

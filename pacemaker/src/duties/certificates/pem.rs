@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_read_as_people_have_them() {
+    fn common_pem_file_layouts_are_accepted() {
         let (root, root_key) = own::create("test", Timestamp(0)).unwrap();
         let names = ["example.com", "*.example.com"].map(str::to_owned).into();
         let signed = own::sign(&root, root_key.reveal(), &names, Timestamp(0)).unwrap();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_of_no_use_is_refused_with_the_reason() {
+    fn unusable_pem_files_are_rejected_with_the_reason() {
         let key = KeyPair::generate().unwrap();
         let other = KeyPair::generate().unwrap().serialize_pem();
         let generate = |names: &[&str]| {

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_go_to_the_idlest_instance_and_then_in_turn() {
+    fn calls_go_to_the_least_busy_instance_and_then_round_robin() {
         let balancer = Balancer::default();
         let targets = [1, 2, 3].map(|instance| CronTarget {
             instance: InstanceId(instance),

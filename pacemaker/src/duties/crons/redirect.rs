@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn redirects_elsewhere_are_refused_with_words() {
+    fn redirects_elsewhere_are_refused_with_a_reason() {
         for location in [
             "http://localhost/",
             "http://127.0.0.1:31000/",
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn method_changes_as_http_says() {
+    fn redirect_changes_the_method_as_http_specifies() {
         let method = |method, status| follow(&method, status, "/a").0.unwrap().map(|n| n.method);
         assert_eq!(method(Method::POST, 307), Some(Method::POST));
         assert_eq!(method(Method::POST, 308), Some(Method::POST));

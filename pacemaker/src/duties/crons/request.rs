@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn request_says_what_it_is_and_proves_it() {
+    fn request_identifies_itself_and_is_signed() {
         let origin = Origin {
             run: RunId(7),
             attempt: 2,

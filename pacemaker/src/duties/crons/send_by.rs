@@ -71,7 +71,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn time_to_send_ends_by_either_clock() {
+    fn send_deadline_expires_by_either_clock() {
         assert_eq!(remaining(Duration::ZERO, Duration::ZERO), SEND_WITHIN);
         assert_eq!(remaining(SECOND, SECOND), SECOND);
         assert_eq!(remaining(SEND_WITHIN, Duration::ZERO), Duration::ZERO);
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn decision_of_before_a_pause_is_not_sent() {
+    fn request_planned_before_a_long_pause_is_not_sent() {
         let wall = WallClock::system();
         let now = wall.now();
 

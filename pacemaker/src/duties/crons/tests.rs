@@ -39,7 +39,7 @@ fn call() -> CronCall {
 }
 
 #[test]
-fn pacemaker_that_left_the_group_is_gone_once_this_leader_has_led_for_long() {
+fn former_member_counts_as_silent_since_this_leader_was_elected() {
     let member = |number, heard| Member {
         number,
         address: String::new(),

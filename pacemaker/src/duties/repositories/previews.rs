@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn workspaces_of_pull_requests_are_names_in_hostnames() {
+    fn preview_workspace_names_are_valid_dns_labels() {
         let of = |name: &str, workspace: &str| {
             let name = ApplicationName::parse(name).unwrap();
             let workspace = WorkspaceStub::parse(workspace).unwrap();

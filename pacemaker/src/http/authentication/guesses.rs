@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn guessing_is_slow_and_keeps_nobody_out() {
+    fn guessing_is_throttled_without_locking_users_out() {
         let throttle = LoginThrottle::default();
         let (ada, start) = (name("ada"), Instant::now());
         let second = Duration::from_secs(1);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn first_attempt_from_an_address_is_free_while_many_guess() {
+    fn first_attempt_from_an_address_is_not_throttled_during_mass_guessing() {
         let throttle = LoginThrottle::default();
         let (ada, now) = (name("ada"), Instant::now());
         for last in 0..=200 {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn record_of_failed_attempts_is_bounded() {
         let throttle = LoginThrottle::default();
         let mut now = Instant::now();
         for number in 0..ENTRIES_MAX {

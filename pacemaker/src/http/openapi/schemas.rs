@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn choice_of_texts_is_an_enum_that_explains_itself() {
+    fn choice_of_strings_becomes_a_documented_enum() {
         let mut schema: Schema = json!({
             "description": "Where a [`Job`](crate::Job) is.",
             "oneOf": [
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn choice_of_other_things_stays() {
+    fn choice_that_includes_other_types_is_left_unchanged() {
         let choice = json!({ "oneOf": [{ "const": "a" }, { "type": "object" }] });
         let mut schema: Schema = choice.clone().try_into().unwrap();
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 
 #[test]
-fn every_reference_of_the_document_leads_somewhere() {
+fn every_reference_in_the_document_resolves() {
     let text = DOCUMENT.to_string();
     for part in text.split("\"#/").skip(1) {
         let (pointer, _) = part.split_once('"').unwrap();
@@ -50,7 +50,7 @@ fn every_declared_endpoint_is_served() {
 }
 
 #[test]
-fn every_operation_has_a_name_of_its_own_and_every_parameter_its_type() {
+fn operations_have_unique_names_and_typed_parameters() {
     let mut names = BTreeSet::new();
     for (path, methods) in DOCUMENT["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
@@ -77,7 +77,7 @@ fn every_operation_has_a_name_of_its_own_and_every_parameter_its_type() {
 }
 
 #[test]
-fn upload_and_names_are_described_as_they_are() {
+fn upload_headers_and_name_parameters_are_documented_correctly() {
     let workspace = &DOCUMENT["paths"]["/v1/workspaces/{workspace}"]["delete"]["parameters"];
     let upload = &DOCUMENT["paths"]["/v1/packages/{digest}"]["put"];
     let needed: Vec<&str> = upload["parameters"]
@@ -101,7 +101,7 @@ fn upload_and_names_are_described_as_they_are() {
 
 /// Clients that were written for a release must keep working.
 #[test]
-fn what_a_release_offered_is_still_offered() {
+fn released_api_is_still_supported() {
     for released in testing::Released::ALL {
         let old = serde_json::from_str(&released.text("openapi.json").unwrap()).unwrap();
         let mut comparison = Comparison {

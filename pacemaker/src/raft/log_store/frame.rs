@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn bit_that_turned_is_damage_and_costs_no_whole_frame_where_it_is_none() {
+    fn flipped_bit_is_detected_as_corruption_or_loses_no_frame() {
         let good = segment(&[b"one", b"two", b"three"]);
         let sealed = scan(SALT, &good, Some(5)).end;
         for bit in 0..(sealed + HEADER_BYTES) * 8 {
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn all_frames_from_one_on_that_are_broken_are_damage() {
+    fn run_of_broken_frames_up_to_the_end_is_detected_as_corruption() {
         let payload = [7; 300];
         let good = segment(&[payload.as_slice(); 20]);
         for from in (0..3_000).step_by(8) {
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn torn_frame_is_the_end() {
+    fn torn_frame_marks_the_end_of_the_log() {
         // Different lengths before the torn frame put its header at many positions within a sector.
         for before in 1..300 {
             let first = vec![1; before];
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn bit_that_turned_in_the_last_frame_is_damage_without_a_seal_too() {
+    fn flipped_bit_in_the_last_frame_is_detected_even_without_a_seal() {
         let complete = segment(&[b"first", &[7; 1_500]]);
         let end = scan(SALT, &complete, Some(5)).end;
         for bit in 0..end * 8 {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn no_head_lies_in_two_sectors() {
+    fn frame_header_never_spans_two_sectors() {
         assert_eq!(start_from(0), 0);
         assert_eq!(start_from(488), 488);
         assert_eq!(start_from(496), 512);

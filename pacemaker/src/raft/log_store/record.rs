@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_read_as_they_were_put() {
+    fn records_round_trip() {
         let summary = Summary {
             vote: b"vote".to_vec(),
             purged: Vec::new(),

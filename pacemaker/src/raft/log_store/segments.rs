@@ -399,7 +399,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spare_becomes_the_next_segment_when_it_is_as_long() {
+    fn spare_file_becomes_the_next_segment_if_its_size_matches() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("raft");
         let (directory, _) = Directory::open(&path, 4_096).unwrap();
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_killed_process_left_half_made_goes() {
+    fn partial_files_left_by_a_killed_process_are_removed() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("raft");
         let partial = path.with_extension("new");

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_called_committed_on_disk_before_it_is_there() {
+    fn entry_is_not_marked_committed_on_disk_before_it_is_written() {
         let mut tail = Tail::default();
         let (first, _) = tail.append(vec![entry(1, 10)]);
         let (second, _) = tail.append(vec![entry(2, 10)]);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_the_newest_entries_are_kept_and_no_more() {
+    fn only_the_records_of_the_newest_entries_are_kept() {
         let quarter = RECORDS_MAX_BYTES / 4;
         let mut tail = Tail::default();
         for index in 1..=10 {

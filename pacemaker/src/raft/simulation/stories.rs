@@ -12,35 +12,35 @@ use crate::raft::simulation::world::{Verdict, World};
 /// The faults that happen in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scenario {
-    /// R1: the leader's process is killed several times.
+    /// The leader's process is killed several times.
     KillLeader,
-    /// R2: all processes are killed at once while they work.
+    /// All processes are killed at once while they work.
     KillAll,
-    /// R3: one machine, then two, then three lose their power, and data that was not flushed.
+    /// One machine, then two, then three lose their power, and data that was not flushed.
     PowerLoss,
-    /// R4: the leader is cut off from all others.
+    /// The leader is cut off from all others.
     PartitionLeader,
-    /// R5: the others hear the leader but it does not hear them, or the other way round.
+    /// The others hear the leader but it does not hear them, or the other way round.
     OneWay,
-    /// R6: two machines cannot reach each other, but both can reach the third.
+    /// Two machines cannot reach each other, but both can reach the third.
     Bridge,
-    /// R7: links are cut one by one, and restored in another order.
+    /// Links are cut one by one, and restored in another order.
     Swizzle,
-    /// R8: the leader is paused for seconds, and then continues.
+    /// The leader is paused for seconds, and then continues.
     DelayLeader,
-    /// R10: a follower accepts everything, but answers nothing.
+    /// A follower accepts everything, but answers nothing.
     HungPeer,
-    /// R11: the group has one voter, then three, five, and three others, while processes are killed.
+    /// The group has one voter, then three, five, and three others, while processes are killed.
     Members,
-    /// E1: a flush fails.
+    /// A flush fails.
     FlushFails,
-    /// E2: a bit flips on a machine that is down.
+    /// A bit flips on a machine that is down.
     BitTurns,
-    /// E3: a disk takes up to seconds for a flush.
+    /// A disk takes up to seconds for a flush.
     SlowDisk,
-    /// E4: a disk is full for a while.
+    /// A disk is full for a while.
     FullDisk,
-    /// E5: wall clocks are moved by a day, or run too fast or too slow.
+    /// Wall clocks are moved by a day, or run too fast or too slow.
     SetClocks,
     /// All kinds of faults, in random order.
     Mix,

@@ -15,87 +15,88 @@ const SEED: &str = "PAASMAKER_SIMULATION_SEED";
 const TRACE: &str = "PAASMAKER_SIMULATION_TRACE";
 
 /// The test that plays the selected story.
-const RUNNER_TEST: &str = "raft::simulation::tests::one_story_is_told";
+const RUNNER_TEST: &str =
+    "raft::simulation::tests::scenario_selected_by_environment_variables_passes";
 /// The beginning of the line with the result of a run.
 const SUMMARY: &str = "story ";
 
 #[test]
-fn r1_killed_leader_loses_nothing_in_simulation() {
+fn killed_leader_loses_nothing_in_simulation() {
     run_seeds(Scenario::KillLeader, 6);
 }
 
 #[test]
-fn r2_killed_group_loses_nothing_in_simulation() {
+fn killed_group_loses_nothing_in_simulation() {
     run_seeds(Scenario::KillAll, 5);
 }
 
 #[test]
-fn r3_power_loss_on_one_two_or_all_loses_nothing_in_simulation() {
+fn power_loss_on_any_number_of_members_loses_nothing_in_simulation() {
     run_seeds(Scenario::PowerLoss, 12);
 }
 
 #[test]
-fn r4_leader_that_is_cut_off_acknowledges_nothing_in_simulation() {
+fn isolated_leader_acknowledges_nothing_in_simulation() {
     run_seeds(Scenario::PartitionLeader, 5);
 }
 
 #[test]
-fn r5_leader_that_hears_nothing_gives_way_in_simulation() {
+fn leader_that_receives_nothing_is_replaced_in_simulation() {
     run_seeds(Scenario::OneWay, 5);
 }
 
 #[test]
-fn r6_bridge_between_two_keeps_one_leader_in_simulation() {
+fn partial_partition_keeps_one_leader_in_simulation() {
     run_seeds(Scenario::Bridge, 5);
 }
 
 #[test]
-fn r7_clogged_links_heal_in_any_order_in_simulation() {
+fn stalled_links_recover_in_any_order_in_simulation() {
     run_seeds(Scenario::Swizzle, 10);
 }
 
 #[test]
-fn r8_paused_leader_serves_nothing_stale_in_simulation() {
+fn paused_leader_serves_no_stale_data_in_simulation() {
     run_seeds(Scenario::DelayLeader, 4);
 }
 
 #[test]
-fn r10_hung_peer_holds_nobody_up_in_simulation() {
+fn hung_peer_does_not_block_the_others_in_simulation() {
     run_seeds(Scenario::HungPeer, 4);
 }
 
 #[test]
-fn r11_members_change_under_kills_in_simulation() {
+fn membership_changes_survive_kills_in_simulation() {
     run_seeds(Scenario::Members, 8);
 }
 
 #[test]
-fn e1_failed_flush_is_never_acknowledged_in_simulation() {
+fn failed_flush_is_never_acknowledged_in_simulation() {
     run_seeds(Scenario::FlushFails, 8);
 }
 
 #[test]
-fn e2_damaged_machine_stays_out_or_is_whole_in_simulation() {
+fn member_with_a_flipped_bit_stays_out_or_has_intact_data_in_simulation() {
     run_seeds(Scenario::BitTurns, 8);
 }
 
 #[test]
-fn e3_slow_disk_costs_no_elections_in_simulation() {
+fn slow_disk_causes_no_elections_in_simulation() {
     run_seeds(Scenario::SlowDisk, 4);
 }
 
 #[test]
-fn e4_full_disk_comes_back_by_itself_in_simulation() {
+fn member_recovers_from_a_full_disk_automatically_in_simulation() {
     run_seeds(Scenario::FullDisk, 4);
 }
 
 #[test]
-fn e5_clocks_that_are_set_stop_nothing_in_simulation() {
+fn clock_jumps_do_not_stop_progress_in_simulation() {
     run_seeds(Scenario::SetClocks, 6);
 }
 
 #[test]
-fn anything_at_any_time_loses_nothing() {
+fn random_faults_lose_no_data() {
     run_seeds(Scenario::Mix, 24);
 }
 
@@ -109,7 +110,7 @@ fn same_seed_gives_the_same_trace() {
 }
 
 #[test]
-fn one_story_is_told() {
+fn scenario_selected_by_environment_variables_passes() {
     let (Ok(story), Ok(seed)) = (std::env::var(STORY), std::env::var(SEED)) else {
         return;
     };

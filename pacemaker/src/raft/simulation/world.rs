@@ -23,7 +23,7 @@ use crate::raft::types::MemberNode;
 
 /// How many clients work at the same time.
 const CLIENT_COUNT: u64 = 3;
-/// How soon the group must be writable again after the last fault (R7).
+/// How soon the group must be writable again after the last fault.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How soon after that all machines must have the same log.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn regions_are_in_the_names_of_amazons_servers() {
+    fn region_is_parsed_from_amazon_hostnames() {
         for (host, expected, cloud) in [
             ("s3.eu-central-1.amazonaws.com", "eu-central-1", Some("aws")),
             ("s3-eu-west-1.amazonaws.com", "eu-west-1", Some("aws")),
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_found_by_the_names_of_their_elements() {
+    fn response_values_are_found_by_element_name() {
         let answer = "<?xml version=\"1.0\"?><A xmlns=\"urn:a\"><Key><Id>one</Id></Key><Key><Id>t&amp;wo</Id></Key></A>";
         assert_eq!(texts(answer, "Id"), ["one", "t&wo"]);
         assert_eq!(texts("no <XML", "Id"), Vec::<String>::new());

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn length_is_read_from_the_end_in_whatever_pieces_it_comes() {
+    async fn length_is_read_from_the_trailer_however_the_stream_is_split() {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         encoder.write_all(&[7; 100_000]).unwrap();
         let compressed = encoder.finish().unwrap();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn packed_bytes_show_how_many_times_four_gigabytes_are_missing() {
+    fn size_above_four_gigabytes_is_estimated_from_the_compressed_size() {
         let trailer = Trailer(Arc::new(AtomicU32::new(5)));
 
         assert_eq!(trailer.unpacked_size(30), 5);

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn file_that_grows_too_long_says_at_its_end_that_it_was_cut() {
+    fn oversized_file_ends_with_a_truncation_notice() {
         let directory = tempfile::tempdir().unwrap();
         let files = Store::open(&KIND, directory.path()).unwrap();
 
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_becomes_the_same_and_late_pieces_take_nothing_away() {
+    fn copy_converges_and_late_chunks_do_not_truncate_it() {
         let directory = tempfile::tempdir().unwrap();
         let files = Store::open(&KIND, directory.path()).unwrap();
         let text = || String::from_utf8(files.read(3, 0, 99).unwrap().unwrap()).unwrap();
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_name_goes_after_its_grace_and_the_oldest_of_too_many_at_once() {
+    fn unreferenced_files_expire_and_the_oldest_are_deleted_when_over_the_limit() {
         let directory = tempfile::tempdir().unwrap();
         let files = Store::open(&KIND, directory.path()).unwrap();
         for (number, hours) in [(1, 4), (2, 3), (3, 2), (4, 0)] {

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_needless_again_is_so_from_then_on() {
+    fn grace_period_restarts_when_a_package_becomes_unused_again() {
         let mut seen = UnusedPackages::default();
         let [one, other] = ["one", "other"].map(|name| Digest::of(name.as_bytes()));
         let only = BTreeSet::from([one.clone()]);

@@ -27,7 +27,7 @@ async fn check(world: &World, uri: &str, state: CronRunState, words: &str) -> Cr
 }
 
 #[tokio::test]
-async fn answers_that_break_the_rules_end_in_words() {
+async fn malformed_responses_fail_the_run_with_a_readable_reason() {
     let world = world(
         1,
         &[
@@ -71,7 +71,7 @@ async fn answers_that_break_the_rules_end_in_words() {
 }
 
 #[tokio::test]
-async fn receiver_that_never_ends_is_left_at_the_timeout() {
+async fn response_that_never_finishes_is_abandoned_at_the_timeout() {
     let world = world(1, &["/hang", "/trickle"]).await;
 
     let hung = check(&world, "/hang", TimedOut, "within 2s").await;
@@ -82,7 +82,7 @@ async fn receiver_that_never_ends_is_left_at_the_timeout() {
 }
 
 #[tokio::test]
-async fn redirects_lead_nowhere_but_to_the_same_instance() {
+async fn redirects_are_followed_only_to_the_same_instance() {
     let foreign_urls = [
         "http://localhost:1/",
         "http://169.254.169.254/latest/meta-data/",
@@ -114,7 +114,7 @@ async fn redirects_lead_nowhere_but_to_the_same_instance() {
 }
 
 #[tokio::test]
-async fn body_without_end_costs_no_memory_and_little_time() {
+async fn endless_body_uses_little_memory_and_time() {
     let world = world(1, &["/huge"]).await;
     let before = resident_kilobytes();
 
@@ -129,7 +129,7 @@ async fn body_without_end_costs_no_memory_and_little_time() {
 }
 
 #[tokio::test]
-async fn instance_that_refuses_is_passed_over_for_another() {
+async fn call_fails_over_when_an_instance_refuses_it() {
     let world = world(2, &["/ok"]).await;
     let first = check(&world, "/ok", Succeeded, "200")
         .await

@@ -167,7 +167,7 @@ async fn leader_that_dies_before_the_record_leaves_the_slot_to_the_next() {
 }
 
 #[tokio::test]
-async fn leader_that_dies_between_record_and_request_loses_the_run_and_says_so() {
+async fn run_is_reported_lost_if_the_leader_dies_between_recording_and_sending_it() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
     let (fleet, runs, _) = crash_at("before-request", cron).await;
 
@@ -186,7 +186,7 @@ async fn leader_that_dies_between_record_and_request_loses_the_run_and_says_so()
 }
 
 #[tokio::test]
-async fn leader_that_dies_before_the_outcome_is_told_fires_no_second_time() {
+async fn run_is_not_repeated_if_the_leader_dies_before_reporting_its_outcome() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
     let (fleet, runs, _) = crash_at("after-answer", cron).await;
 
@@ -220,7 +220,7 @@ async fn retries_of_a_lost_run_carry_its_number() {
 }
 
 #[tokio::test]
-async fn leader_that_was_stopped_over_a_slot_fires_nothing_when_it_goes_on() {
+async fn leader_paused_across_a_slot_fires_nothing_when_it_resumes() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
     let fleet = Fleet::with(1, cron).await;
     let leader = fleet.processes.leader().await;
@@ -252,7 +252,7 @@ async fn leader_that_was_stopped_over_a_slot_fires_nothing_when_it_goes_on() {
 }
 
 #[tokio::test]
-async fn leader_that_is_told_to_stop_right_after_a_slot_loses_no_run() {
+async fn leader_shut_down_right_after_a_slot_loses_no_run() {
     let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
     let mut fleet = Fleet::with(1, cron).await;
     let leader = fleet.processes.leader().await;

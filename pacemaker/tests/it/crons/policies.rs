@@ -11,7 +11,7 @@ use crate::harness::{Pacemaker, config, eventually};
 const OUTAGE: u64 = 150_000;
 
 #[tokio::test]
-async fn forbidden_overlap_skips_slots_while_a_run_goes_on() {
+async fn forbidden_overlap_skips_slots_while_a_run_is_in_progress() {
     let world = World::fast(
         1,
         "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h}",
@@ -78,7 +78,7 @@ async fn replacing_overlap_drops_the_request_of_the_old_run() {
 }
 
 #[tokio::test]
-async fn failed_run_is_tried_again_under_its_number_and_counted() {
+async fn failed_run_is_retried_under_the_same_number_and_counted() {
     let crons = format!("{{runspec: \"{NEVER}\", uri: /fail, name: cron, retries: 2}}");
     let world = World::fast(1, &crons).await;
 
@@ -172,7 +172,7 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
 }
 
 #[tokio::test]
-async fn new_slots_go_to_the_new_version_and_old_requests_end_by_themselves() {
+async fn new_slots_go_to_the_new_release_while_old_requests_finish() {
     let world = World::fast(
         1,
         "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h}",

@@ -55,7 +55,7 @@ async fn first_slot_fires_on_time_and_each_slot_once() {
 }
 
 #[tokio::test]
-async fn request_says_what_it_is_and_is_signed_with_the_applications_key() {
+async fn request_identifies_itself_and_is_signed_with_the_application_key() {
     let crons = "{runspec: \"0 0 1 1 *\", uri: \"/ok?x=1\", method: POST, username: Aladdin, password: open sesame}";
     let world = World::with(1, crons).await;
 
@@ -95,7 +95,7 @@ async fn request_says_what_it_is_and_is_signed_with_the_applications_key() {
 }
 
 #[tokio::test]
-async fn neither_password_nor_key_is_in_any_answer() {
+async fn responses_never_contain_the_password_or_the_key() {
     let crons = "{runspec: \"0 0 1 1 *\", uri: /ok, username: Aladdin, password: open sesame}";
     let world = World::with(1, crons).await;
     let run = world.run("/ok").await;
@@ -196,7 +196,7 @@ async fn a_hundred_crons_that_are_due_at_once_all_fire_once() {
 }
 
 #[tokio::test]
-async fn refusals_have_codes_of_their_own() {
+async fn refusals_have_distinct_codes() {
     let crons = format!("{{runspec: \"{NEVER}\", uri: /ok, name: clean}}");
     let world = World::with(1, &crons).await;
     let send = async |method: reqwest::Method, path: &str, body: &str| {
@@ -226,7 +226,7 @@ async fn refusals_have_codes_of_their_own() {
 }
 
 #[tokio::test]
-async fn same_key_runs_a_cron_once() {
+async fn same_idempotency_key_runs_a_cron_once() {
     let crons = format!("{{runspec: \"{NEVER}\", uri: /ok, name: clean, overlap: allow}}");
     let world = World::with(1, &crons).await;
     let key = key();

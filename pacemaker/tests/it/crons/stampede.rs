@@ -1,4 +1,4 @@
-//! C5: more crons in the same moment than are begun at once, and an API that goes on answering.
+//! More crons in the same moment than are begun at once, and an API that goes on answering.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -20,7 +20,7 @@ const APPLICATIONS: usize = 12;
 const CRONS_EACH: usize = 100;
 
 #[tokio::test]
-async fn c5_stampede_runs_every_cron_once_while_the_api_answers() {
+async fn stampede_runs_every_cron_once_while_the_api_stays_responsive() {
     let start = real_now();
     let wall = WallClock::scaled(start, RATE);
     let never = format!("{{runspec: \"{NEVER}\", uri: /ok, name: never}}");

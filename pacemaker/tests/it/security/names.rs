@@ -184,7 +184,7 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
 
 #[tokio::test]
 #[expect(clippy::too_many_lines, reason = "one walk through all endpoints")]
-async fn what_exists_is_answered_like_what_does_not_without_a_role_for_it() {
+async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;

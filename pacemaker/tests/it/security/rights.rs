@@ -454,7 +454,7 @@ const NUMBERED: [&str; 11] = [
 ];
 
 #[tokio::test]
-async fn s2_every_endpoint_is_for_those_it_is_for() {
+async fn every_endpoint_admits_only_its_intended_callers() {
     let cluster = SecureCluster::start().await;
     let heart = cluster.join("machine-2", Role::Heart).await;
     let router = cluster.join("machine-3", Role::Router).await;

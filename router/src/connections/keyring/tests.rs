@@ -34,7 +34,7 @@ fn check(keyring: &Keyring, name: &str, expected: Option<&Certificate>) {
 }
 
 #[test]
-fn a_names_own_certificate_comes_before_the_wildcard_one_label_up() {
+fn exact_certificate_takes_precedence_over_a_wildcard() {
     let (exact, wildcard) = (
         certificate(&["a.test"], 2090),
         certificate(&["*.test"], 2099),
@@ -49,7 +49,7 @@ fn a_names_own_certificate_comes_before_the_wildcard_one_label_up() {
 }
 
 #[test]
-fn of_two_certificates_the_one_that_lasts_longer_is_shown() {
+fn certificate_that_expires_later_is_preferred() {
     let short = certificate(&["a.test", "b.test"], 2090);
     let long = certificate(&["a.test"], 2099);
 

@@ -25,7 +25,7 @@ fn check(header: &[u8], client: Option<&str>) {
 }
 
 #[test]
-fn both_versions_name_the_client() {
+fn both_protocol_versions_carry_the_client_address() {
     check(
         b"PROXY TCP4 192.0.2.7 192.0.2.1 51234 443\r\n",
         Some("192.0.2.7:51234"),
@@ -45,7 +45,7 @@ fn both_versions_name_the_client() {
 }
 
 #[test]
-fn a_balancer_may_speak_for_itself() {
+fn header_without_a_client_address_is_accepted() {
     check(b"PROXY UNKNOWN\r\n", None);
     check(b"PROXY UNKNOWN ffff::1 ffff::2 1 2\r\n", None);
     check(&binary(0x20, 0x00, b""), None);
@@ -54,7 +54,7 @@ fn a_balancer_may_speak_for_itself() {
 }
 
 #[test]
-fn other_connections_begin_otherwise() {
+fn other_protocols_are_not_mistaken_for_a_proxy_header() {
     for other in [
         &b"GET / HTTP/1.1"[..],
         b"PROPFIND /",
@@ -100,7 +100,7 @@ fn malformed_headers_are_refused() {
 
 proptest! {
     #[test]
-    fn a_header_never_ends_behind_what_has_come(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+    fn parsed_header_length_never_exceeds_the_input(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
         for header in [[TEXT, &bytes].concat(), [BINARY, &bytes].concat(), bytes] {
             if let ParseOutcome::Whole { length, .. } = parse(&header) {
                 prop_assert!(length <= header.len());

@@ -45,7 +45,7 @@ fn check(headers: &HeaderMap, expected: &[(&str, &str)]) {
 }
 
 #[test]
-fn the_router_says_who_asked_for_what() {
+fn router_adds_forwarding_headers() {
     let headers = forwarded(&[("host", "App.example:4253"), ("accept", "*/*")], false);
     check(
         &headers,
@@ -63,7 +63,7 @@ fn the_router_says_who_asked_for_what() {
 }
 
 #[test]
-fn a_strangers_own_forwarding_fields_are_replaced() {
+fn forwarding_headers_from_an_untrusted_client_are_replaced() {
     let headers = forwarded(
         &[
             ("x-forwarded-for", "10.0.0.1"),
@@ -120,7 +120,7 @@ fn the_port_behind_a_proxy_matches_its_scheme() {
 }
 
 #[test]
-fn a_trusted_clients_fields_are_kept_and_its_list_extended() {
+fn forwarding_headers_from_a_trusted_client_are_kept_and_extended() {
     let headers = forwarded(
         &[
             ("x-forwarded-for", "10.0.0.1"),
@@ -142,7 +142,7 @@ fn a_trusted_clients_fields_are_kept_and_its_list_extended() {
 }
 
 #[test]
-fn hop_by_hop_fields_end_at_the_router() {
+fn hop_by_hop_headers_are_stripped() {
     let headers = forwarded(
         &[
             ("connection", "keep-alive, X-Secret"),
@@ -185,7 +185,7 @@ fn hop_by_hop_fields_end_at_the_router() {
 }
 
 #[test]
-fn any_protocol_but_http_that_connection_names_is_an_upgrade() {
+fn upgrade_needs_the_connection_header_and_a_protocol_other_than_http() {
     let check = |connection: &str, protocols: &str, expected: Option<&str>| {
         let headers = map(&[("connection", connection), ("upgrade", protocols)]);
         let found = upgrade(&headers);
@@ -207,7 +207,7 @@ fn any_protocol_but_http_that_connection_names_is_an_upgrade() {
 }
 
 #[test]
-fn a_length_that_can_be_misread_ends_at_the_router() {
+fn ambiguous_content_length_is_stripped_from_responses() {
     for fields in [
         &[("content-length", "5"), ("transfer-encoding", "chunked")][..],
         &[("content-length", "5, 5")],
@@ -223,7 +223,7 @@ fn a_length_that_can_be_misread_ends_at_the_router() {
 }
 
 #[test]
-fn only_chunked_alone_is_forwarded() {
+fn only_plain_chunked_transfer_encoding_is_forwarded() {
     let check = |fields: &[(&str, &str)], expected: bool| {
         assert_eq!(has_plain_framing(&map(fields)), expected, "{fields:?}");
     };
@@ -257,7 +257,7 @@ fn field() -> impl Strategy<Value = (String, String)> {
 
 proptest! {
     #[test]
-    fn whatever_a_stranger_sends_the_backend_sees_the_routers_word(
+    fn untrusted_client_can_never_spoof_forwarding_headers(
         fields in proptest::collection::vec(field(), 0..12)
     ) {
         let mut headers: HeaderMap = fields
@@ -284,7 +284,7 @@ proptest! {
 }
 
 #[test]
-fn the_lines_of_cookie_become_one_in_their_order() {
+fn cookie_headers_are_merged_in_order() {
     let mut headers = map(&[("accept", "*/*")]);
     for line in ["a=1", "b=2; c=3", "d=4"] {
         headers.append("cookie", HeaderValue::from_static(line));
@@ -297,7 +297,7 @@ fn the_lines_of_cookie_become_one_in_their_order() {
 }
 
 #[test]
-fn a_user_that_a_trusted_proxy_passed_on_is_replaced_in_every_spelling() {
+fn user_header_from_a_trusted_proxy_is_replaced_in_every_spelling() {
     let forged = |name| {
         (
             HeaderName::from_static(name),

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_found_wherever_the_stream_is_cut() {
+    fn end_of_the_body_is_found_however_the_stream_is_split() {
         check("0\r\n\r\n");
         check("5\r\nhello\r\n0\r\n\r\n");
         check("A;name=\"0\"\r\n0\r\n\r\n0\r\n\r\n\r\n0\r\n\r\n");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_beyond_all_bounds_never_ends() {
+    fn overflowing_chunk_size_never_ends_the_body() {
         let mut chunks = Chunks::START;
         let body = b"ffffffffffffffffffff\r\n0\r\n\r\nGET / HTTP/1.1\r\n\r\n";
         assert_eq!(chunks.advance(body), body.len());
@@ -110,7 +110,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_chunks_end_where_they_end(
+        fn end_of_any_chunked_body_is_found_exactly(
             chunks in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 1..40), 0..6)
         ) {
             let mut body = Vec::new();

@@ -77,13 +77,13 @@ proptest! {
 }
 
 #[test]
-fn a_body_is_never_taken_for_a_head() {
+fn body_is_never_mistaken_for_a_head() {
     let (output, _) = drive(&exchange(), &[usize::MAX]);
     assert_eq!(output, expected().0);
 }
 
 #[test]
-fn nothing_is_looked_at_while_an_upgrade_may_come() {
+fn parsing_is_suspended_while_an_upgrade_is_pending() {
     let bypass = Bypass::default();
     let mut intake = Intake::http_1(Vec::new());
     let head = b"GET / HTTP/1.1\r\nupgrade: x\r\n\r\n";
@@ -115,7 +115,7 @@ fn a_bad_first_line_in_two_packets_is_refused() {
 }
 
 #[test]
-fn http_2_is_known_by_its_preface() {
+fn http_2_is_detected_by_its_preface() {
     assert_eq!(is_http2_preface(b""), None);
     assert_eq!(is_http2_preface(&PREFACE[..20]), None);
     assert_eq!(is_http2_preface(b"PRIZE"), Some(false));
@@ -135,7 +135,7 @@ fn http_2_passes_untouched() {
 }
 
 #[test]
-fn a_client_is_owed_an_ear_while_it_sends_a_body() {
+fn more_input_is_expected_until_the_body_is_complete() {
     let bypass = Bypass::default();
     let mut intake = Intake::http_1(Vec::new());
     let head = b"POST / HTTP/1.1\r\ncontent-length: 3\r\n\r\n";
@@ -147,7 +147,7 @@ fn a_client_is_owed_an_ear_while_it_sends_a_body() {
 }
 
 #[test]
-fn hyper_never_gets_more_than_a_head_that_it_does_not_see() {
+fn input_after_a_head_is_an_error_until_its_framing_is_known() {
     let bypass = Bypass::default();
     let mut intake = Intake::http_1(Vec::new());
     let head = b"GET / HTTP/1.1\r\n\r\n";

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_file_is_set_aside_and_the_oldest_goes() {
+    fn full_file_is_rotated_and_the_oldest_is_deleted() {
         let directory = tempfile::tempdir().unwrap();
         let mut file = LogFile::open(directory.path().join("access.log")).unwrap();
         for _ in 0..FILES_KEPT + 3 {

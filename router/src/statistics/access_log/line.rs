@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_written_as_everywhere_else() {
+    fn times_use_the_standard_timestamp_format() {
         let mut clock = Clock::default();
         for ms in [0, 1, 10, 100, 123, 999, 1_000, 1_500, 1_766_376_000_120] {
             let time = SystemTime::UNIX_EPOCH + Duration::from_millis(ms);

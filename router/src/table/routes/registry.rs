@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_counted_for_a_deleted_application_stays_in_the_sums() {
+    fn totals_still_include_a_deleted_application() {
         let mut registry = registry();
         let mut generation = 0;
         let mut publish = |registry: &mut Registry, applications: &[u64]| {

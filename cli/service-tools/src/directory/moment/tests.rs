@@ -86,7 +86,7 @@ print(flush=True); os.read(0, 1); page[0] = 50";
 }
 
 #[test]
-fn a_move_that_is_cut_short_is_refused() {
+fn truncated_transfer_is_refused() {
     let root = tempfile::tempdir().unwrap();
     let root = root.path();
     shell(root, "mkdir live; echo text >live/file");

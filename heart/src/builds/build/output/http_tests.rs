@@ -15,7 +15,7 @@ use super::*;
 type Log = Arc<Mutex<(Vec<u8>, u32)>>;
 
 #[tokio::test]
-async fn piece_whose_answer_was_lost_is_in_the_log_once() {
+async fn chunk_resent_after_a_lost_response_is_logged_once() {
     let directory = tempfile::tempdir().unwrap();
     let output = log::segment_path(directory.path(), 0);
     let log: Log = Arc::new(Mutex::new((Vec::new(), 1)));

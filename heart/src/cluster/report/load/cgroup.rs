@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tightest_group_of_version_2_counts() {
+    fn tightest_cgroup_v2_limit_applies() {
         let root = tempfile::tempdir().unwrap();
         write(
             root.path(),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_is_found_beside_other_controllers_and_has_its_own_no_limit() {
+    fn cgroup_v1_memory_limit_is_read_and_unlimited_is_recognized() {
         let root = tempfile::tempdir().unwrap();
         write(
             root.path(),

@@ -6,7 +6,7 @@ use super::*;
 use crate::samples;
 
 #[test]
-fn what_is_acknowledged_is_there_after_opening_again() {
+fn acknowledged_writes_survive_reopening() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("journal.redb");
     let mut entry = Entry::new(&samples::instance(1), "boot");
@@ -50,7 +50,7 @@ fn an_entry_that_did_not_change_is_not_written_again() {
 }
 
 #[test]
-fn an_entry_that_makes_no_sense_is_dropped_and_the_others_stay() {
+fn invalid_entry_is_dropped_and_the_others_are_kept() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("journal.redb");
     let entry = Entry::new(&samples::instance(1), "boot");

@@ -70,7 +70,7 @@ fn end(local: &mut Local, code: FailureCode, now: Moment) {
 }
 
 #[test]
-fn a_process_that_crashes_is_started_again_at_once_then_ever_later() {
+fn crashed_process_restarts_immediately_and_then_with_backoff() {
     let (mut local, assigned) = node();
     let mut waits = Vec::new();
     let mut now = Moment(0);
@@ -115,7 +115,7 @@ fn process_whose_shim_was_killed_is_started_again_without_counting_as_crashed() 
 }
 
 #[test]
-fn a_process_that_ran_well_begins_its_back_off_anew() {
+fn backoff_resets_after_a_stable_run() {
     let (mut local, assigned) = node();
     for _ in 0..4 {
         launch(&mut local, &assigned, Moment(0));
@@ -134,7 +134,7 @@ fn a_process_that_ran_well_begins_its_back_off_anew() {
 }
 
 #[test]
-fn a_failure_is_told_until_the_next_start_passes() {
+fn failure_is_reported_until_the_next_start_succeeds() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     end(&mut local, FailureCode::Exited, Moment(0));
@@ -152,7 +152,7 @@ fn a_failure_is_told_until_the_next_start_passes() {
 }
 
 #[test]
-fn a_process_that_was_told_to_end_has_not_failed() {
+fn requested_stop_is_not_a_failure() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     pass_check(&mut local, Moment(0));
@@ -169,7 +169,7 @@ fn a_process_that_was_told_to_end_has_not_failed() {
 }
 
 #[test]
-fn a_check_that_fails_is_the_reason_even_though_the_process_then_ends() {
+fn failed_check_remains_the_reason_after_the_process_exits() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     let run = run(&local);
@@ -190,7 +190,7 @@ fn a_check_that_fails_is_the_reason_even_though_the_process_then_ends() {
 }
 
 #[test]
-fn a_running_instance_that_falls_silent_is_started_again() {
+fn instance_that_stops_listening_is_restarted() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     pass_check(&mut local, Moment(10));
@@ -215,7 +215,7 @@ fn a_running_instance_that_falls_silent_is_started_again() {
 }
 
 #[test]
-fn a_port_that_a_stranger_holds_is_changed_and_only_the_third_counts() {
+fn port_conflict_switches_ports_and_fails_only_on_the_third_try() {
     let (mut local, assigned) = node();
     let mut ports = Vec::new();
     for _ in 0..PORT_TRIES {
@@ -319,7 +319,7 @@ fn a_removed_instance_gives_its_port_back() {
 }
 
 #[test]
-fn work_that_was_given_up_is_no_failure() {
+fn cancelled_work_is_not_a_failure() {
     let (mut local, assigned) = node();
     local.begin_launch(&assigned, ALL_FREE, Moment(0)).unwrap();
     local.begin_cancel(ONE);
@@ -336,7 +336,7 @@ fn work_that_was_given_up_is_no_failure() {
 }
 
 #[test]
-fn being_registered_forgives_failures() {
+fn returning_to_registered_clears_failures() {
     let (mut local, mut assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     end(&mut local, FailureCode::Exited, Moment(0));

@@ -102,7 +102,7 @@ fn rotated_output_is_counted_as_lost_once_however_often_sending_fails() {
 }
 
 #[test]
-fn a_removed_instance_is_sent_to_its_end_and_a_deleted_log_is_lost() {
+fn log_of_a_removed_instance_is_sent_in_full_unless_it_was_deleted() {
     let mut drain = Drain::new();
     drain.write(2, 0, "one\nunfinished");
     drain.write(3, 0, "deleted\n");
@@ -132,7 +132,7 @@ fn a_busy_instance_does_not_starve_the_others() {
 }
 
 #[test]
-fn a_node_that_hears_of_a_drain_late_sends_what_was_written_since() {
+fn node_that_learns_of_a_drain_late_sends_the_backlog() {
     let mut drain = Drain::new();
     drain.assigned.added = Timestamp(2000);
     drain.write(1, 0, "");

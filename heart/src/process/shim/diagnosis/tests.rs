@@ -40,7 +40,7 @@ impl Fixture {
 }
 
 #[test]
-fn missing_program_is_named_with_the_path() {
+fn missing_program_is_reported_with_the_path() {
     let fixture = Fixture::new();
     let path = fixture.path();
 
@@ -62,7 +62,7 @@ fn missing_program_is_named_with_the_path() {
 }
 
 #[test]
-fn missing_interpreter_is_named() {
+fn missing_interpreter_is_reported() {
     let fixture = Fixture::new();
     let path = fixture.path();
     fixture.file("bin/python3", "");
@@ -93,7 +93,7 @@ fn missing_interpreter_is_named() {
 }
 
 #[test]
-fn script_that_windows_saved_is_told_from_a_missing_interpreter() {
+fn windows_line_endings_are_distinguished_from_a_missing_interpreter() {
     let fixture = Fixture::new();
     for first_line in ["#!/bin/sh\r\n", "#!/usr/bin/env sh\r\n"] {
         fixture.file("code/start", first_line);
@@ -113,7 +113,7 @@ fn script_that_windows_saved_is_told_from_a_missing_interpreter() {
 }
 
 #[test]
-fn file_that_is_no_program_is_told_as_what_it_is() {
+fn file_that_is_not_a_program_is_reported_with_its_type() {
     let fixture = Fixture::new();
     fs::create_dir(fixture.0.path().join("code/bin")).unwrap();
     fs::write(fixture.0.path().join("code/app.py"), "print()").unwrap();
@@ -146,7 +146,7 @@ fn file_that_is_no_program_is_told_as_what_it_is() {
 }
 
 #[test]
-fn binary_of_another_machine_or_system_is_told() {
+fn binary_for_another_architecture_or_os_is_reported() {
     let fixture = Fixture::new();
     let native = fs::read("/bin/sh").unwrap();
     fixture.file("code/own", &native);

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_read_in_each_way_that_differs() {
+    fn escapes_produce_every_distinct_decoding() {
         assert_eq!(decodings("a b"), ["a b"]);
         assert_eq!(decodings("a\u{1b}[31mb"), ["ab"]);
         assert_eq!(decodings("%2fa%zz+"), ["%2fa%zz+", "/a%zz "]);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_not_arrived_is_not_read() {
+    fn incomplete_escape_is_not_consumed() {
         for output in ["a\u{1b}[3", "a\\", "a\\u00f", "a\\ud83d\\u", "a%2", "a%"] {
             let all = Decoding::all_of(output.as_bytes());
             assert_eq!(all.last().unwrap().read, 1, "{output:?}");

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_told_before_the_next_one_comes() {
+    fn complete_line_is_emitted_without_waiting_for_the_next() {
         let masks = Masks::of(&["sesame".to_owned()]).unwrap();
         let mut masker = Masker::new(Arc::new(masks));
         let mut output = Vec::new();
@@ -181,7 +181,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
         #[test]
-        fn output_is_the_same_wherever_it_is_cut(text in "[ab%6\\\\]{0,40}", cuts in prop::collection::vec(0_usize..40, 0..5)) {
+        fn output_is_the_same_however_the_input_is_split(text in "[ab%6\\\\]{0,40}", cuts in prop::collection::vec(0_usize..40, 0..5)) {
             let secrets = ["aba", "bbabb", "aaaa"];
             let mut cuts: Vec<usize> = cuts.into_iter().map(|cut| cut.min(text.len())).collect();
             cuts.extend([0, text.len()]);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_cover_a_text_and_none_is_short() {
+    fn chunks_cover_the_whole_text_and_none_is_too_short() {
         for length in [1, 63, 64, 65, 129, 6_401] {
             let text = "abcdefg".repeat(1_000).into_bytes();
             let text = &text[..length];

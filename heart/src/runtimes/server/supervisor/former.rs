@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_says_where_each_earlier_timeline_ended() {
+    fn history_records_where_each_earlier_timeline_ended() {
         let history = "1\t0/3000148\tno recovery target specified\n\n10\tA/50\tno recovery target specified\n";
 
         assert_eq!(

@@ -71,7 +71,7 @@ async fn json(site: &Site, request: reqwest::RequestBuilder) -> Value {
 }
 
 #[tokio::test]
-async fn pages_learn_what_a_web_server_tells() {
+async fn php_scripts_get_the_usual_server_variables() {
     let site = site().await;
     let url = |path: &str| format!("http://{}{path}", site.address);
 
@@ -152,7 +152,7 @@ async fn uploads_arrive_whole_with_a_length_or_in_chunks() {
 }
 
 #[tokio::test]
-async fn answers_are_passed_on_as_they_come() {
+async fn responses_are_streamed() {
     let site = site().await;
 
     let mut answer = site.get("/slow").await;
@@ -166,7 +166,7 @@ async fn answers_are_passed_on_as_they_come() {
 }
 
 #[tokio::test]
-async fn a_manager_that_does_not_start_is_an_error_at_once() {
+async fn php_fpm_startup_failure_is_reported_immediately() {
     let project = tempfile::tempdir().unwrap();
     let site = static_site::Site {
         project: project.path().to_owned(),
@@ -187,7 +187,7 @@ async fn a_manager_that_does_not_start_is_an_error_at_once() {
 }
 
 #[tokio::test]
-async fn rules_lead_to_pages_and_never_to_their_source() {
+async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
     let php_fpm = need::PHP_FPM.path();
     // What one that was killed has left behind.
     let leftover = std::env::temp_dir().join(format!("php-fpm-{}", std::process::id()));

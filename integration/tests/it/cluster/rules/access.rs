@@ -10,7 +10,7 @@ use super::{ROUTERS, Shop, application, cookie, echoed, header, status};
 const PASSWORD: &str = "sésame: ouvre-toi";
 
 #[tokio::test]
-async fn only_known_visitors_pass_each_router_even_without_pacemakers() -> Result<()> {
+async fn routers_admit_only_authorized_visitors_even_without_pacemakers() -> Result<()> {
     let mut shop = Shop::start().await?;
     shop.cluster
         .deploy(&application("shop", &[("http", json!({"name": "web"}))])?)

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{ROUTERS, Shop, application, header, status};
 
 #[tokio::test]
-async fn rules_of_commands_apply_at_each_router_and_survive_a_rollback() -> Result<()> {
+async fn rules_set_with_the_cli_apply_at_each_router_and_survive_a_rollback() -> Result<()> {
     let shop = Shop::start().await?;
     let mut web = application("shop", &[("http", json!({"name": "web"}))])?;
     shop.cluster.deploy(&web).await?;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{ROUTERS, Shop, application, cookie, echoed, status};
 
 #[tokio::test]
-async fn a_release_gets_its_share_of_the_visitors_unless_it_is_worse() -> Result<()> {
+async fn weighted_release_gets_its_share_of_traffic_unless_it_regresses() -> Result<()> {
     let shop = Shop::start().await?;
     let mut web = application(
         "shop",

@@ -1,4 +1,4 @@
-//! Wall clocks that are set forward and back (faults.md, C3 and E5).
+//! Wall clocks that are set forward and back.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ fn each_slot_is_fired_at_most_once(world: &CronWorld) {
 }
 
 #[test]
-fn c3_no_step_of_the_clock_makes_more_than_one_request_of_a_cron() {
+fn clock_jump_triggers_at_most_one_request_per_cron() {
     for step in [HOUR, DAY, 3 * HOUR + 7 * MINUTE] {
         for sign in [1, -1] {
             let mut world = world();
@@ -73,7 +73,7 @@ fn c3_no_step_of_the_clock_makes_more_than_one_request_of_a_cron() {
 }
 
 #[test]
-fn c3_schedule_goes_on_at_once_after_the_clock_was_ahead_for_a_while() {
+fn schedule_resumes_immediately_after_a_fast_clock_is_corrected() {
     for step in [HOUR, DAY, 400 * DAY] {
         let mut world = world();
         world.step_clock(signed(step));
@@ -93,7 +93,7 @@ fn c3_schedule_goes_on_at_once_after_the_clock_was_ahead_for_a_while() {
 }
 
 #[test]
-fn c3_slot_that_passed_only_on_a_wrong_clock_is_fired_when_it_comes() {
+fn slot_that_passed_only_on_a_wrong_clock_fires_at_the_right_time() {
     let mut world = world();
     // Noon passes on a clock that is a day ahead, and is missed; nothing was fired.
     world.step_clock(signed(DAY));
@@ -108,7 +108,7 @@ fn c3_slot_that_passed_only_on_a_wrong_clock_is_fired_when_it_comes() {
 }
 
 #[test]
-fn c3_clock_that_was_behind_fires_nothing_twice_when_it_is_right_again() {
+fn correcting_a_slow_clock_fires_no_slot_twice() {
     let mut world = world();
     world.run_for(2 * HOUR);
     world.step_clock(-signed(HOUR));
@@ -125,7 +125,7 @@ fn c3_clock_that_was_behind_fires_nothing_twice_when_it_is_right_again() {
 }
 
 #[test]
-fn c3_leaders_whose_clocks_are_an_hour_apart_take_turns() {
+fn alternating_leaders_with_clocks_an_hour_apart_fire_no_slot_twice() {
     let mut world = world();
     for round in 0..20 {
         world.elect();
@@ -144,7 +144,7 @@ fn c3_leaders_whose_clocks_are_an_hour_apart_take_turns() {
 }
 
 #[test]
-fn c3_small_corrections_of_the_clock_change_nothing() {
+fn small_clock_corrections_have_no_effect() {
     let mut world = world();
     world.calls.clear();
     let first = world.real.0 / MINUTE * MINUTE + MINUTE;
@@ -163,7 +163,7 @@ fn c3_small_corrections_of_the_clock_change_nothing() {
 }
 
 #[test]
-fn e5_request_under_way_is_not_doubled_by_a_clock_that_is_set() {
+fn clock_jump_does_not_duplicate_an_in_flight_request() {
     for step in [HOUR, DAY] {
         for sign in [1, -1] {
             let mut world = CronWorld::new(1);
@@ -192,7 +192,7 @@ fn e5_request_under_way_is_not_doubled_by_a_clock_that_is_set() {
 }
 
 #[test]
-fn pause_of_three_hours_is_no_storm() {
+fn three_hour_pause_does_not_cause_a_burst_of_runs() {
     let mut world = world();
     world.sleep_for(3 * HOUR);
 

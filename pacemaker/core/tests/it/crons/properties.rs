@@ -307,7 +307,7 @@ proptest! {
     }
 
     #[test]
-    fn planner_that_remembers_decides_the_same(ops in ops(), seed in any::<u64>()) {
+    fn caching_planner_decides_the_same_as_a_fresh_one(ops in ops(), seed in any::<u64>()) {
         let mut world = world(seed);
         for op in &ops {
             perform_and_plan(&mut world, op);

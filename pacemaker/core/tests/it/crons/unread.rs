@@ -6,7 +6,7 @@ use pacemaker_core::node_reports::NodeReports;
 use super::world::{CronWorld, HOUR, cron, with_crons};
 
 #[test]
-fn cron_that_this_release_cannot_read_is_kept_and_never_due() {
+fn unparsable_cron_is_kept_but_never_due() {
     let mut unreadable = cron("strange", "* * * * *");
     unreadable.runspec = Schedule::from("0 0 * * * 2030".to_owned());
     let mut far = cron("far", "* * * * *");

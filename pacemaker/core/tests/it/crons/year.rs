@@ -177,7 +177,7 @@ impl Year {
 }
 
 #[test]
-fn a_thousand_crons_for_a_year_fire_each_slot_once_or_say_why_not() {
+fn thousand_crons_over_a_year_fire_each_slot_once_or_record_why_not() {
     let mut year = Year::new(7);
 
     let end = Timestamp(START + YEAR);

@@ -19,7 +19,7 @@ const OPS: usize = 400;
 type Entry = (Command, ApplyContext, Digest);
 
 #[test]
-fn log_of_the_first_release_gives_the_states_that_it_gave() {
+fn log_from_the_first_pm_version_replays_to_the_same_states() {
     write_if_requested();
 
     let log: Vec<Entry> = rmp_serde::from_slice(LOG_1).unwrap();

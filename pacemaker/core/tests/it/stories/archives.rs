@@ -96,7 +96,7 @@ fn recovery(to: Timestamp) -> OrderRecovery {
 }
 
 #[test]
-fn weeks_of_writes_leave_one_window_of_a_week_in_few_files() {
+fn weeks_of_writes_leave_a_one_week_recovery_window_in_few_files() {
     let mut world = running(1);
     base(&mut world);
     let first = archive(&world).chains[0].files[0].content.digest.clone();
@@ -133,7 +133,7 @@ fn log_that_another_task_has_already_archived_is_ignored() {
 }
 
 #[test]
-fn gap_is_reported_and_its_times_are_refused() {
+fn archive_gap_is_reported_and_recovery_to_a_time_within_it_is_refused() {
     let mut world = running(3);
     base(&mut world);
     round(&mut world, MINUTE);
@@ -151,7 +151,7 @@ fn gap_is_reported_and_its_times_are_refused() {
 }
 
 #[test]
-fn recovered_time_can_be_restored_after_the_machine_is_lost() {
+fn point_in_time_recovery_works_after_the_machine_is_lost() {
     let (mut world, spec) = shop(4, POSTGRES);
     lose_node(&mut world, &spec);
     base(&mut world);
@@ -189,7 +189,7 @@ fn a_failing_archive_is_an_alert_until_it_works_again() {
 }
 
 #[test]
-fn lost_data_comes_from_an_archive_that_is_newer_than_the_backup() {
+fn lost_data_is_restored_from_the_archive_if_it_is_newer_than_the_backup() {
     let (mut world, spec) = shop(9, POSTGRES);
     lose_node(&mut world, &spec);
     base(&mut world);

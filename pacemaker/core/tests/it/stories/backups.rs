@@ -108,7 +108,7 @@ pub(super) fn numbers(world: &World) -> Vec<u64> {
 }
 
 #[test]
-fn scheduled_backups_never_replace_those_that_people_asked_for() {
+fn scheduled_backups_never_replace_manual_ones() {
     let mut world = world(171);
     let plan = Command::PlanBackups(PlanBackups {
         application: ApplicationId(1),
@@ -190,7 +190,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
 }
 
 #[test]
-fn nothing_is_kept_after_a_restore_while_a_pacemaker_does_not_know_how() {
+fn restore_keeps_no_replaced_data_under_an_older_protocol_version() {
     let mut world = World::with_first_protocol(175, 1);
     let protocol = ProtocolVersion::SECOND;
     world

@@ -87,7 +87,7 @@ fn world() -> World {
 }
 
 #[test]
-fn object_is_deleted_once_no_backup_has_it_and_none_is_restored_from_it() {
+fn object_is_deleted_once_no_backup_or_restore_uses_it() {
     let mut world = world();
     back_up(&mut world, "first");
     back_up(&mut world, "second");
@@ -116,7 +116,7 @@ fn object_is_deleted_once_no_backup_has_it_and_none_is_restored_from_it() {
 }
 
 #[test]
-fn second_backup_of_an_order_that_two_leaders_carried_out_is_deleted() {
+fn duplicate_backup_made_by_a_second_leader_is_deleted() {
     let mut world = world();
     world.apply(&order_task(BackupTask::Make)).unwrap();
     let order = world.state.wanted_backups()[0].order.order;
@@ -143,7 +143,7 @@ fn second_backup_of_an_order_that_two_leaders_carried_out_is_deleted() {
 }
 
 #[test]
-fn backup_made_after_the_copy_that_goes_on_is_unknown_and_stays() {
+fn backup_newer_than_the_restored_cluster_state_is_not_deleted() {
     let mut world = world();
     back_up(&mut world, "first");
     let copy = world.state.clone();
@@ -159,7 +159,7 @@ fn backup_made_after_the_copy_that_goes_on_is_unknown_and_stays() {
 }
 
 #[test]
-fn unknown_backup_is_adopted_in_the_order_of_time_and_replaces_none() {
+fn unknown_backup_is_adopted_in_chronological_order_and_replaces_none() {
     let mut world = world();
     back_up(&mut world, "first");
     let at = world.now;
@@ -204,7 +204,7 @@ fn known_bucket_at_another_address_keeps_its_number_and_gets_the_new_key() {
 }
 
 #[test]
-fn backups_made_before_the_upgrade_are_deleted_when_they_are_given_up() {
+fn backups_from_before_the_upgrade_are_deleted_when_discarded() {
     let mut world = World::with_first_protocol(78, 1);
     let protocol = ProtocolVersion::SECOND;
     let adopt = |protocol| Command::AdoptProtocol(AdoptProtocol { protocol });
@@ -248,7 +248,7 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
 }
 
 #[test]
-fn the_cluster_is_backed_up_on_its_schedule_and_only_a_new_backup_replaces_the_oldest() {
+fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     const DAY: Span = Span::seconds(24 * 3600);
     let mut world = World::new(1, 1);
     let key = LockedKey {

@@ -116,7 +116,7 @@ fn excluded_node_builds_nothing() {
 }
 
 #[test]
-fn why_names_the_job_that_a_build_waits_for() {
+fn explanation_names_the_job_that_a_build_is_waiting_for() {
     let mut world = World::new(4, 1);
     set_builds(
         &mut world,

@@ -74,7 +74,7 @@ fn missing(world: &World, now: Timestamp) -> Vec<String> {
 }
 
 #[test]
-fn certificates_go_by_the_time_of_day_though_a_clock_was_ahead() {
+fn certificates_follow_the_wall_clock_even_if_log_time_is_ahead() {
     let mut world = World::new(1, 1);
     world.deploy_ok(&hello(1));
     let now = world.now;
@@ -95,7 +95,7 @@ fn certificates_go_by_the_time_of_day_though_a_clock_was_ahead() {
 }
 
 #[test]
-fn pause_that_a_clock_ahead_has_noted_does_not_last() {
+fn retry_delay_recorded_under_a_fast_clock_is_ignored() {
     let mut world = World::new(2, 1);
     let now = world.now;
     set(&mut world, Some(public()), now);
@@ -169,7 +169,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
 }
 
 #[test]
-fn hostname_for_which_no_authority_signs_is_listed_with_the_reason() {
+fn hostname_that_no_ca_will_sign_is_listed_with_the_reason() {
     let mut world = World::new(4, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let add = Command::AddDomain(AddDomain {
@@ -193,7 +193,7 @@ fn hostname_for_which_no_authority_signs_is_listed_with_the_reason() {
 }
 
 #[test]
-fn removed_domain_is_missing_no_certificate() {
+fn removed_domain_is_not_reported_as_missing_a_certificate() {
     let mut world = World::new(5, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let now = world.now;
@@ -232,7 +232,7 @@ fn removed_domain_is_missing_no_certificate() {
 }
 
 #[test]
-fn hostname_that_nobody_reached_is_looked_up_while_the_authority_is_left_alone() {
+fn unreachable_hostname_stays_due_while_requests_to_the_ca_are_paused() {
     let mut world = World::new(6, 1);
     let now = world.now;
     set(&mut world, Some(public()), now);
@@ -256,7 +256,7 @@ fn hostname_that_nobody_reached_is_looked_up_while_the_authority_is_left_alone()
 }
 
 #[test]
-fn cluster_signs_with_the_same_root_after_another_authority_did() {
+fn cluster_keeps_its_root_certificate_when_the_ca_changes() {
     let mut world = World::new(7, 1);
     let now = world.now;
     let Authority::Own(root) = own_authority(now) else {

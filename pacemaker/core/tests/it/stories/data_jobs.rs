@@ -69,7 +69,7 @@ fn restore_set(world: &mut World) {
 }
 
 #[test]
-fn a_set_replaces_nothing_until_all_is_loaded_and_needs_no_free_node() {
+fn restore_set_replaces_nothing_until_fully_loaded_and_needs_no_free_node() {
     let (mut world, node) = backed_up();
     world
         .apply(&Command::DrainNode(DrainNode { node }))
@@ -116,7 +116,7 @@ fn aborting_one_restore_ends_its_set_and_discards_what_was_loaded() {
 }
 
 #[test]
-fn an_aborted_move_runs_where_it_was() {
+fn aborted_move_leaves_the_application_on_its_original_node() {
     let (mut world, node) = backed_up();
     let target = NodeId(node.0 % 3 + 1);
     world
@@ -152,7 +152,7 @@ fn an_aborted_move_runs_where_it_was() {
 }
 
 #[test]
-fn a_restore_on_a_dead_machine_says_what_to_do_and_that_works() {
+fn restore_on_a_dead_machine_suggests_a_fix_that_works() {
     let (mut world, node) = backed_up();
     order_task(&mut world, BackupTask::Restore(None));
     record_loaded(&mut world, 0);
@@ -181,7 +181,7 @@ fn a_restore_on_a_dead_machine_says_what_to_do_and_that_works() {
 }
 
 #[test]
-fn backups_for_the_cluster_displace_no_others() {
+fn cluster_backups_do_not_evict_other_backups() {
     let (mut world, _) = backed_up();
 
     for _ in 0..9 {
@@ -236,7 +236,7 @@ fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
 }
 
 #[test]
-fn backups_of_changing_files_do_not_displace_the_last_of_one_moment() {
+fn inconsistent_backups_do_not_evict_the_last_consistent_one() {
     let (mut world, _) = backed_up();
     let live = std::iter::repeat_n(FileConsistency::Live("the disk is full".to_owned()), 9);
 

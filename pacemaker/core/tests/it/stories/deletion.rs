@@ -99,7 +99,7 @@ fn deletion_does_not_wait_for_a_node_that_is_down() {
 }
 
 #[test]
-fn deletion_does_not_wait_for_a_node_that_is_no_heart_any_more() {
+fn deletion_does_not_wait_for_a_node_that_lost_its_heart_role() {
     let mut world = World::new(66, 2);
     let target = world.deploy_ok(&hello(2));
     let changed = world.state.instances().values().next().unwrap().node;

@@ -87,7 +87,7 @@ fn failed_build_fails_the_job_and_says_why() {
 }
 
 #[test]
-fn failed_start_leaves_the_current_version_serving_and_no_debris() {
+fn failed_start_leaves_the_current_release_serving_and_no_leftovers() {
     for (behaviour, step) in [
         (Behaviour::FailsToRegister, StepName::Register),
         (Behaviour::FailsToStart, StepName::Healthy),
@@ -176,7 +176,7 @@ fn abort_after_the_version_became_current_is_refused() {
 }
 
 #[test]
-fn runtime_that_no_node_offers_is_refused_with_what_is_offered() {
+fn unavailable_runtime_is_refused_with_a_list_of_available_ones() {
     let mut world = World::new(18, 1);
     let mut spec = hello(1);
     spec.instance_types[0].runtime.version = "9".to_owned();
@@ -237,7 +237,7 @@ fn repeated_request_with_the_same_key_has_one_effect() {
 }
 
 #[test]
-fn an_application_keeps_where_it_was_deployed_from() {
+fn application_records_where_it_was_deployed_from() {
     let mut world = World::new(27, 1);
     let mut deploy = |address: &str| {
         let address = address.to_owned();

@@ -63,7 +63,7 @@ fn due(world: &World, now: Timestamp) -> Vec<String> {
 }
 
 #[test]
-fn domain_is_routed_at_once_and_stays_when_a_release_is_gone_back_from() {
+fn domain_is_routed_immediately_and_survives_a_rollback() {
     let mut world = World::new(1, 2);
     let first = world.deploy_ok(&hello(1)).application;
     world.apply(&add(first, "shop.example.com")).unwrap();
@@ -88,7 +88,7 @@ fn domain_is_routed_at_once_and_stays_when_a_release_is_gone_back_from() {
 }
 
 #[test]
-fn domains_of_a_manifest_are_removed_there() {
+fn manifest_domains_can_be_removed_only_in_the_manifest() {
     let mut world = World::new(2, 2);
     let web = with_hostname(instance_type("web", 1), "shop.example.com");
     let one = world.deploy_ok(&version_spec("one", vec![web]));
@@ -111,7 +111,7 @@ fn domains_of_a_manifest_are_removed_there() {
 }
 
 #[test]
-fn hostnames_get_certificates_once_and_again_before_they_end() {
+fn certificates_are_issued_once_and_renewed_before_they_expire() {
     let mut world = World::new(3, 2);
     let application = world.deploy_ok(&hello(1)).application;
     world.apply(&add(application, "shop.example.com")).unwrap();
@@ -187,7 +187,7 @@ fn hostnames_get_certificates_once_and_again_before_they_end() {
 }
 
 #[test]
-fn domain_leads_to_a_version_whose_type_has_another_name() {
+fn domain_still_routes_when_a_release_renames_its_type() {
     let mut world = World::new(4, 2);
     let application = world.deploy_ok(&hello(1)).application;
     world.apply(&add(application, "shop.example.com")).unwrap();
@@ -229,7 +229,7 @@ fn domain_whose_type_is_gone_is_listed_with_the_reason() {
 }
 
 #[test]
-fn type_of_a_domain_that_the_manifest_leads_elsewhere_is_refused() {
+fn domain_is_refused_if_the_manifest_routes_it_to_another_type() {
     let mut world = World::new(7, 2);
     let web = with_hostname(instance_type("web", 1), "shop.example.com");
     let spec = version_spec("one", vec![web, instance_type("api", 1)]);
@@ -250,7 +250,7 @@ fn type_of_a_domain_that_the_manifest_leads_elsewhere_is_refused() {
 }
 
 #[test]
-fn certificate_that_is_brought_is_shown_for_its_names_whenever_others_end() {
+fn uploaded_certificate_is_served_for_its_names_regardless_of_when_others_expire() {
     let mut world = World::new(5, 1);
     let now = world.now;
     let day = |number: u64| Timestamp(now.0 + number * 24 * 3600 * 1000);

@@ -1,4 +1,4 @@
-//! H8, E5: when the successor of an exclusive instance may start whose node is silent.
+//! When the successor of an exclusive instance may start whose node is silent.
 
 use common::assignment::FENCE_GRACE;
 use common::id::NodeId;
@@ -58,7 +58,7 @@ fn replaced(world: &mut World, isolated: NodeId, mut meanwhile: impl FnMut(&mut 
 }
 
 #[test]
-fn h8_successor_waits_for_the_lease_and_not_for_the_grace_of_the_manifest() {
+fn successor_waits_for_the_lease_and_not_for_the_grace_period() {
     let (mut world, node) = running(81, Span::seconds(30));
 
     let waited = replaced(&mut world, node, |_| {});
@@ -67,7 +67,7 @@ fn h8_successor_waits_for_the_lease_and_not_for_the_grace_of_the_manifest() {
 }
 
 #[test]
-fn e5_clock_that_is_set_starts_no_second_exclusive_instance() {
+fn clock_jump_does_not_start_a_second_exclusive_instance() {
     let (mut world, node) = running(82, Span::seconds(30));
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.routers.get_mut(&node).unwrap().is_connected = false;
@@ -98,7 +98,7 @@ proptest! {
 
     /// Whatever the grace, the mail, the commits and the elections: never two, and in bounded time.
     #[test]
-    fn h8_successor_starts_after_the_lease_and_soon(
+    fn successor_starts_soon_after_the_lease_expires(
         seed in 0..10_000_u64,
         grace in 0..120_000_u64,
         mail_delay in 0..300_u64,
@@ -128,7 +128,7 @@ proptest! {
 }
 
 #[test]
-fn lost_instance_and_its_replacement_are_never_both_told_to_run() {
+fn lost_instance_and_its_replacement_are_never_assigned_to_run_together() {
     let (mut world, node) = running(64, Span(300));
     let other = world.hearts.keys().copied().find(|other| *other != node);
     for drained in world.hearts.keys().copied().collect::<Vec<_>>() {

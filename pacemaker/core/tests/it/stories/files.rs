@@ -115,7 +115,7 @@ fn live_processes(world: &World) -> Vec<(String, VersionNumber)> {
 }
 
 #[test]
-fn application_with_files_outlives_all_pacemakers_and_its_successor_waits_for_it() {
+fn instance_with_files_runs_without_pacemakers_and_its_successor_waits_for_it() {
     let mut world = World::new(79, 2);
     let job = deploy(&mut world);
     world.finish(job);
@@ -140,7 +140,7 @@ fn application_with_files_outlives_all_pacemakers_and_its_successor_waits_for_it
 }
 
 #[test]
-fn application_with_files_stops_with_the_pacemakers_if_its_manifest_says_exclusive() {
+fn exclusive_application_with_files_stops_when_pacemakers_are_lost() {
     let mut world = World::new(80, 2);
     let mut spec = with_files();
     spec.instance_types[0].leased = true;
@@ -230,7 +230,7 @@ fn keep_backups_in_a_bucket(world: &mut World) {
 }
 
 #[test]
-fn files_go_to_another_node_and_come_back_when_that_fails() {
+fn files_move_to_another_node_and_move_back_on_failure() {
     let mut world = World::new(73, 3);
     let job = deploy(&mut world);
     world.finish(job);
@@ -264,7 +264,7 @@ fn files_go_to_another_node_and_come_back_when_that_fails() {
 }
 
 #[test]
-fn application_that_does_not_start_where_it_moved_to_runs_where_it_was() {
+fn application_that_fails_to_start_after_a_move_returns_to_its_old_node() {
     let mut world = World::new(81, 3);
     let job = deploy(&mut world);
     world.finish(job);
@@ -348,7 +348,7 @@ fn files_do_not_move_from_a_machine_that_does_not_answer() {
 }
 
 #[test]
-fn deleted_service_leaves_neither_files_nor_a_password_to_the_next_of_its_name() {
+fn recreated_service_inherits_neither_files_nor_password() {
     let mut world = World::new(76, 1);
     let job = deploy(&mut world);
     world.finish(job);
@@ -380,7 +380,7 @@ fn deleted_service_leaves_neither_files_nor_a_password_to_the_next_of_its_name()
 }
 
 #[test]
-fn directory_that_others_have_is_given_to_nobody() {
+fn service_name_cannot_point_to_the_parent_directory() {
     let mut world = World::new(77, 1);
     let job = deploy(&mut world);
     world.finish(job);

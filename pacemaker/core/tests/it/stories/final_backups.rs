@@ -63,7 +63,7 @@ fn deploy_again(world: &mut World, name: &str) -> (ApplicationId, usize) {
 }
 
 #[test]
-fn only_an_application_of_the_same_name_gets_the_final_backup_even_after_another_deletion() {
+fn final_backup_goes_only_to_the_same_name_even_after_a_second_deletion() {
     let mut world = world(191);
     back_up(&mut world, None);
     let (job, order) = delete(&mut world);
@@ -86,7 +86,7 @@ fn only_an_application_of_the_same_name_gets_the_final_backup_even_after_another
 }
 
 #[test]
-fn last_backup_outlives_a_deletion_without_a_final_one_by_a_week() {
+fn last_backup_is_kept_for_a_week_after_a_deletion_without_a_final_backup() {
     let mut world = world(192);
     back_up(&mut world, None);
     let content = Digest::of(b"content");
@@ -144,7 +144,7 @@ fn backups_before_imports_only_displace_each_other() {
 }
 
 #[test]
-fn final_backup_replaces_a_scheduled_one_but_not_that_of_a_user() {
+fn final_backup_replaces_a_scheduled_backup_but_not_a_manual_one() {
     let mut world = world(195);
     let requested = order_task(&mut world, BackupTask::Make, Some("laura"));
     let refused = apply_as(&mut world, Command::DeleteApplication(HELLO), Some("laura"));

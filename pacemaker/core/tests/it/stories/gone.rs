@@ -72,7 +72,7 @@ fn only_the_last_instances_are_remembered() {
 }
 
 #[test]
-fn deletion_is_told_to_the_nodes_that_have_logs() {
+fn nodes_that_hold_logs_are_notified_of_a_deletion() {
     let mut world = World::new(73, 2);
     let target = world.deploy_ok(&hello(1));
     let (_, instance) = world.state.instances().first_key_value().unwrap();

@@ -110,7 +110,7 @@ fn lost_node_moves_its_instances_and_gets_none_back() {
 }
 
 #[test]
-fn silence_of_the_only_node_takes_no_route_away_and_moves_nothing() {
+fn unresponsive_only_node_keeps_its_routes_and_instances() {
     let mut world = World::new(23, 1);
     world.deploy_ok(&hello(2));
     let routes = world.state.routes().routes;

@@ -85,7 +85,7 @@ impl Cluster {
 }
 
 #[test]
-fn token_lets_one_machine_join_and_answers_it_again() {
+fn token_admits_one_machine_and_the_join_can_be_retried() {
     let mut cluster = Cluster::new();
 
     let joined = cluster.join("first", 2, &[Role::Heart]);
@@ -118,7 +118,7 @@ fn token_that_is_unknown_expired_or_grants_less_is_refused() {
 }
 
 #[test]
-fn token_lives_as_long_as_it_should_though_the_logs_time_is_ahead_of_every_clock() {
+fn token_lifetime_is_correct_even_if_log_time_is_ahead() {
     let mut cluster = Cluster::new();
     let protocol = ProtocolVersion::CURRENT;
     cluster
@@ -170,7 +170,7 @@ fn node_never_does_more_than_its_token_granted() {
 }
 
 #[test]
-fn removed_node_is_refused_and_its_number_is_not_given_again() {
+fn removed_node_is_refused_and_its_id_is_not_reused() {
     let mut cluster = Cluster::new();
     cluster.join("first", 2, &[Role::Heart]).unwrap();
     cluster
@@ -195,7 +195,7 @@ fn removed_node_is_refused_and_its_number_is_not_given_again() {
 }
 
 #[test]
-fn key_of_another_node_does_not_let_in() {
+fn joining_with_the_key_of_another_node_is_refused() {
     let mut cluster = Cluster::new();
     cluster.token("second", &[Role::Pacemaker, Role::Heart]);
 

@@ -102,7 +102,7 @@ fn the_previous_version_keeps_the_path_after_a_rollback() {
 }
 
 #[test]
-fn writers_restart_with_the_path_although_the_release_is_aborted() {
+fn writers_restart_with_the_kept_path_even_if_the_release_is_aborted() {
     let mut world = World::new(413, 3);
     world.deploy_ok(&hello(2));
     let before = live_processes(&world);

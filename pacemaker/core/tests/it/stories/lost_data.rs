@@ -188,7 +188,7 @@ fn assert_data_missing(world: &mut World, spec: &VersionSpec) {
 }
 
 #[test]
-fn application_that_lost_its_directory_waits_until_somebody_starts_it_empty() {
+fn application_that_lost_its_directory_waits_until_a_user_starts_it_empty() {
     let (mut world, spec) = shop(81, FILESYSTEM);
     let lost_node = lose_node(&mut world, &spec);
     assert_eq!(runs_on(&world, SHOP), []);
@@ -262,7 +262,7 @@ fn machine_that_comes_back_brings_its_data_back() {
 }
 
 #[test]
-fn lost_database_is_restored_without_a_release_and_then_the_application_follows() {
+fn lost_database_is_restored_first_and_the_application_then_gets_its_address() {
     let (mut world, spec) = shop(84, POSTGRES);
     let lost_node = lose_node(&mut world, &spec);
     let server = *world.state.applications().keys().last().unwrap();

@@ -132,7 +132,7 @@ fn nightly_backup_is_made_once_a_day_until_it_is_turned_off() {
 }
 
 #[test]
-fn failed_backup_is_repeated_in_an_hour_but_one_that_does_not_fit_in_the_next_night() {
+fn failed_backup_is_retried_in_an_hour_or_the_next_night_if_it_did_not_fit() {
     for (reason, delay) in [("the server is away", HOUR), (NO_SPACE, DAY)] {
         let mut world = world(183);
         advance(&mut world, 10 * MINUTE);
@@ -152,7 +152,7 @@ fn failed_backup_is_repeated_in_an_hour_but_one_that_does_not_fit_in_the_next_ni
 }
 
 #[test]
-fn room_is_made_by_deleting_the_oldest_nightly_backups_but_not_the_newest_or_those_of_users() {
+fn freeing_space_deletes_old_nightly_backups_but_not_the_newest_or_manual_ones() {
     let mut world = world(184);
     for by in [None, Some("laura"), None, None] {
         back_up(&mut world, by);

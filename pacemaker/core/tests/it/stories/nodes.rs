@@ -87,7 +87,7 @@ fn undrained_node_keeps_what_still_runs_there() {
 }
 
 #[test]
-fn drain_that_cannot_be_met_keeps_the_instances_and_says_why() {
+fn impossible_drain_keeps_the_instances_and_reports_why() {
     let mut world = World::new(43, 1);
     let target = world.deploy_ok(&hello(2));
     let node = first_node(&world);
@@ -115,7 +115,7 @@ fn drain_that_cannot_be_met_keeps_the_instances_and_says_why() {
 }
 
 #[test]
-fn exclusive_type_is_laid_out_elsewhere_before_it_stops_on_a_drained_node() {
+fn exclusive_type_is_prepared_elsewhere_before_it_stops_on_a_drained_node() {
     let mut world = World::new(44, 2);
     world.deploy_ok(&version_spec("hello", vec![exclusive_type("single", 1)]));
     let old = world.state.instances().values().next().unwrap().clone();
@@ -299,7 +299,7 @@ fn every_node_has_one_ttl_of_grace_after_a_change_of_leader() {
 }
 
 #[test]
-fn answered_probe_is_a_sign_of_life_but_not_for_ever() {
+fn successful_probes_keep_a_node_alive_only_for_a_limited_time() {
     let mut world = World::new(50, 2);
     world.deploy_ok(&hello(2));
     let node = first_node(&world);

@@ -59,7 +59,7 @@ pub(super) fn fail_to_deploy(world: &mut World) {
 }
 
 #[test]
-fn each_failed_deployment_is_told_once_and_only_to_channels_that_were_there() {
+fn failed_deployment_is_reported_once_and_only_to_existing_channels() {
     let mut world = World::new(81, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let early = subscribe(&mut world, Scope::Application(application));
@@ -148,7 +148,7 @@ fn requests_are_reported_if_many_fail_or_most_are_slow() {
 }
 
 #[test]
-fn an_outage_is_told_after_a_milder_problem_but_not_the_reverse() {
+fn outage_is_reported_after_a_milder_problem_but_not_the_reverse() {
     let mut world = World::new(85, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let channel = subscribe(&mut world, Scope::Cluster);

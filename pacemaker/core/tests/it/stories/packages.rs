@@ -19,7 +19,7 @@ use pacemaker_core::records::users::{Author, Scope};
 use super::hello;
 
 #[test]
-fn needless_packages_are_forgotten_after_their_grace_and_needed_ones_never() {
+fn only_unused_packages_are_removed_after_their_grace_period() {
     let mut machine = Machine::new();
     let (source, built) = (package("source"), package("built"));
     let forget = Command::ForgetPackages(ForgetPackages {
@@ -49,7 +49,7 @@ fn needless_packages_are_forgotten_after_their_grace_and_needed_ones_never() {
 }
 
 #[test]
-fn package_that_is_asked_for_again_has_its_grace_anew() {
+fn requesting_a_package_again_restarts_its_grace_period() {
     let mut machine = Machine::new();
     let built = package("built");
     machine.now = later(machine.now.after(PACKAGE_GRACE));
@@ -66,7 +66,7 @@ fn package_that_is_asked_for_again_has_its_grace_anew() {
 }
 
 #[test]
-fn packages_are_for_those_who_uploaded_them_or_may_read_their_application() {
+fn packages_are_accessible_only_to_uploaders_and_readers_of_their_application() {
     let mut world = World::new(30, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let versions = &world.state.applications()[&application].versions;

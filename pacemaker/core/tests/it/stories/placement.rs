@@ -85,7 +85,7 @@ fn instances_are_spread_over_nodes_and_then_over_zones() {
 }
 
 #[test]
-fn instances_are_spread_over_zones_first_where_the_manifest_asks_for_it() {
+fn instances_spread_over_zones_first_if_the_manifest_requests_it() {
     let mut world = world(&["a", "a", "a", "b"]);
     let spec = with_placement(
         4,
@@ -98,7 +98,7 @@ fn instances_are_spread_over_zones_first_where_the_manifest_asks_for_it() {
 }
 
 #[test]
-fn more_memory_free_comes_before_more_processor_and_unknown_counts_as_half() {
+fn free_memory_outranks_free_cpu_and_unknown_counts_as_half() {
     let mut world = world(&["a", "a", "a", "a"]);
     world.run_for(500);
     let loads = [(1, 16, 0), (2, 48, 16_000), (3, 48, 1_000)];
@@ -155,7 +155,7 @@ fn a_node_without_room_on_its_disk_is_the_last_choice() {
 }
 
 #[test]
-fn many_placed_at_once_do_not_pile_up_on_the_emptiest_node() {
+fn instances_placed_together_do_not_pile_up_on_the_emptiest_node() {
     let mut world = world(&["a", "a"]);
     world.run_for(500);
     for (number, gibibytes_free) in [(1, 4), (2, 3)] {

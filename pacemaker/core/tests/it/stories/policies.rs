@@ -42,7 +42,7 @@ fn after_days(world: &mut World, application: ApplicationId, days: u64) -> Optio
 }
 
 #[test]
-fn an_application_is_deleted_only_after_a_whole_notice() {
+fn application_is_deleted_only_after_the_full_notice_period() {
     let mut world = World::new(1, 1);
     let application = world.deploy_ok(&hello(1)).application;
     expire_after(&mut world, 30);

@@ -77,7 +77,7 @@ fn instance_that_most_routers_cannot_reach_is_replaced_where_they_can() {
 }
 
 #[test]
-fn router_that_is_cut_off_itself_moves_nothing() {
+fn isolated_router_does_not_cause_instances_to_move() {
     let mut world = World::new(42, 3);
     world.deploy_ok(&hello(3));
     let all = nodes(&world);
@@ -95,7 +95,7 @@ fn router_that_is_cut_off_itself_moves_nothing() {
 }
 
 #[test]
-fn nothing_is_stopped_where_no_node_can_be_reached_better() {
+fn no_instance_is_stopped_if_no_other_node_is_more_reachable() {
     let mut world = World::new(43, 2);
     world.deploy_ok(&hello(2));
     let all = nodes(&world);
@@ -111,7 +111,7 @@ fn nothing_is_stopped_where_no_node_can_be_reached_better() {
 }
 
 #[test]
-fn what_is_known_outlives_a_change_of_the_leader() {
+fn reachability_survives_a_leader_change() {
     let mut world = World::new(44, 1);
     world.deploy_ok(&hello(1));
     let node = nodes(&world)[0];

@@ -8,7 +8,7 @@ use crate::world::{SETTINGS, World};
 use super::{MAIN, current, hello, versions_in};
 
 #[test]
-fn what_was_changed_after_the_copy_gives_way_to_it() {
+fn restoring_the_cluster_state_undoes_later_changes() {
     let mut world = World::new(11, 3);
     let first = world.deploy_ok(&hello(2));
     let copy = world.state.clone();

@@ -16,7 +16,7 @@ fn create(stub: &str) -> Command {
 }
 
 #[test]
-fn what_came_with_a_release_is_refused_until_every_pacemaker_has_it() {
+fn new_features_are_refused_until_every_pacemaker_supports_them() {
     let mut world = World::with_first_protocol(71, 1);
     let novel = create("one").with_key("key").with_fingerprint().unwrap();
     assert_eq!(novel.needs().unwrap().protocol, ProtocolVersion::SECOND);
@@ -44,7 +44,7 @@ fn timeouts_are_refused_while_a_pacemaker_would_drop_them() {
 }
 
 #[test]
-fn request_that_is_repeated_after_an_upgrade_is_the_same_request() {
+fn request_repeated_after_an_upgrade_stays_idempotent() {
     let mut world = World::with_first_protocol(72, 1);
     let created = world.apply(&create("one").with_key("key")).unwrap();
 

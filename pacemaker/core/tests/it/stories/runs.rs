@@ -75,7 +75,7 @@ fn command_whose_node_is_lost_has_failed_and_is_not_run_again() {
 }
 
 #[test]
-fn commands_end_with_their_application_and_by_hand() {
+fn commands_stop_with_their_application_or_on_request() {
     let mut world = World::new(3, 2);
     let target = world.deploy_ok(&hello(1));
     let node = instance_node(&world);

@@ -55,7 +55,7 @@ fn deploy(world: &mut World, spec: &VersionSpec) -> (JobId, VersionTarget) {
 }
 
 #[test]
-fn version_runs_when_its_services_are_made_and_knows_their_credentials() {
+fn release_starts_once_its_services_exist_and_gets_their_credentials() {
     let mut world = World::new(71, 1);
     let spec = with_database("small");
     let (job, target) = deploy(&mut world, &spec);
@@ -87,7 +87,7 @@ fn version_runs_when_its_services_are_made_and_knows_their_credentials() {
 }
 
 #[test]
-fn services_go_with_their_application_and_not_before() {
+fn services_are_deleted_with_their_application_and_not_before() {
     let mut world = World::new(72, 1);
     for size in ["small", "large"] {
         let spec = with_database(size);
@@ -120,7 +120,7 @@ fn services_go_with_their_application_and_not_before() {
 }
 
 #[test]
-fn version_that_was_aborted_before_its_services_were_made_gets_them_when_it_starts() {
+fn aborted_release_gets_its_missing_services_when_it_is_started() {
     let mut world = World::new(73, 1);
     let spec = with_database("small");
     let (job, target) = deploy(&mut world, &spec);
@@ -157,7 +157,7 @@ fn offer_to(workspaces: &[&str]) -> Command {
 }
 
 #[test]
-fn offer_for_one_workspace_is_used_in_no_other_and_what_is_there_stays() {
+fn offer_is_limited_to_its_workspace_but_existing_services_keep_it() {
     let mut world = World::new(74, 1);
     let mut spec = with_database("small");
     spec.services[0].plugin = PluginName::parse(POSTGRES).unwrap();

@@ -106,7 +106,7 @@ fn commands_whose_node_is_lost_are_not_run_again() {
 }
 
 #[test]
-fn settings_are_kept_for_an_application_that_is_to_come() {
+fn settings_can_be_stored_before_the_first_deployment() {
     let mut world = World::new(4, 1);
     assert_eq!(
         world.apply(&set("LEVEL", Some("1"))).unwrap(),

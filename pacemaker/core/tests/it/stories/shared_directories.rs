@@ -68,7 +68,7 @@ fn instances_run_on_all_nodes_and_exclusive_ones_keep_their_lease() {
 }
 
 #[test]
-fn there_is_nothing_to_move() {
+fn moving_a_shared_directory_is_refused() {
     let mut world = deployed();
     let application = *world.state.applications().keys().next().unwrap();
 

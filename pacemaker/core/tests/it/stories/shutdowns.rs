@@ -37,7 +37,7 @@ fn node_is_emptied_for_its_shutdown_and_returns_with_its_agent() {
 }
 
 #[test]
-fn drain_of_an_administrator_outlasts_a_reboot() {
+fn manual_drain_survives_a_reboot() {
     let mut world = World::new(2, 2);
     let drain = |node| Command::DrainNode(DrainNode { node });
 

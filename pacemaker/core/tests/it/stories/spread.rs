@@ -102,7 +102,7 @@ fn exclusive_instances_never_move() {
 }
 
 #[test]
-fn the_loss_of_a_node_is_planned_with_its_memory_and_without_a_change() {
+fn simulated_node_loss_accounts_for_memory_and_changes_nothing() {
     let mut world = World::new(74, 1);
     let mut spec = hello(2);
     spec.instance_types[0].limits.memory = Some(300_000_000);

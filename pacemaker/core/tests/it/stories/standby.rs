@@ -339,7 +339,7 @@ fn standby_without_data_is_not_promoted() {
 }
 
 #[test]
-fn shutdown_waits_only_until_the_servers_have_changed_places() {
+fn shutdown_waits_only_until_primary_and_standby_have_switched() {
     let (mut fixture, standby) = Fixture::paired();
     let node = fixture.primary;
     fixture

@@ -76,7 +76,7 @@ fn retired_version_is_stopped_only_when_its_cron_has_ended() {
 }
 
 #[test]
-fn node_that_is_drained_waits_for_a_cron_only_so_long() {
+fn drain_waits_for_a_cron_only_for_a_limited_time() {
     let (mut world, target, _) = world_with_running_cron();
     let instances = world.state.instances().values();
     let node = instances.map(|instance| instance.node).next().unwrap();
@@ -206,7 +206,7 @@ fn exclusive_type_stops_before_its_successor_starts_and_requests_are_held() {
 }
 
 #[test]
-fn exclusive_type_that_does_not_start_gives_way_to_the_old_version() {
+fn exclusive_type_that_fails_to_start_rolls_back_to_the_old_release() {
     let mut world = World::new(21, 1);
     let spec = version_spec(
         "single",
@@ -341,7 +341,7 @@ fn third_version_stops_the_first_at_once() {
 }
 
 #[test]
-fn restart_is_a_switch_to_the_same_and_a_rollback_after_it_goes_further_back() {
+fn restart_redeploys_the_current_release_and_rollback_skips_restarts() {
     let mut world = World::new(61, 2);
     let first = world.deploy_ok(&hello(1));
     let second = world.deploy_ok(&hello(1));
@@ -413,7 +413,7 @@ fn restart_that_does_not_come_up_changes_nothing() {
 }
 
 #[test]
-fn version_that_keeps_crashing_gives_way_unless_the_one_before_was_restarted_too() {
+fn crashing_release_is_rolled_back_unless_the_previous_one_crashed_too() {
     for is_restarted in [false, true] {
         let mut world = World::new(63, 1);
         let first = world.deploy_ok(&hello(1));

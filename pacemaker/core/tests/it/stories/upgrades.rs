@@ -99,7 +99,7 @@ fn old_data_is_kept_for_a_week_even_if_the_swap_was_not_reported() {
 }
 
 #[test]
-fn failed_upgrade_leaves_nothing_to_go_back_to() {
+fn failed_upgrade_leaves_nothing_to_revert_to() {
     let mut world = switching();
 
     apply_step(&mut world, UpgradeOutcome::Failed("no space".to_owned()));

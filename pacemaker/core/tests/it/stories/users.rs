@@ -40,7 +40,7 @@ fn authored_by(name: &str, key: &str, command: Command) -> Command {
 }
 
 #[test]
-fn somebody_is_always_left_who_may_make_tokens() {
+fn last_administrator_token_cannot_be_revoked() {
     let mut world = World::new(1, 1);
     let revoke = |token| Command::RevokeToken(RevokeToken { token });
     for name in ["laura", "omar"] {
@@ -62,7 +62,7 @@ fn somebody_is_always_left_who_may_make_tokens() {
 }
 
 #[test]
-fn what_was_done_to_an_application_is_known_to_its_workspace_after_its_end() {
+fn workspace_keeps_the_audit_log_of_a_deleted_application() {
     let mut world = World::new(1, 1);
     let target = world.deploy_ok(&version_spec("hello", vec![instance_type("web", 1)]));
     let application = target.application;
@@ -110,7 +110,7 @@ fn what_was_done_to_an_application_is_known_to_its_workspace_after_its_end() {
 }
 
 #[test]
-fn change_that_creates_an_application_names_it() {
+fn audit_entry_names_the_application_that_it_created() {
     let mut world = World::new(2, 1);
     let value = Some(Value::Plain("1".to_owned()));
     let set = Command::ChangeSettings(ChangeSettings {
@@ -161,7 +161,7 @@ fn password(hash: &str) -> Proof {
 }
 
 #[test]
-fn person_who_leaves_takes_all_logins_and_tokens_along() {
+fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     let mut world = World::new(1, 1);
     let developer = Grant {
         role: UserRole::Developer,
@@ -271,7 +271,7 @@ fn second_factor_ends_earlier_access_and_only_a_new_invitation_removes_it() {
 }
 
 #[test]
-fn another_password_ends_what_was_logged_in() {
+fn changing_the_password_ends_existing_sessions() {
     let mut world = World::new(1, 1);
     world.apply(&invite("ada", None)).unwrap();
     let first = log_in("ada", "one", invited("ada"), Some("hash"));
@@ -290,7 +290,7 @@ fn another_password_ends_what_was_logged_in() {
 }
 
 #[test]
-fn provider_lets_in_whom_it_knows_once_with_what_it_says() {
+fn provider_login_admits_known_users_and_cannot_be_replayed() {
     let mut world = World::new(1, 1);
     let claims = |subject: &str, is_verified, groups: &[&str], output: &str| {
         Proof::Provider(Claims {
@@ -362,7 +362,7 @@ fn provider_lets_in_whom_it_knows_once_with_what_it_says() {
 }
 
 #[test]
-fn last_administrator_stays() {
+fn last_administrator_cannot_be_removed() {
     let mut world = World::new(1, 1);
     world
         .apply(&token("first", UserRole::Admin, Scope::Cluster))
@@ -394,7 +394,7 @@ fn last_administrator_stays() {
 }
 
 #[test]
-fn workspace_has_no_more_than_it_may() {
+fn workspace_cannot_exceed_its_limits() {
     let mut world = World::new(1, 1);
     let target = world.deploy_ok(&version_spec("hello", vec![instance_type("web", 2)]));
     let workspace = world.state.workspaces()[0].stub.clone();

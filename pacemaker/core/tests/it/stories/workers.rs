@@ -41,7 +41,7 @@ pub(super) fn work_only(world: &mut World, version: VersionNumber) {
 }
 
 #[test]
-fn old_workers_go_on_until_the_new_version_is_current_and_stop_then() {
+fn old_workers_run_until_the_new_release_becomes_current() {
     let mut world = World::new(80, 2);
     let first = world.deploy_ok(&with_worker());
 
@@ -114,7 +114,7 @@ fn failed_deployment_leaves_the_old_workers_alone() {
 }
 
 #[test]
-fn version_that_somebody_starts_works_beside_the_current_one() {
+fn manually_started_release_runs_workers_alongside_the_current_one() {
     let mut world = World::new(83, 1);
     let first = world.deploy_ok(&with_worker());
     let second = world.deploy_ok(&with_worker());
@@ -154,7 +154,7 @@ fn restart_replaces_workers_at_the_switch() {
 }
 
 #[test]
-fn old_workers_stay_for_the_watch_window_while_a_pacemaker_has_the_first_release() {
+fn old_workers_stay_for_the_watch_window_under_protocol_version_1() {
     let mut world = World::with_first_protocol(85, 1);
     let first = world.deploy_ok(&with_worker());
     let second = world.deploy_ok(&with_worker());

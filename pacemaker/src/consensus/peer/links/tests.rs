@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[tokio::test]
-async fn link_in_use_follows_its_peer_though_the_group_did_not_have_it_for_a_moment() {
+async fn active_link_follows_a_moved_peer_that_was_briefly_missing_from_the_group() {
     let (old, new) = (listen().await, listen().await);
     let peers = peers();
     let link = peers.link(MEMBER, &address_of(&old), Lane::Large);
@@ -51,7 +51,7 @@ async fn link_in_use_follows_its_peer_though_the_group_did_not_have_it_for_a_mom
 }
 
 #[tokio::test]
-async fn who_waits_for_an_answer_is_told_when_the_peer_has_moved() {
+async fn pending_request_fails_when_the_peer_moves() {
     let (old, new) = (listen().await, listen().await);
     let peers = peers();
     let link = peers.link(MEMBER, &address_of(&old), Lane::Quick);
@@ -66,7 +66,7 @@ async fn who_waits_for_an_answer_is_told_when_the_peer_has_moved() {
 }
 
 #[tokio::test]
-async fn link_that_nobody_has_any_more_ends() {
+async fn unused_link_is_closed() {
     let listener = listen().await;
     let peers = peers();
     peers.set_members(&BTreeMap::from([(MEMBER, address_of(&listener))]));
@@ -81,7 +81,7 @@ async fn link_that_nobody_has_any_more_ends() {
 }
 
 #[tokio::test]
-async fn peer_with_an_old_program_is_left_when_a_later_release_comes_into_force() {
+async fn outdated_peer_is_disconnected_when_a_newer_protocol_version_is_adopted() {
     let listener = listen().await;
     let peers = peers();
     let link = peers.link(MEMBER, &address_of(&listener), Lane::Quick);

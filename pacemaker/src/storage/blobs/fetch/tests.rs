@@ -11,7 +11,7 @@ use crate::storage::blobs::fake_http_peer::{
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 
 #[tokio::test]
-async fn package_comes_from_whoever_has_it_sound() {
+async fn package_is_fetched_from_any_peer_with_an_intact_copy() {
     let (_directory, mine) = store();
     let peers = [
         FakePeer::start(PeerBehavior::Lies).await,
@@ -40,7 +40,7 @@ async fn package_comes_from_whoever_has_it_sound() {
 }
 
 #[tokio::test]
-async fn package_that_is_lacking_is_passed_on_from_a_peer() {
+async fn missing_package_is_relayed_from_a_peer() {
     let (_directory, mine) = store();
     let empty = FakePeer::start(PeerBehavior::Well).await;
     let peer = FakePeer::start(PeerBehavior::Well).await;
@@ -68,7 +68,7 @@ async fn package_that_is_lacking_is_passed_on_from_a_peer() {
 }
 
 #[tokio::test]
-async fn package_that_nobody_has_is_said_to_be_nowhere() {
+async fn package_that_no_peer_has_is_reported_as_missing() {
     let (_directory, mine) = store();
     let empty = FakePeer::start(PeerBehavior::Well).await;
     let (_listener, unresponsive) = silent_listener().await;

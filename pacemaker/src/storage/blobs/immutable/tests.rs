@@ -41,7 +41,7 @@ async fn upload_in_parts_becomes_one_package() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_not_the_package_leave_nothing() {
+async fn upload_with_the_wrong_content_leaves_nothing_behind() {
     let (directory, store) = store();
     let digest = Digest::of(b"right");
 
@@ -72,7 +72,7 @@ async fn broken_upload_keeps_what_arrived() {
 }
 
 #[tokio::test]
-async fn what_was_given_up_and_what_nobody_names_goes_when_it_is_old() {
+async fn abandoned_uploads_and_unreferenced_packages_expire() {
     let (directory, store) = store();
     let [old, young] = ["old", "young"].map(|name| Digest::of(name.as_bytes()));
     put(&store, &old, 0, 3, &[b"o"]).await.unwrap();
@@ -109,7 +109,7 @@ async fn what_was_given_up_and_what_nobody_names_goes_when_it_is_old() {
 }
 
 #[tokio::test]
-async fn damaged_package_is_never_read_to_its_end_and_goes() {
+async fn corrupt_package_fails_before_the_end_of_the_read_and_is_deleted() {
     let (_directory, store) = store();
     let content = vec![7; 3 * READ_BYTES];
     let digest = Digest::of(&content);
@@ -155,7 +155,7 @@ async fn package_that_was_cut_short_is_not_read() {
 }
 
 #[tokio::test]
-async fn package_that_someone_took_from_the_disk_is_missed() {
+async fn package_deleted_from_the_disk_is_detected_as_missing() {
     let (directory, store) = store();
     let (missing, present) = (Digest::of(b"gone"), Digest::of(b"there"));
     put(&store, &missing, 0, 4, &[b"gone"]).await.unwrap();

@@ -37,7 +37,7 @@ async fn majority_is_enough_whatever_the_others_do() {
 }
 
 #[tokio::test]
-async fn peer_that_breaks_off_is_sent_the_rest() {
+async fn interrupted_push_to_a_peer_is_resumed() {
     let (_directory, store) = store();
     let package = put(&store).await;
     // Half of the rest arrives each time, so the peer always makes progress.
@@ -53,7 +53,7 @@ async fn peer_that_breaks_off_is_sent_the_rest() {
 }
 
 #[tokio::test]
-async fn without_a_majority_it_says_how_many_there_are() {
+async fn push_without_a_majority_reports_the_number_of_copies() {
     let (_directory, store) = store();
     let package = put(&store).await;
     let one = FakePeer::start(PeerBehavior::Well).await;
@@ -85,7 +85,7 @@ async fn without_a_majority_it_says_how_many_there_are() {
 }
 
 #[tokio::test]
-async fn damaged_package_is_not_pushed_and_goes() {
+async fn corrupt_package_is_deleted_instead_of_pushed() {
     let (directory, store) = store();
     let package = put(&store).await;
     let (shard, _) = package.digest.as_str().split_at(2);

@@ -39,7 +39,7 @@ fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
 }
 
 #[test]
-fn what_hyper_takes_is_left_alone() {
+fn head_that_hyper_accepts_is_left_unchanged() {
     for line in [
         "GET / HTTP/1.1",
         "GET /a?b=%20&c={}|[]^\\~ HTTP/1.0",
@@ -50,7 +50,7 @@ fn what_hyper_takes_is_left_alone() {
 }
 
 #[test]
-fn another_target_has_a_stand_in() {
+fn target_that_hyper_would_reject_is_percent_encoded() {
     check(
         b"GET /s?q=\"x\" HTTP/1.1",
         Ok(("GET /s?q=%22x%22 HTTP/1.1", Some(b"/s?q=\"x\""))),
@@ -68,7 +68,7 @@ fn another_target_has_a_stand_in() {
 }
 
 #[test]
-fn what_cannot_be_understood_is_refused_for_its_reason() {
+fn malformed_head_is_rejected_with_a_specific_reason() {
     check(b"GET /a b HTTP/1.1", Err(Refusal::BadTarget));
     check(b"GET /a\x7f HTTP/1.1", Err(Refusal::BadTarget));
     check(b"GET one.test HTTP/1.1", Err(Refusal::BadTarget));
@@ -81,7 +81,7 @@ fn what_cannot_be_understood_is_refused_for_its_reason() {
 }
 
 #[test]
-fn framing_that_two_readers_understand_differently_is_refused() {
+fn ambiguous_framing_is_rejected() {
     let check = |lines: &str, expected: Option<Refusal>| {
         for target in ["/", "/\""] {
             let head = format!("POST {target} HTTP/1.1\r\n{lines}\r\n\r\n");
@@ -113,7 +113,7 @@ fn framing_that_two_readers_understand_differently_is_refused() {
 }
 
 #[test]
-fn a_head_is_waited_for_until_it_is_too_long() {
+fn partial_head_is_buffered_up_to_the_size_limit() {
     for prefix in [
         &b"G"[..],
         b"\r\n",
@@ -152,7 +152,7 @@ fn a_head_is_waited_for_until_it_is_too_long() {
 }
 
 #[test]
-fn an_end_is_seen_across_reads() {
+fn end_of_the_head_is_detected_across_reads() {
     let head = b"GET / HTTP/1.1\r\na: b\r\n\r\n";
     for seen in 0..head.len() {
         assert!(may_have_ended(head, seen), "{seen}");
@@ -163,7 +163,7 @@ fn an_end_is_seen_across_reads() {
 
 proptest! {
     #[test]
-    fn hyper_takes_whatever_it_is_given(
+    fn hyper_accepts_every_head_passed_to_it(
         path in proptest::collection::vec(any::<u8>(), 0..30),
         rest in "[ -~]{0,20}",
     ) {

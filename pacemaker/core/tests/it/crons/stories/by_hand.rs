@@ -8,7 +8,7 @@ use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, with_cro
 use pacemaker_core::records::crons::RunPhase;
 
 #[test]
-fn run_that_is_asked_for_begins_at_once_and_overlap_is_heeded() {
+fn manual_run_starts_immediately_and_respects_the_overlap_policy() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "@yearly")]));
     world.duration = (10 * SECOND, 10 * SECOND);
@@ -32,7 +32,7 @@ fn run_that_is_asked_for_begins_at_once_and_overlap_is_heeded() {
 }
 
 #[test]
-fn suspended_cron_runs_only_when_it_is_asked_to_and_goes_on_from_the_next_slot() {
+fn suspended_cron_runs_only_manually_and_resumes_at_the_next_slot() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
     world.run_for(MINUTE);
@@ -56,7 +56,7 @@ fn suspended_cron_runs_only_when_it_is_asked_to_and_goes_on_from_the_next_slot()
 }
 
 #[test]
-fn suspended_cron_is_not_tried_again() {
+fn suspended_cron_is_not_retried() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 5;
@@ -73,7 +73,7 @@ fn suspended_cron_is_not_tried_again() {
 }
 
 #[test]
-fn run_that_was_asked_for_and_that_nobody_began_in_time_is_not_made() {
+fn manual_run_is_dropped_if_it_does_not_start_in_time() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "@yearly")]));
     world.start_run(application, "tick").unwrap();

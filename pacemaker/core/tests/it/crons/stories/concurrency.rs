@@ -7,7 +7,7 @@ use crate::crons::world::{Call, CronWorld, HOUR, MINUTE, SECOND, START, cron, wi
 use pacemaker_core::records::crons::{RunPhase, SkipReason};
 
 #[test]
-fn application_has_only_so_many_requests_under_way() {
+fn concurrent_cron_requests_are_limited_per_application() {
     let mut world = CronWorld::new(1);
     let crons = (0..100)
         .map(|number| cron(&format!("c{number:02}"), "0 * * * *"))
@@ -26,7 +26,7 @@ fn application_has_only_so_many_requests_under_way() {
 }
 
 #[test]
-fn slots_that_wait_for_room_are_run_when_there_is_some() {
+fn queued_slots_run_when_capacity_frees_up() {
     let mut world = CronWorld::new(1);
     let crons = (0..100).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     world.deploy(&with_crons("many", crons.collect()));
@@ -39,7 +39,7 @@ fn slots_that_wait_for_room_are_run_when_there_is_some() {
 }
 
 #[test]
-fn slots_that_wait_for_their_turn_are_run_however_long_that_takes() {
+fn queued_slots_run_however_long_they_wait() {
     let mut world = CronWorld::new(1);
     world.check_every = 100;
     for application in 0..20 {
@@ -62,7 +62,7 @@ fn slots_that_wait_for_their_turn_are_run_however_long_that_takes() {
 }
 
 #[test]
-fn new_leader_knows_who_waits_for_room() {
+fn queued_slots_survive_a_leader_change() {
     let mut world = CronWorld::new(1);
     let crons = (0..100).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     world.deploy(&with_crons("many", crons.collect()));
@@ -84,7 +84,7 @@ fn new_leader_knows_who_waits_for_room() {
 }
 
 #[test]
-fn what_waited_for_room_before_a_long_outage_is_missed() {
+fn slots_queued_before_a_long_outage_are_missed() {
     let mut world = CronWorld::new(1);
     let crons = (0..100).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     let application = world.deploy(&with_crons("many", crons.collect()));
@@ -101,7 +101,7 @@ fn what_waited_for_room_before_a_long_outage_is_missed() {
 }
 
 #[test]
-fn shortage_by_a_clock_that_was_ahead_explains_nothing() {
+fn slot_queued_under_a_fast_clock_still_counts_as_missed() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("many", vec![cron("tick", "0 * * * *")]));
     world.limit(0);
@@ -120,7 +120,7 @@ fn shortage_by_a_clock_that_was_ahead_explains_nothing() {
 }
 
 #[test]
-fn slot_that_has_no_room_until_the_next_comes_is_skipped_and_says_so() {
+fn slot_still_queued_when_the_next_is_due_is_reported_as_skipped() {
     let mut world = CronWorld::new(1);
     let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
     let mut crons: Vec<_> = (0..limit)
@@ -148,7 +148,7 @@ fn slot_that_has_no_room_until_the_next_comes_is_skipped_and_says_so() {
 }
 
 #[test]
-fn run_that_is_replaced_makes_room_for_its_successor() {
+fn replaced_run_frees_capacity_for_its_successor() {
     let mut world = CronWorld::new(1);
     let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
     let crons = (0..limit).map(|number| {
@@ -167,7 +167,7 @@ fn run_that_is_replaced_makes_room_for_its_successor() {
 }
 
 #[test]
-fn application_leaves_room_for_others() {
+fn one_application_cannot_use_all_cron_capacity() {
     let mut world = CronWorld::new(1);
     let crons = (0..20).map(|number| cron(&format!("c{number:02}"), "0 * * * *"));
     world.deploy(&with_crons("many", crons.collect()));

@@ -1,4 +1,4 @@
-//! Leaders that die or are deposed between a slot and its outcome (faults.md, C1 and C2).
+//! Leaders that die or are deposed between a slot and its outcome.
 
 use common::time::Span;
 use pacemaker_core::command::{Command, Outcome, ReportCronRuns};
@@ -7,7 +7,7 @@ use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, with_cro
 use pacemaker_core::records::crons::{CronGrant, CronReport, CronResult, RunPhase};
 
 #[test]
-fn c1_slot_whose_leader_dies_before_the_record_is_fired_by_the_next() {
+fn next_leader_fires_a_slot_that_the_dead_leader_had_not_recorded() {
     let mut world = CronWorld::new(1);
     world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
     world.run_for(20 * SECOND);
@@ -21,7 +21,7 @@ fn c1_slot_whose_leader_dies_before_the_record_is_fired_by_the_next() {
 }
 
 #[test]
-fn c1_slot_whose_leader_dies_after_the_record_is_not_fired_again_and_says_so() {
+fn slot_recorded_by_a_dead_leader_is_reported_and_not_fired_again() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
     world.run_for(20 * SECOND);
@@ -39,7 +39,7 @@ fn c1_slot_whose_leader_dies_after_the_record_is_not_fired_again_and_says_so() {
 }
 
 #[test]
-fn c1_retries_make_it_at_least_once_with_the_same_run() {
+fn retries_deliver_the_same_run_at_least_once() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 2;
@@ -65,7 +65,7 @@ fn c1_retries_make_it_at_least_once_with_the_same_run() {
 }
 
 #[test]
-fn c1_outcome_that_a_deposed_leader_tells_counts() {
+fn outcome_reported_by_a_deposed_leader_is_accepted() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "0 * * * *")]));
     world.duration = (20 * SECOND, 20 * SECOND);
@@ -79,7 +79,7 @@ fn c1_outcome_that_a_deposed_leader_tells_counts() {
 }
 
 #[test]
-fn c2_decision_of_a_deposed_leader_does_nothing() {
+fn decision_of_a_deposed_leader_has_no_effect() {
     let mut world = CronWorld::new(1);
     world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
     world.run_for(20 * SECOND);
@@ -95,7 +95,7 @@ fn c2_decision_of_a_deposed_leader_does_nothing() {
 }
 
 #[test]
-fn c2_grant_that_its_leader_hears_of_after_others_have_led_is_nothing_to_it() {
+fn grant_that_reaches_a_leader_after_it_was_deposed_is_ignored() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 2;

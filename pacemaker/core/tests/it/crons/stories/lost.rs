@@ -9,7 +9,7 @@ use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, cron, with_crons};
 use pacemaker_core::records::crons::{CronReport, CronResult, RunPhase, SkipReason};
 
 #[test]
-fn lost_request_keeps_the_next_run_away_until_it_cannot_go_on() {
+fn lost_request_blocks_the_next_run_until_it_must_have_ended() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
     world.duration = (299 * SECOND, 299 * SECOND);
@@ -36,7 +36,7 @@ fn lost_request_keeps_the_next_run_away_until_it_cannot_go_on() {
 }
 
 #[test]
-fn lost_request_is_not_replaced_while_it_may_go_on() {
+fn lost_request_is_not_replaced_while_it_may_still_be_running() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "* * * * *");
     tick.overlap = Overlap::Replace;
@@ -62,7 +62,7 @@ fn lost_request_is_not_replaced_while_it_may_go_on() {
 }
 
 #[test]
-fn run_that_is_asked_for_waits_for_a_lost_request_also_where_the_log_is_ahead() {
+fn manual_run_waits_for_a_lost_request_even_if_log_time_is_ahead() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "0 * * * *")]));
     world.duration = (299 * SECOND, 299 * SECOND);
@@ -83,7 +83,7 @@ fn run_that_is_asked_for_waits_for_a_lost_request_also_where_the_log_is_ahead() 
 }
 
 #[test]
-fn request_that_was_sent_late_and_lost_is_waited_for_from_when_it_was_sent() {
+fn timeout_of_a_late_lost_request_counts_from_when_it_was_sent() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 1;
@@ -106,7 +106,7 @@ fn request_that_was_sent_late_and_lost_is_waited_for_from_when_it_was_sent() {
 }
 
 #[test]
-fn pacemaker_that_starts_again_gives_up_what_it_ran() {
+fn restarted_pacemaker_abandons_its_earlier_runs() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "0 * * * *")]));
     world.duration = (MINUTE, MINUTE);
@@ -121,7 +121,7 @@ fn pacemaker_that_starts_again_gives_up_what_it_ran() {
 }
 
 #[test]
-fn report_of_another_attempt_is_refused_alone() {
+fn stale_report_is_rejected_without_affecting_the_rest_of_its_batch() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "* * * * *");
     tick.retries = 1;
@@ -162,7 +162,7 @@ fn report_of_another_attempt_is_refused_alone() {
 }
 
 #[test]
-fn attempt_that_nobody_reports_is_given_up_after_its_timeout_though_its_pacemaker_lives() {
+fn unreported_attempt_times_out_even_if_its_pacemaker_is_alive() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "0 * * * *")]));
     world.run_for(HOUR - 31 * SECOND);

@@ -23,7 +23,7 @@ fn forbidden_overlap_skips_slots_in_one_record() {
 }
 
 #[test]
-fn allowed_overlap_runs_beside_and_replaced_runs_end() {
+fn overlap_allow_runs_concurrently_and_overlap_replace_ends_the_old_run() {
     let mut world = CronWorld::new(1);
     let mut allow = cron("allow", "* * * * *");
     allow.overlap = Overlap::Allow;
@@ -43,7 +43,7 @@ fn allowed_overlap_runs_beside_and_replaced_runs_end() {
 }
 
 #[test]
-fn cron_that_overlaps_itself_too_often_is_skipped_in_its_own_words() {
+fn cron_with_too_many_overlapping_runs_is_skipped_with_that_reason() {
     let mut world = CronWorld::new(1);
     let mut slow = cron("slow", "* * * * *");
     slow.overlap = Overlap::Allow;

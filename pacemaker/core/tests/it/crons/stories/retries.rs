@@ -4,7 +4,7 @@ use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, cron, with_crons};
 use pacemaker_core::records::crons::RunPhase;
 
 #[test]
-fn failed_attempts_are_tried_again_after_a_delay_that_doubles() {
+fn failed_attempts_are_retried_with_exponential_backoff() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 8;
@@ -51,7 +51,7 @@ fn cron_that_fails_three_times_in_a_row_is_shown_until_it_succeeds() {
 }
 
 #[test]
-fn retry_that_nobody_began_in_time_is_not_made() {
+fn retry_is_dropped_if_it_does_not_start_in_time() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 10;

@@ -8,7 +8,7 @@ use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, key, wit
 use pacemaker_core::records::crons::RunPhase;
 
 #[test]
-fn cron_is_called_at_each_slot_from_the_first_after_its_version_became_current() {
+fn cron_fires_at_every_slot_after_its_release_becomes_current() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
 
@@ -27,7 +27,7 @@ fn cron_is_called_at_each_slot_from_the_first_after_its_version_became_current()
 }
 
 #[test]
-fn c4_slots_that_no_leader_saw_are_one_record_and_the_schedule_goes_on() {
+fn slots_missed_without_a_leader_share_one_record_and_the_schedule_resumes() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
     world.run_for(MINUTE);
@@ -50,7 +50,7 @@ fn c4_slots_that_no_leader_saw_are_one_record_and_the_schedule_goes_on() {
 }
 
 #[test]
-fn c4_one_run_makes_up_for_all_missed_slots_where_the_manifest_says_once() {
+fn one_run_makes_up_for_all_missed_slots_if_the_policy_is_once() {
     let mut world = CronWorld::new(1);
     let mut once = cron("once", "*/10 * * * *");
     once.missed = MissedPolicy::Once;
@@ -69,7 +69,7 @@ fn c4_one_run_makes_up_for_all_missed_slots_where_the_manifest_says_once() {
 }
 
 #[test]
-fn first_slot_is_not_lost_where_the_log_is_ahead_of_the_wall_clock() {
+fn first_slot_is_not_lost_when_log_time_is_ahead_of_the_wall_clock() {
     let mut world = CronWorld::new(1);
     // The clock was 50 s ahead when the log was written last, and was corrected.
     world.step_clock(50_000);

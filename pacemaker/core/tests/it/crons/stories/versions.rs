@@ -6,7 +6,7 @@ use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, with_cro
 use pacemaker_core::records::crons::RunPhase;
 
 #[test]
-fn new_slots_go_to_the_new_version_and_none_is_lost_between() {
+fn new_slots_go_to_the_new_release_and_none_is_lost_in_the_switch() {
     let mut world = CronWorld::new(1);
     let spec = with_crons(
         "hello",
@@ -39,7 +39,7 @@ fn new_slots_go_to_the_new_version_and_none_is_lost_between() {
 }
 
 #[test]
-fn request_of_the_old_version_ends_by_itself_and_is_not_tried_again_without_its_cron() {
+fn request_to_the_old_release_finishes_and_is_not_retried_if_its_cron_is_gone() {
     let mut world = CronWorld::new(1);
     let mut old = cron("old", "* * * * *");
     old.retries = 3;
@@ -57,7 +57,7 @@ fn request_of_the_old_version_ends_by_itself_and_is_not_tried_again_without_its_
 }
 
 #[test]
-fn retries_that_the_new_version_takes_away_are_not_made() {
+fn retries_removed_by_the_new_release_are_not_attempted() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 10;
@@ -81,7 +81,7 @@ fn retries_that_the_new_version_takes_away_are_not_made() {
 }
 
 #[test]
-fn retries_that_only_the_new_version_gives_are_not_made_of_an_older_run() {
+fn retries_added_by_the_new_release_do_not_apply_to_older_runs() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     let application = world.deploy(&with_crons("hello", vec![tick.clone()]));
@@ -99,7 +99,7 @@ fn retries_that_only_the_new_version_gives_are_not_made_of_an_older_run() {
 }
 
 #[test]
-fn deployment_repeated_with_another_key_for_its_crons_is_the_same() {
+fn repeated_deployment_is_idempotent_even_with_a_different_cron_key() {
     let mut world = CronWorld::new(1);
     let deploy = |digit: &str| {
         let command = Command::Deploy(Deploy {
@@ -128,7 +128,7 @@ fn deployment_repeated_with_another_key_for_its_crons_is_the_same() {
 }
 
 #[test]
-fn crons_of_a_deleted_application_are_fired_no_more_and_forgotten() {
+fn crons_of_a_deleted_application_stop_firing_and_are_removed() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "* * * * *");
     tick.retries = 3;
