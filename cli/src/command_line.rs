@@ -23,7 +23,7 @@ use crate::commands::{
 };
 use crate::connection::access::GlobalArguments;
 use crate::connection::{Connection, access};
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Output;
 
 pub(crate) use inference::IncompleteLine;
@@ -256,7 +256,7 @@ pub(crate) enum Verb {
 
 /// Runs a verb.
 #[expect(clippy::too_many_lines, reason = "a table with one entry per verb")]
-pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandError> {
+pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
     let global = &global;
     let output = Output::new(global.format);
     match verb {
@@ -341,8 +341,8 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
 pub(crate) fn with_connection<T>(
     global: &GlobalArguments,
     arguments: &T,
-    verb: impl AsyncFnOnce(&Connection, &T) -> Result<(), CommandError>,
-) -> Result<(), CommandError> {
+    verb: impl AsyncFnOnce(&Connection, &T) -> CommandResult,
+) -> CommandResult {
     wait(async {
         let connection = Connection::to_workspace(global).await?;
         let result = verb(&connection, arguments).await;
@@ -354,7 +354,7 @@ pub(crate) fn with_connection<T>(
 }
 
 /// Runs a verb on one thread, which is enough to wait for the cluster.
-fn wait<T>(verb: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {
+fn wait<T>(verb: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

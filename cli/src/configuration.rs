@@ -16,7 +16,7 @@ use clap::{Arg, ArgAction, Args as _, Command, FromArgMatches as _};
 use common::manifest::{Fault, Setting, SettingValue};
 
 use self::flags::{ConfigurationArguments, NodeArguments};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::write_stderr;
 
 /// The default locations; the first file that exists is read.
@@ -36,7 +36,7 @@ const DEFAULT_DATA_DIRECTORY: &str = "/var/lib/paasmaker";
 pub(crate) fn settings(
     configuration: &ConfigurationArguments,
     overrides: NodeSettings,
-) -> Result<NodeSettings, CommandError> {
+) -> CommandResult<NodeSettings> {
     let file = match &configuration.config {
         Some(path) => read(path)?,
         None => match existing_files(DEFAULT_PATHS.map(Path::new))[..] {
@@ -71,7 +71,7 @@ fn existing_files<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<&'a Path
         .collect()
 }
 
-fn read(path: &Path) -> Result<NodeSettings, CommandError> {
+fn read(path: &Path) -> CommandResult<NodeSettings> {
     let action = format!("read the configuration in {}", path.display());
     let mut bytes = Vec::new();
     fs::File::open(path)

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::connection::access::{Access, GlobalArguments};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::Output;
 use crate::terminal::progress::Progress;
 use crate::terminal::suggestion::with_workspace;
@@ -45,7 +45,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Chooses the cluster: `--url`, `PM_URL` or the login. Does not connect yet.
-    pub(crate) fn open(global: &GlobalArguments) -> Result<Self, CommandError> {
+    pub(crate) fn open(global: &GlobalArguments) -> CommandResult<Self> {
         Self::to(
             Access::choose(global)?,
             global.workspace.clone(),
@@ -54,7 +54,7 @@ impl Connection {
     }
 
     /// Like [`open`](Self::open), but with the user's only workspace unless another one was named.
-    pub(crate) async fn to_workspace(global: &GlobalArguments) -> Result<Self, CommandError> {
+    pub(crate) async fn to_workspace(global: &GlobalArguments) -> CommandResult<Self> {
         let mut connection = Self::open(global)?;
         // If this fails, so does the verb's own request, which explains it better.
         if global.is_workspace_open
@@ -68,17 +68,10 @@ impl Connection {
     }
 
     /// A connection to the agent of this machine, authenticated as its node.
-    pub(crate) fn for_node(
-        data_dir: &Path,
-        global: &GlobalArguments,
-    ) -> Result<Self, CommandError> {
+    pub(crate) fn for_node(data_dir: &Path, global: &GlobalArguments) -> CommandResult<Self> {
         let (identity, addresses) = agent::running_node(data_dir)?;
         let failed = |error: &dyn std::error::Error| {
-            CommandError::new(
-                code::FAILED,
-                "show the node's certificate",
-                host::error_chain(error),
-            )
+            CommandError::failed("show the node's certificate", host::error_chain(error))
         };
         let tls = Tls::new(identity).map_err(|error| failed(&error))?;
         let url = addresses.api;
@@ -98,7 +91,7 @@ impl Connection {
         access: Access,
         workspace: WorkspaceStub,
         output: Output,
-    ) -> Result<Self, CommandError> {
+    ) -> CommandResult<Self> {
         Ok(Self {
             client: access.client()?,
             url: access.url,
@@ -122,13 +115,27 @@ impl Connection {
         move |error| CommandError::api(action, &self.url, &error)
     }
 
+    /// Prints the result of a verb: `value` as JSON, or the text that `human` returns.
+    pub(crate) fn print<T: Serialize>(
+        &self,
+        value: &T,
+        human: impl FnOnce(&T) -> String,
+    ) -> CommandResult {
+        self.output.result(value, human)
+    }
+
+    /// Prints a line of progress.
+    pub(crate) fn inform(&self, text: &str) {
+        self.progress.line(text);
+    }
+
     /// Reads a resource. `action` completes "could not …" in the error.
     pub(crate) async fn get<P: Names + Send, A: DeserializeOwned>(
         &self,
         endpoint: &Endpoint<P, NoQuery, (), Json<A>>,
         names: P,
         action: &str,
-    ) -> Result<A, CommandError> {
+    ) -> CommandResult<A> {
         let response = self.client.get(endpoint, names, &NoQuery {}).await;
         response.map_err(self.failed(action))
     }
@@ -144,18 +151,18 @@ impl Connection {
         names: P,
         body: &B::Value,
         action: &str,
-    ) -> Result<A::Value, CommandError> {
+    ) -> CommandResult<A::Value> {
         let key = idempotency_key()?;
         let response = self.client.change(endpoint, names, body, Some(&key)).await;
         response.map_err(self.failed(action))
     }
 
     /// Fails if the workspace does not exist, because a misspelled one looks like an empty one.
-    pub(crate) async fn check_workspace(&self) -> Result<(), CommandError> {
+    pub(crate) async fn check_workspace(&self) -> CommandResult {
         self.check_other_workspace(&self.workspace).await
     }
 
-    async fn check_other_workspace(&self, wanted: &WorkspaceStub) -> Result<(), CommandError> {
+    async fn check_other_workspace(&self, wanted: &WorkspaceStub) -> CommandResult {
         let action = format!("look into workspace `{wanted}`");
         let workspaces = self.client.workspaces().await;
         let workspaces = workspaces.map_err(self.failed(action.clone()))?;
@@ -177,7 +184,7 @@ impl Connection {
     pub(crate) async fn application(
         &self,
         name: &ApplicationName,
-    ) -> Result<ApplicationView, CommandError> {
+    ) -> CommandResult<ApplicationView> {
         self.application_in(&self.workspace, name).await
     }
 
@@ -185,7 +192,7 @@ impl Connection {
     pub(crate) async fn application_if_any(
         &self,
         name: &str,
-    ) -> Result<Option<ApplicationView>, CommandError> {
+    ) -> CommandResult<Option<ApplicationView>> {
         let Ok(name) = ApplicationName::parse(name) else {
             return Ok(None);
         };
@@ -200,7 +207,7 @@ impl Connection {
         &self,
         workspace: &WorkspaceStub,
         name: &ApplicationName,
-    ) -> Result<ApplicationView, CommandError> {
+    ) -> CommandResult<ApplicationView> {
         let action = format!("find `{name}` in workspace `{workspace}`");
         let found = self
             .client
@@ -237,7 +244,7 @@ impl Connection {
     pub(crate) async fn application_id(
         &self,
         name: Option<&ApplicationName>,
-    ) -> Result<Option<ApplicationId>, CommandError> {
+    ) -> CommandResult<Option<ApplicationId>> {
         match name {
             Some(name) => Ok(Some(self.application(name).await?.id)),
             None => Ok(None),
@@ -245,7 +252,7 @@ impl Connection {
     }
 
     /// The number of a node that is given by number or name.
-    pub(crate) async fn node(&self, node: &NodeArgument) -> Result<NodeId, CommandError> {
+    pub(crate) async fn node(&self, node: &NodeArgument) -> CommandResult<NodeId> {
         let name = match node {
             NodeArgument::Number(number) => return Ok(*number),
             NodeArgument::Name(name) => name,
@@ -305,6 +312,6 @@ fn not_found_hint(name: &str, names: &[&str], workspace: &WorkspaceStub) -> Stri
 }
 
 /// An idempotency key, with which one invocation can repeat a change without making it twice.
-pub(crate) fn idempotency_key() -> Result<String, CommandError> {
+pub(crate) fn idempotency_key() -> CommandResult<String> {
     Ok(format!("pm-{}", random_text()?))
 }

@@ -6,11 +6,10 @@
 mod cause;
 mod node;
 
-use std::fmt;
 use std::fmt::Write as _;
-use std::io;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
+use std::{fmt, io};
 
 use common::id::JobId;
 use common::manifest::{Fault, render_faults};
@@ -63,6 +62,9 @@ pub(crate) mod code {
     pub(crate) const FAILED: &str = "failed";
 }
 
+/// The result of a verb, or of one of its steps.
+pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
+
 /// An error of a verb. It is boxed to keep `Result` small.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandError(Box<ErrorDetails>);
@@ -110,6 +112,16 @@ const EXIT_FAILED: u8 = 1;
 const EXIT_PROBLEMS: u8 = 3;
 
 impl CommandError {
+    /// An error without a more specific code.
+    pub(crate) fn failed(action: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self::new(code::FAILED, action, reason)
+    }
+
+    /// An error in the arguments.
+    pub(crate) fn usage(action: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self::new(code::USAGE, action, reason)
+    }
+
     /// An error without advice.
     pub(crate) fn new(code: &str, action: impl Into<String>, reason: impl Into<String>) -> Self {
         Self(Box::new(ErrorDetails {

@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use common::api::ssh_keys::SESSION_VERB;
 
 use crate::command_line::{Arguments, IncompleteLine};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Format;
 
 /// Exit code for wrong usage.
@@ -84,7 +84,7 @@ fn advise(words: &[OsString], error: CommandError) -> CommandError {
 }
 
 /// Prints the error, if there is one, and returns the exit code.
-fn finish(words: &[OsString], result: Result<(), CommandError>) -> ExitCode {
+fn finish(words: &[OsString], result: CommandResult) -> ExitCode {
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };
@@ -119,7 +119,7 @@ fn report_usage_error(words: &[OsString], error: &clap::Error) -> ExitCode {
     }
     let reason = error.render().to_string();
     let reason = reason.strip_prefix("error: ").unwrap_or(&reason).trim_end();
-    let text = CommandError::new(code::USAGE, "understand the command", reason).json();
+    let text = CommandError::usage("understand the command", reason).json();
     std::io::stderr()
         .lock()
         .write_all(text.as_bytes())

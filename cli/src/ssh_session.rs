@@ -20,7 +20,7 @@ use crate::commands::cluster::ClusterVerb;
 use crate::commands::deploy::DeployArguments;
 use crate::commands::git::GitVerb;
 use crate::commands::service::{self, ServiceVerb};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::projects::source::is_repository;
 use crate::terminal::value::STANDARD_STREAM;
 
@@ -29,19 +29,20 @@ const ACTION: &str = "run the command over SSH";
 const PIPE_CLOSE_WAIT_MS: u16 = 100;
 
 /// The command line of the session. No shell sees it.
-pub(crate) fn words() -> Result<Vec<OsString>, CommandError> {
+pub(crate) fn words() -> CommandResult<Vec<OsString>> {
     // `pm` has this path only in a sandbox.
     if std::env::args_os()
         .next()
         .is_none_or(|program| program != service::PM)
     {
         let reason = "the node does not isolate applications, so the session would see its files";
-        return Err(CommandError::new(code::FAILED, ACTION, reason)
-            .next("`pm node show` says what a node lacks"));
+        return Err(
+            CommandError::failed(ACTION, reason).next("`pm node show` says what a node lacks")
+        );
     }
     let line = std::env::var(SESSION_COMMAND).unwrap_or_default();
     let words = common::launch::words(&line);
-    let words = words.map_err(|error| CommandError::new(code::USAGE, ACTION, error.to_string()))?;
+    let words = words.map_err(|error| CommandError::usage(ACTION, error.to_string()))?;
     let typed: Vec<&str> = words.iter().map(String::as_str).collect();
     let typed = match typed[..] {
         ["git-receive-pack", path] => push(path),
@@ -67,8 +68,8 @@ fn push(path: &str) -> Vec<&str> {
 }
 
 /// Runs the verb, if it can work in a session.
-pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
-    let refuse = |reason: &str| CommandError::new(code::USAGE, ACTION, reason);
+pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
+    let refuse = |reason: &str| CommandError::usage(ACTION, reason);
     let global = &arguments.global;
     if global.url != std::env::var("PM_URL").ok() {
         return Err(refuse("--url cannot name another cluster here"));
@@ -141,11 +142,11 @@ fn guard_input() -> io::Result<()> {
 
 fn local_only_error() -> CommandError {
     let reason = "this verb works with the files of the machine that it runs on, which a session does not have";
-    CommandError::new(code::USAGE, ACTION, reason).next("run it with a `pm` on that machine")
+    CommandError::usage(ACTION, reason).next("run it with a `pm` on that machine")
 }
 
 /// Makes `deploy APP` read an archive from standard input. The address of a repository stays as it is.
-fn read_from_input(deploy: &mut DeployArguments) -> Result<(), CommandError> {
+fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
     let typed = deploy.directory.to_string_lossy().into_owned();
     if is_repository(&typed) {
         return Ok(());
@@ -154,11 +155,7 @@ fn read_from_input(deploy: &mut DeployArguments) -> Result<(), CommandError> {
         .ok()
         .filter(|_| ![".", STANDARD_STREAM].contains(&typed.as_str()));
     let Some(name) = deploy.name.clone().or(named) else {
-        let error = CommandError::new(
-            code::USAGE,
-            ACTION,
-            "`deploy` needs the name of the application",
-        );
+        let error = CommandError::usage(ACTION, "`deploy` needs the name of the application");
         return Err(error.next("git archive HEAD | ssh … deploy APP"));
     };
     deploy.name = Some(name);
@@ -167,7 +164,7 @@ fn read_from_input(deploy: &mut DeployArguments) -> Result<(), CommandError> {
 }
 
 /// Refuses viewers before a deployment fetches or unpacks anything for them.
-async fn check_developer(cluster: &crate::connection::Connection) -> Result<(), CommandError> {
+async fn check_developer(cluster: &crate::connection::Connection) -> CommandResult {
     let identity = cluster.get(&WHOAMI, (), ACTION).await?;
     if identity
         .roles

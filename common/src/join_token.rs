@@ -31,15 +31,8 @@ pub struct JoinToken {
     pub secret: String,
 }
 
-/// Leaves out the secret.
-impl fmt::Debug for JoinToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinToken")
-            .field("endpoints", &self.endpoints)
-            .field("fingerprint", &self.fingerprint)
-            .finish_non_exhaustive()
-    }
-}
+// Leaves out the secret.
+crate::debug_fields!(JoinToken, endpoints, fingerprint);
 
 /// The text is not a join token. Messages never quote it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,5 +1,6 @@
 //! Values that must not be shown.
 
+mod debug;
 mod masking;
 
 use std::fmt;

@@ -32,8 +32,7 @@ use crate::instances::keep_lease::LeaseKeeper;
 use crate::instances::local::journal::{self, Journal};
 use crate::instances::local::{Condition, Local};
 use crate::instances::sandbox_planner::{NodeProbe, SandboxPlanner};
-use crate::instances::snapshot::Snapshot;
-use crate::instances::snapshot::Usages;
+use crate::instances::snapshot::{Snapshot, Usages};
 use crate::instances::sync::MainLoop;
 use crate::instances::usage::UsageMonitor;
 use crate::machine::clock::Clock;
@@ -61,11 +60,7 @@ pub struct Running {
     pub finished: JoinHandle<Result<(), Error>>,
 }
 
-impl std::fmt::Debug for Running {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Running").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Running);
 
 /// Why the heart could not start, or why it ended.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,5 @@
 //! The configuration of a pacemaker.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -85,19 +84,16 @@ pub struct ClusterIdentity {
     pub authority: String,
 }
 
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Config")
-            .field("member", &self.member)
-            .field("founder", &self.founder)
-            .field("advertise", &self.advertise)
-            .field("data_dir", &self.data_dir)
-            .field("cluster_hostname", &self.cluster_hostname)
-            .field("routers", &self.routers)
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
-    }
-}
+common::debug_fields!(
+    Config,
+    member,
+    founder,
+    advertise,
+    data_dir,
+    cluster_hostname,
+    routers,
+    settings
+);
 
 /// A value of the configuration that is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use pacemaker_core::State;
+
 use crate::auth::sealing::Sealer;
 use crate::consensus::replica::Replica;
 
@@ -13,4 +15,11 @@ pub(crate) struct ClusterContext {
     pub(crate) sealer: Arc<Sealer>,
     /// The directory of the hooks that provide services.
     pub(crate) programs: Arc<Path>,
+}
+
+impl ClusterContext {
+    /// Reads the state as it is applied here.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        self.replica.read(read)
+    }
 }

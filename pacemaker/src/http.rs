@@ -70,7 +70,6 @@ mod workspaces;
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -86,6 +85,7 @@ use common::metrics::Names;
 use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
 use pacemaker_client::tls::Tls;
+use pacemaker_core::State;
 use pacemaker_core::command::{Command, Outcome};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -199,14 +199,15 @@ pub(crate) struct Logins {
     tickets: Arc<pacemaker_console::Tickets>,
 }
 
-/// Leaves out the token.
-impl fmt::Debug for Api {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Api").finish_non_exhaustive()
-    }
-}
+// Leaves out the token.
+common::debug_fields!(Api);
 
 impl Api {
+    /// Reads the state as it is applied here.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        self.replica.read(read)
+    }
+
     /// True when answers reflect everything that was ever acknowledged.
     pub(crate) fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire)

@@ -26,7 +26,7 @@ use pacemaker_core::Planner;
 use pacemaker_core::command::{Act, Command, Outcome};
 use pacemaker_core::node_reports::NodeReports;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::consensus::peer::{PeerResponse, Request};
@@ -222,14 +222,10 @@ impl LeaderLoop {
     /// Runs until `shutdown`.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let mut changes = self.replica.changes();
-        let mut interval = tokio::time::interval(TICK_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut observe_timer = tokio::time::interval(TICK_INTERVAL);
-        observe_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut probe_timer = tokio::time::interval(probe::CHECK_INTERVAL);
-        probe_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut reach_timer = tokio::time::interval(reach_checks::INTERVAL);
-        reach_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(TICK_INTERVAL);
+        let mut observe_timer = host::ticker(TICK_INTERVAL);
+        let mut probe_timer = host::ticker(probe::CHECK_INTERVAL);
+        let mut reach_timer = host::ticker(reach_checks::INTERVAL);
         let mut deadline = None;
         let mut last_pass = Instant::now();
         loop {

@@ -264,9 +264,7 @@ pub(crate) async fn sizes(
     application: ApplicationId,
     context: &ClusterContext,
 ) -> Vec<ServiceSize> {
-    let known = context
-        .replica
-        .read(|state| state.applications().get(&application).cloned());
+    let known = context.read(|state| state.applications().get(&application).cloned());
     let services = known.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
         let request = known.as_ref();
@@ -301,9 +299,7 @@ fn named(
     service: &ServiceName,
     context: &ClusterContext,
 ) -> io::Result<ServiceRequest> {
-    let known = context
-        .replica
-        .read(|state| state.applications().get(&application).cloned());
+    let known = context.read(|state| state.applications().get(&application).cloned());
     let not_found = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
     let known = known.ok_or_else(not_found)?;
     let mut services = known.services.iter();

@@ -1,6 +1,5 @@
 //! Starts a pacemaker from its configuration.
 
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -71,11 +70,7 @@ pub struct Running {
     pub finished: JoinHandle<Result<(), Error>>,
 }
 
-impl fmt::Debug for Running {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Running").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Running);
 
 /// Starts a pacemaker. The founder's creates the cluster on its first start.
 ///

@@ -21,9 +21,8 @@ use tokio::time::{MissedTickBehavior, timeout};
 
 use crate::connections::arrival::AcceptedConnection;
 use crate::connections::client::Scheme;
-use crate::connections::connection;
-use crate::connections::descriptors;
 use crate::connections::listen::Listeners;
+use crate::connections::{connection, descriptors};
 use crate::http::borrowed::BodyRegistry;
 use crate::tcp::TcpPorts;
 use crate::worker::{Shared, Worker};

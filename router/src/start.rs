@@ -1,6 +1,5 @@
 //! Starts and stops a router: a list of its parts in the order of their dependencies.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -16,24 +15,20 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::api;
 use crate::config::Config;
 use crate::connections::activity::ClientTimeouts;
 use crate::connections::certificate_file::CertificateFile;
-use crate::connections::certificates;
-use crate::connections::descriptors;
 use crate::connections::listen::{self, Listeners};
 use crate::connections::tls::Tls;
-use crate::report;
+use crate::connections::{certificates, descriptors};
 use crate::report::RouterIdentity;
-use crate::serve;
-use crate::statistics::WorkerStatistics;
 use crate::statistics::access_log::{AccessLog, OpenError};
-use crate::statistics::metrics;
 use crate::statistics::tally::TallySender;
+use crate::statistics::{WorkerStatistics, metrics};
 use crate::table::file::TableFile;
 use crate::table::{self, Tables};
 use crate::worker::{Https, Limits, Shared};
+use crate::{api, report, serve};
 
 /// Why a router could not start, or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -104,14 +99,7 @@ pub struct Running {
     pub finished: JoinHandle<Result<(), Error>>,
 }
 
-impl fmt::Debug for Running {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Running")
-            .field("address", &self.address)
-            .field("https_address", &self.https_address)
-            .finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Running, address, https_address);
 
 /// Starts a router, which already serves the table on disk when this returns.
 ///

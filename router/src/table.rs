@@ -18,8 +18,8 @@ pub(crate) mod routes;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -29,6 +29,7 @@ use common::id::{Generation, is_other_cluster};
 use common::routing_table::RoutingTable;
 use host::Backoff;
 use pacemaker_client::{Client, Error, Removal};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -98,7 +99,7 @@ impl Tables {
 
     /// Runs `work` on the registry; never called while handling a request.
     pub(crate) fn with_registry<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
-        work(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.registry.lock())
     }
 
     /// The ID of the cluster that this router belongs to; empty if unknown.
@@ -125,9 +126,7 @@ impl Tables {
 
     /// The listener of each TCP port of an application, which the workers share; none if the port cannot be opened.
     pub(crate) fn tcp_listeners(&self) -> MutexGuard<'_, BTreeMap<u16, Option<TcpListener>>> {
-        self.tcp_listeners
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.tcp_listeners.lock()
     }
 
     /// Switches to `table` if it is newer than the current one, and wakes every worker.

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use host::error_chain;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use crate::address::{AdvertisedAddresses, ConfiguredAddresses};
 use crate::membership::Membership;
@@ -50,8 +49,7 @@ impl AddressWatcher {
     }
 
     async fn poll_loop(&mut self) {
-        let mut interval = tokio::time::interval(POLL_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(POLL_INTERVAL);
         let mut had_address = false;
         loop {
             interval.tick().await;

@@ -11,7 +11,6 @@ use common::time::Timestamp;
 use host::error_chain;
 use pacemaker_client::Client;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 /// The current time on this machine.
@@ -37,8 +36,7 @@ impl ClockDifference {
         client: Client,
         shutdown: CancellationToken,
     ) -> Result<(), Infallible> {
-        let mut interval = tokio::time::interval(CLOCK_INTERVAL.duration());
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(CLOCK_INTERVAL.duration());
         while shutdown
             .run_until_cancelled(interval.tick())
             .await

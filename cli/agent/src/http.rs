@@ -13,20 +13,20 @@ mod statistics;
 
 use std::convert::Infallible;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use axum::{Json, Router};
 use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::metrics::Names;
 use pacemaker_client::tls::{PeerIdentity, Tls};
 use pacemaker_client::{Client, Gate};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -107,11 +107,7 @@ impl ServedRoutes {
     }
 }
 
-impl std::fmt::Debug for Port {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Port").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Port);
 
 impl Port {
     /// Creates a port that waits for these roles.
@@ -250,10 +246,7 @@ impl Port {
             let Some(UnroutedRequest(returned)) = response.extensions_mut().remove() else {
                 return response;
             };
-            let returned = returned
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .take();
+            let returned = returned.lock().take();
             match returned {
                 Some(returned) if !served.expected.is_empty() => request = returned,
                 Some(_) if !served.missing.is_empty() => return starting(&path),

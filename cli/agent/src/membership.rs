@@ -13,7 +13,7 @@ use pacemaker::Authority;
 use pacemaker_client::Client;
 use pacemaker_client::tls::{NodeIdentity, NodeKey, Subject, Tls};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::now;
@@ -70,8 +70,7 @@ impl Membership {
 
     /// Retries until the cluster has registered the node.
     async fn register(&self) {
-        let mut interval = tokio::time::interval(DESCRIBE_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(DESCRIBE_INTERVAL);
         let mut has_warned = false;
         let started = Instant::now();
         loop {
@@ -182,8 +181,7 @@ impl Membership {
 
     /// Renews the certificate some time after half of its life.
     pub(crate) async fn renew(self) -> Result<(), Infallible> {
-        let mut interval = tokio::time::interval(RENEWAL_POLL_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(RENEWAL_POLL_INTERVAL);
         let mut not_before = Instant::now();
         let mut failures = 0;
         loop {

@@ -14,7 +14,6 @@
 //! ```
 //! As soon as `tls/node.pem` exists, the node belongs to its cluster; everything else that it needs is written before.
 
-use std::fmt;
 use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -94,14 +93,8 @@ pub struct InitialSettings {
     pub join_tokens: Vec<JoinTokenRecord>,
 }
 
-/// Omits the tokens.
-impl fmt::Debug for InitialSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("InitialSettings")
-            .field("hostname", &self.hostname)
-            .finish_non_exhaustive()
-    }
-}
+// Omits the tokens.
+common::debug_fields!(InitialSettings, hostname);
 
 impl InitialSettings {
     /// Placeholder settings for a pacemaker that does not start a new cluster.

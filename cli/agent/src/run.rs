@@ -5,13 +5,12 @@ use std::sync::Arc;
 use pacemaker_client::tls::NodeIdentity;
 
 use crate::error::{Error, Reason};
-use crate::join;
 use crate::node::{NodeOptions, RunningNode};
 use crate::node_directory::NodeDirectory;
 use crate::process::Signals;
 use crate::roles::Roles;
 use crate::settings::NodeSettings;
-use crate::shutdown;
+use crate::{join, shutdown};
 
 /// Runs the node until a signal, and joins the cluster first if necessary. Applications keep running afterwards,
 /// unless the machine is shutting down.

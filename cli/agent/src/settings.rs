@@ -93,16 +93,8 @@ pub struct NodeSettings {
     pub host_directories: Option<Vec<HostDirectory>>,
 }
 
-/// Omits the join token.
-impl fmt::Debug for NodeSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeSettings")
-            .field("data_dir", &self.data_dir)
-            .field("roles", &self.roles)
-            .field("advertise", &self.advertise)
-            .finish_non_exhaustive()
-    }
-}
+// Omits the join token.
+common::debug_fields!(NodeSettings, data_dir, roles, advertise);
 
 impl NodeSettings {
     /// Fills settings that are not set from `other`.

@@ -15,7 +15,7 @@ use common::node::Role;
 use heart::runtimes::is_managed_server;
 use host::error_chain;
 use tokio::process::Command;
-use tokio::time::{Instant, MissedTickBehavior, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::applications;
 use crate::error::Error;
@@ -58,8 +58,7 @@ async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
         node: node.addresses.node,
     };
     let has_router = node.roles.contains(&Role::Router);
-    let mut interval = tokio::time::interval(POLL_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = host::ticker(POLL_INTERVAL);
     let mut last_contact = Instant::now();
     let mut drained_since = None;
     loop {

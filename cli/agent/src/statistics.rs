@@ -14,12 +14,13 @@ mod seconds;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::statistics::{Counters, Moment};
 use common::time::{Span, Timestamp};
 use host::error_chain;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -49,11 +50,7 @@ struct RecentStatistics {
     minute: (u64, Moment),
 }
 
-impl std::fmt::Debug for Statistics {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Statistics").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Statistics);
 
 impl Statistics {
     /// Statistics in this data directory, which continue the minutes that it already contains.
@@ -67,7 +64,7 @@ impl Statistics {
 
     /// Adds the counters of a role; replaces earlier ones of the same name.
     pub(crate) fn add(&self, role: &'static str, counters: Counters) {
-        let mut all = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.counters.lock();
         all.insert(role, counters);
     }
 
@@ -108,7 +105,7 @@ impl Statistics {
     }
 
     fn with_recent<T>(&self, work: impl FnOnce(&mut RecentStatistics) -> T) -> T {
-        work(&mut self.recent.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.recent.lock())
     }
 }
 
@@ -143,7 +140,7 @@ impl StatisticsCollector {
         };
         {
             let counters = &self.statistics.counters;
-            let mut all = counters.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = counters.lock();
             for counters in all.values_mut() {
                 counters(elapsed, &mut moment);
             }

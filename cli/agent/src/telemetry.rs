@@ -6,9 +6,10 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{FilterExt as _, Targets, dynamic_filter_fn};
@@ -109,7 +110,7 @@ fn append(path: &Path) -> io::Result<File> {
 
 impl Write for &BoundedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut open = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.state.lock();
         if open.length >= LOG_MAX_BYTES {
             let mut rotated = open.path.clone().into_os_string();
             rotated.push(".1");
@@ -158,7 +159,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pm.log");
         let file = BoundedFile::open(&path).unwrap();
-        file.state.lock().unwrap().length = LOG_MAX_BYTES;
+        file.state.lock().length = LOG_MAX_BYTES;
 
         (&file).write_all(b"after").unwrap();
 

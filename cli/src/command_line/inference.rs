@@ -9,7 +9,7 @@ use clap::error::ErrorKind;
 
 use super::{Arguments, help, other_platforms, wait};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::projects::current;
 use crate::terminal::output::Output;
 use crate::terminal::progress::Progress;
@@ -66,7 +66,7 @@ impl IncompleteLine {
     }
 
     /// The completed line, after saying which application it is for. None outside of a project.
-    pub(crate) fn complete(&self) -> Result<Option<Arguments>, CommandError> {
+    pub(crate) fn complete(&self) -> CommandResult<Option<Arguments>> {
         Ok(self.application()?.and_then(|name| {
             let arguments = self.with(&name)?;
             let progress = Progress::new(Output::new(arguments.global.format));
@@ -103,7 +103,7 @@ impl IncompleteLine {
         ))
     }
 
-    fn application(&self) -> Result<Option<String>, CommandError> {
+    fn application(&self) -> CommandResult<Option<String>> {
         let (Some(arguments), Ok(directory)) = (self.with("any"), std::env::current_dir()) else {
             return Ok(None);
         };

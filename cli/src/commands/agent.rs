@@ -9,7 +9,7 @@ use clap::{Args, ValueHint};
 
 use crate::configuration;
 use crate::configuration::flags::{ConfigurationArguments, NodeArguments};
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{Output, variant_name};
 use crate::terminal::progress::write_stderr;
 use crate::terminal::value;
@@ -44,7 +44,7 @@ pub(crate) struct AgentArguments {
 const TOKEN_FILE_MAX_BYTES: u64 = 16 * 1024;
 
 /// Runs the node until a signal arrives.
-pub(crate) fn run(arguments: AgentArguments, output: Output) -> Result<(), CommandError> {
+pub(crate) fn run(arguments: AgentArguments, output: Output) -> CommandResult {
     let AgentArguments {
         configuration,
         settings: typed,
@@ -77,7 +77,7 @@ pub(crate) fn run(arguments: AgentArguments, output: Output) -> Result<(), Comma
 }
 
 /// Reads the join token from a file, which keeps it out of the list of processes.
-fn read_token(path: &Path) -> Result<String, CommandError> {
+fn read_token(path: &Path) -> CommandResult<String> {
     let mut text = String::new();
     File::open(path)
         .and_then(|file| file.take(TOKEN_FILE_MAX_BYTES).read_to_string(&mut text))
@@ -88,17 +88,14 @@ fn read_token(path: &Path) -> Result<String, CommandError> {
 }
 
 /// Stops the applications that an earlier process left running.
-pub(crate) fn stop_applications(
-    directory: &LockedDirectory,
-    output: Output,
-) -> Result<(), CommandError> {
+pub(crate) fn stop_applications(directory: &LockedDirectory, output: Output) -> CommandResult {
     let stopped = applications::stop_all(&directory.role("heart"))?;
     output.result(&serde_json::json!({ "stopped": stopped }), |_| {
         format!("Stopped {stopped} application processes.")
     })
 }
 
-fn announce(node: &RunningNode, output: Output) -> Result<(), CommandError> {
+fn announce(node: &RunningNode, output: Output) -> CommandResult {
     if output.is_json() {
         return output.result(&node.addresses, |_| String::new());
     }

@@ -6,7 +6,7 @@ use common::api::changes::{ChangeFilter, ChangeView, LIST};
 use common::id::ApplicationName;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{ago, table};
 use crate::terminal::value::{self, Time};
 
@@ -27,10 +27,7 @@ pub(crate) struct AuditArguments {
 const PAGE: u64 = 500;
 
 /// Lists the changes that people and programs have made.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &AuditArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> CommandResult {
     let application = connection
         .application_id(arguments.application.as_ref())
         .await?;
@@ -56,7 +53,7 @@ pub(crate) async fn run(
     } else {
         changes = fetch_changes(connection, &filter).await?;
     }
-    connection.output.result(&changes, |changes| {
+    connection.print(&changes, |changes| {
         let header = ["WHEN", "WHO", "FROM", "APPLICATION", "CHANGE"];
         table(&header, changes.iter().map(row))
     })
@@ -65,7 +62,7 @@ pub(crate) async fn run(
 async fn fetch_changes(
     connection: &Connection,
     filter: &ChangeFilter,
-) -> Result<Vec<ChangeView>, CommandError> {
+) -> CommandResult<Vec<ChangeView>> {
     let response = connection.client.get(&LIST, (), filter).await;
     response.map_err(connection.failed(LIST.action))
 }

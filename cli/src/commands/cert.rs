@@ -15,7 +15,7 @@ use common::secret::Secret;
 
 use super::login::Secrets;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{in_future, table, until};
 use crate::terminal::text_file::read;
 use crate::terminal::value;
@@ -77,11 +77,11 @@ pub(crate) struct AuthorityArguments {
 /// The ACME directory of Let's Encrypt.
 pub(crate) const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
-pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> CommandResult {
     match verb {
         CertVerb::List => {
             let view = view(connection).await?;
-            connection.output.result(&view, describe)
+            connection.print(&view, describe)
         }
         CertVerb::Root => root(connection, &view(connection).await?),
         CertVerb::Authority(arguments) => set_authority(connection, arguments).await,
@@ -94,7 +94,7 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
             };
             let action = format!("use the certificate in {}", chain.display());
             let added = connection.change(&ADD, (), &new, &action).await?;
-            connection.output.result(&added, |added| {
+            connection.print(&added, |added| {
                 format!(
                     "Routers use it for {}. It {}: add the next one before then.",
                     names(added.names.iter()),
@@ -112,39 +112,36 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
                 )
                 .await?;
             let empty = serde_json::json!({});
-            connection.output.result(&empty, |_| {
+            connection.print(&empty, |_| {
                 format!("Removed the certificate of `{hostname}`.")
             })
         }
     }
 }
 
-async fn view(connection: &Connection) -> Result<CertificatesView, CommandError> {
+async fn view(connection: &Connection) -> CommandResult<CertificatesView> {
     connection.get(&LIST, (), "list the certificates").await
 }
 
-fn root(connection: &Connection, view: &CertificatesView) -> Result<(), CommandError> {
+fn root(connection: &Connection, view: &CertificatesView) -> CommandResult {
     let authority = view.authority.as_ref();
     let Some(certificate) = authority.and_then(|one| one.certificate.clone()) else {
         let reason = "the cluster does not sign certificates itself";
         let error = CommandError::new(code::NOT_FOUND, "print the root certificate", reason);
         return Err(error.next("`pm domain cert authority cluster` changes that"));
     };
-    connection.output.result(&certificate, String::clone)
+    connection.print(&certificate, String::clone)
 }
 
-async fn set_authority(
-    connection: &Connection,
-    arguments: &AuthorityArguments,
-) -> Result<(), CommandError> {
+async fn set_authority(connection: &Connection, arguments: &AuthorityArguments) -> CommandResult {
     let action = "choose the certificate authority";
-    let account = |key_id: &String| -> Result<NewExternalAccount, CommandError> {
+    let account = |key_id: &String| -> CommandResult<NewExternalAccount> {
         Ok(NewExternalAccount {
             key_id: key_id.clone(),
             key: Secrets::new(action).ask(&format!("Key of {key_id}"))?,
         })
     };
-    let acme = |directory: &str| -> Result<NewAuthority, CommandError> {
+    let acme = |directory: &str| -> CommandResult<NewAuthority> {
         Ok(NewAuthority::Acme {
             directory: directory.to_owned(),
             email: arguments.email.clone(),
@@ -161,7 +158,7 @@ async fn set_authority(
         other => {
             let reason = format!("`{other}` is not an authority");
             let next = "choose letsencrypt, cluster, none, or a URL that begins with https://";
-            return Err(CommandError::new(code::USAGE, action, reason).next(next));
+            return Err(CommandError::usage(action, reason).next(next));
         }
     };
     let message = match &authority {
@@ -180,7 +177,7 @@ async fn set_authority(
         .change(&SET_AUTHORITY, (), &request, action)
         .await?;
     let empty = serde_json::json!({});
-    connection.output.result(&empty, |_| message.to_owned())
+    connection.print(&empty, |_| message.to_owned())
 }
 
 fn names<'view>(names: impl Iterator<Item = &'view String>) -> String {

@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use super::service::store;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{in_future, variant_name};
 use crate::terminal::value::{self, NodeArgument, Time};
 
@@ -110,7 +110,7 @@ impl JoinCommand {
 }
 
 /// Runs the verbs that need a running cluster.
-pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandResult {
     match verb {
         ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_) => {
             unreachable!("it is dispatched with the other verbs that work on machines")
@@ -126,7 +126,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> Result<(
     }
 }
 
-async fn token(connection: &Connection, arguments: &TokenArguments) -> Result<(), CommandError> {
+async fn token(connection: &Connection, arguments: &TokenArguments) -> CommandResult {
     let JoinTokenCreated { token, expires } = connection
         .client
         .create_join_token(
@@ -137,8 +137,8 @@ async fn token(connection: &Connection, arguments: &TokenArguments) -> Result<()
         .await
         .map_err(connection.failed("create a join token"))?;
     let command = JoinCommand::new(token, expires, &arguments.roles);
-    connection.output.result(&command, |command| {
-        connection.progress.line(&format!(
+    connection.print(&command, |command| {
+        connection.inform(&format!(
             "Run this on the new machine. The token works once, and {}:",
             in_future(command.expires)
         ));
@@ -146,7 +146,7 @@ async fn token(connection: &Connection, arguments: &TokenArguments) -> Result<()
     })
 }
 
-async fn remove(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+async fn remove(connection: &Connection, node: NodeId) -> CommandResult {
     connection
         .change(
             &REMOVE_MEMBER,
@@ -162,9 +162,7 @@ async fn remove(connection: &Connection, node: NodeId) -> Result<(), CommandErro
                 error
             }
         })?;
-    connection
-        .output
-        .result(&serde_json::json!({ "removed": node }), |_| {
+    connection.print(&serde_json::json!({ "removed": node }), |_| {
             format!(
                 "Node {node} has left the group of pacemakers. Once the machine is drained or down, `pm node remove {node}` removes it from the cluster."
             )

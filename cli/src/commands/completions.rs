@@ -3,7 +3,7 @@
 use clap::{Args, Command};
 use clap_complete::Shell;
 
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::Output;
 
 /// Arguments of `pm completions`.
@@ -18,7 +18,7 @@ pub(crate) fn run(
     arguments: &CompletionsArguments,
     mut command: Command,
     output: Output,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, "pm", &mut script);
     output.bytes(&script)

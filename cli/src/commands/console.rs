@@ -7,7 +7,7 @@ use common::api::sessions::OPEN_CONSOLE;
 use pacemaker_client::Client;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::browser;
 use crate::terminal::progress::write_stderr;
 
@@ -16,7 +16,7 @@ const HOSTNAME: &str = "paasmaker";
 
 /// Prints the console's URL, and opens it if there is a browser. Without one, the URL of a cluster on this machine
 /// signs the user in.
-pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection) -> CommandResult {
     let is_local = connection.url.starts_with("http://");
     let mut url = if is_local {
         local(&connection.url)
@@ -39,7 +39,7 @@ pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
         }
     }
     let result = serde_json::json!({ "url": url });
-    connection.output.result(&result, |_| url.clone())
+    connection.print(&result, |_| url.clone())
 }
 
 /// The console's URL at a pacemaker of this machine. Browsers send cookies to all ports of a hostname, so the console

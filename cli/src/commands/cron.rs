@@ -11,7 +11,7 @@ use common::api::{ApplicationView, CronRequest};
 use common::id::{ApplicationName, RunId};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::typed_application;
 use crate::terminal::value;
 
@@ -53,7 +53,7 @@ pub(crate) struct CronTarget {
     name: String,
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> CommandResult {
     match verb {
         CronVerb::List { application } => list::run(connection, application).await,
         CronVerb::Add(arguments) => added::add(connection, arguments).await,
@@ -66,7 +66,7 @@ pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> Result<(), 
     }
 }
 
-async fn suspend(connection: &Connection, target: &CronTarget) -> Result<(), CommandError> {
+async fn suspend(connection: &Connection, target: &CronTarget) -> CommandResult {
     let CronTarget { application, name } = target;
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
@@ -76,14 +76,14 @@ async fn suspend(connection: &Connection, target: &CronTarget) -> Result<(), Com
         .await
         .map_err(|error| suggest_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": true });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         format!(
             "Suspended cron `{name}` of `{application}`. `pm cron resume` resumes it, and `pm cron run` runs it once."
         )
     })
 }
 
-async fn resume(connection: &Connection, target: &CronTarget) -> Result<(), CommandError> {
+async fn resume(connection: &Connection, target: &CronTarget) -> CommandResult {
     let CronTarget { application, name } = target;
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
@@ -93,7 +93,7 @@ async fn resume(connection: &Connection, target: &CronTarget) -> Result<(), Comm
         .await
         .map_err(|error| suggest_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": false });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         format!(
             "Resumed cron `{name}` of `{application}`. `pm cron list {}` shows when it runs next.",
             typed_application(&view)
@@ -102,7 +102,7 @@ async fn resume(connection: &Connection, target: &CronTarget) -> Result<(), Comm
 }
 
 /// Prints the response exactly as the application sent it.
-async fn log(connection: &Connection, run: RunId) -> Result<(), CommandError> {
+async fn log(connection: &Connection, run: RunId) -> CommandResult {
     let log = read_log(connection, run)
         .await
         .map_err(connection.failed(format!("read the log of run {run}")))
@@ -116,11 +116,11 @@ async fn log(connection: &Connection, run: RunId) -> Result<(), CommandError> {
     if connection.output.is_json() {
         let text = String::from_utf8_lossy(&log.bytes);
         let result = serde_json::json!({ "run": run, "log": text, "complete": log.is_complete });
-        return connection.output.result(&result, |_| String::new());
+        return connection.print(&result, |_| String::new());
     }
     connection.output.bytes(&log.bytes)?;
     if !log.is_complete {
-        connection.progress.line(&format!(
+        connection.inform(&format!(
             "run {run} is still in progress, so its log is incomplete"
         ));
     }

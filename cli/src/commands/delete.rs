@@ -11,7 +11,7 @@ use serde_json::json;
 use super::job::finish;
 use super::service::has_final_backup;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
 
@@ -32,10 +32,7 @@ pub(crate) struct DeleteArguments {
 }
 
 /// Asks for confirmation, deletes the application, and waits for it unless `--detach` is given.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &DeleteArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &DeleteArguments) -> CommandResult {
     let DeleteArguments {
         application: name,
         yes,
@@ -73,7 +70,7 @@ pub(crate) async fn run(
             .filter(|one| has_final_backup(one))
         {
             let service = &service.name;
-            connection.progress.line(&format!(
+            connection.inform(&format!(
                 "A final backup of `{service}` is kept for a week. To get the data back, deploy `{name}` again, and restore the backup that `pm service show {typed} {service}` then lists."
             ));
         }
@@ -88,7 +85,7 @@ async fn unset_all(
     name: &ApplicationName,
     application: &ApplicationView,
     action: &str,
-) -> Result<bool, CommandError> {
+) -> CommandResult<bool> {
     let client = &connection.client;
     let current = SettingFilter::default();
     let settings = client.get(&LIST, application.id, &current).await;
@@ -117,7 +114,7 @@ fn confirm(
     application: &ApplicationView,
     arguments: &DeleteArguments,
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let ApplicationView {
         name,
         workspace,

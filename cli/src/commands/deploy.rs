@@ -28,7 +28,7 @@ use super::scale::report_changes;
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::follow::follow;
-use crate::error::{CommandError, code};
+use crate::error::{CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::projects::origin::Project;
 use crate::projects::recognition::ApproachArguments;
@@ -129,7 +129,7 @@ impl DeployArguments {
         application: &ApplicationName,
         source: &mut Source,
         folder: &ProjectFolder,
-    ) -> Result<Self, CommandError> {
+    ) -> CommandResult<Self> {
         Ok(Self {
             name: Some(application.clone()),
             top: Some(source.directory.clone()),
@@ -145,10 +145,7 @@ impl DeployArguments {
 }
 
 /// Deploys a project and prints the result.
-pub(crate) async fn run(
-    arguments: &DeployArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -> CommandResult {
     let arguments = &DeployArguments {
         name: arguments.name.clone().or_else(|| arguments.alias.clone()),
         ..arguments.clone()
@@ -199,7 +196,7 @@ pub(crate) async fn run_source(
     source: &Source,
     arguments: &DeployArguments,
     global: &GlobalArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let deployed = deploy_source(source, arguments, global).await?;
     Output::new(global.format).result(&deployed, human)
 }
@@ -209,7 +206,7 @@ pub(crate) async fn deploy_source(
     source: &Source,
     arguments: &DeployArguments,
     global: &GlobalArguments,
-) -> Result<DeployOutput, CommandError> {
+) -> CommandResult<DeployOutput> {
     let named = &arguments.directory;
     let is_plain = arguments.manifest.is_none()
         && arguments.dir.is_none()
@@ -257,7 +254,7 @@ async fn find_unchanged(
     connection: &Connection,
     arguments: &DeployArguments,
     name: &ApplicationName,
-) -> Result<Option<DeployOutput>, CommandError> {
+) -> CommandResult<Option<DeployOutput>> {
     let revision = arguments.revision();
     let Some(application) = find(connection, name)
         .await?
@@ -287,7 +284,7 @@ async fn find_unchanged(
 pub(crate) async fn deploy(
     connection: &Connection,
     arguments: &DeployArguments,
-) -> Result<DeployOutput, CommandError> {
+) -> CommandResult<DeployOutput> {
     let action = deploy_action(&arguments.directory);
     let manifest = read_manifest(arguments, &action)?;
     let project = Project {
@@ -305,7 +302,7 @@ fn deploy_action(directory: &Path) -> String {
 async fn find(
     connection: &Connection,
     name: &ApplicationName,
-) -> Result<Option<ApplicationView>, CommandError> {
+) -> CommandResult<Option<ApplicationView>> {
     let known = connection
         .client
         .applications(Some(&connection.workspace), Some(name.as_str()))
@@ -321,7 +318,7 @@ async fn deploy_checked(
     arguments: &DeployArguments,
     manifest: Manifest,
     project: &Project<'_>,
-) -> Result<DeployOutput, CommandError> {
+) -> CommandResult<DeployOutput> {
     let application = manifest.checked.spec.application.clone();
     let manifest = fit_runtimes(connection, arguments, manifest).await?;
     let action = format!(
@@ -444,7 +441,7 @@ async fn await_deployment(
         before,
     }: StartedDeployment<'_>,
     action: &str,
-) -> Result<DeployOutput, CommandError> {
+) -> CommandResult<DeployOutput> {
     for notice in started.notices.iter().filter(|notice| {
         [
             SERVICES_KEY,
@@ -453,12 +450,10 @@ async fn await_deployment(
         ]
         .contains(&notice.path.as_str())
     }) {
-        connection
-            .progress
-            .line(&format!("notice: {}", notice.message));
+        connection.inform(&format!("notice: {}", notice.message));
     }
     print_suggestions(connection, &started.notices);
-    connection.progress.line(&format!(
+    connection.inform(&format!(
         "deploying release {} of `{application}` (job {})",
         started.version, started.job
     ));

@@ -23,7 +23,7 @@ use crate::configuration::flags::SandboxArguments;
 use crate::connection::Connection;
 use crate::connection::access::{Access, GlobalArguments};
 use crate::connection::credentials::{Login, Logins};
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Output;
 use crate::terminal::progress::{Progress, write_stderr};
 use crate::terminal::suggestion::with_workspace;
@@ -96,7 +96,7 @@ pub(crate) struct DevArguments {
 const ACTION: &str = "keep the cluster running";
 
 /// Runs the cluster until a signal arrives, or stops the applications of an earlier one.
-pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> Result<(), CommandError> {
+pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> CommandResult {
     if arguments.stop {
         let data = DataDirectory::lock_existing(&arguments.data_dir)?;
         return stop_applications(&data, Output::new(global.format));
@@ -134,7 +134,7 @@ async fn foreground(
     arguments: &DevArguments,
     global: &GlobalArguments,
     data: &DataDirectory,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let mut signals = Signals::listen()?;
     let output = Output::new(global.format);
     let mut roles = Roles::new();
@@ -215,7 +215,7 @@ async fn first_deployment(
     arguments: &DevArguments,
     connection: &Connection,
     router: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     isolation::warn_without_sandboxes(connection).await;
     let output = connection.output;
     let Some(directory) = &arguments.deploy else {
@@ -249,7 +249,7 @@ async fn first_deployment(
             };
             write_stderr(text.trim_end());
             let next = "The cluster is still running: correct the problem, and run `pm deploy`.";
-            connection.progress.line(next);
+            connection.inform(next);
             Ok(())
         }
     }
@@ -270,7 +270,7 @@ fn answers(deployed: &DeployOutput, status: Option<u16>) -> String {
     }
 }
 
-fn log_in(node: &RunningNode) -> Result<(), CommandError> {
+fn log_in(node: &RunningNode) -> CommandResult {
     let mut logins = Logins::load()?;
     let before = logins.choose(
         &node.addresses.api,
@@ -285,7 +285,7 @@ fn log_in(node: &RunningNode) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn announce(addresses: &Addresses, data: &Path, output: Output) -> Result<(), CommandError> {
+fn announce(addresses: &Addresses, data: &Path, output: Output) -> CommandResult {
     if output.is_json() {
         return output.result(addresses, |_| String::new());
     }
@@ -309,7 +309,7 @@ async fn end(
     data: &DataDirectory,
     output: Output,
     signals: &mut Signals,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let ended = roles.stop().await.map_err(CommandError::from);
     // Runs even if a role failed, because nothing else would stop the applications later.
     end_applications(signal, data, output, signals)
@@ -322,7 +322,7 @@ async fn end_applications(
     data: &DataDirectory,
     output: Output,
     signals: &mut Signals,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let progress = Progress::new(output);
     let running = applications::running(&data.role("heart"));
     if running.is_empty() {

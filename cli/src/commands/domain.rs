@@ -8,7 +8,7 @@ use common::api::domains::{
 use common::id::{ApplicationName, HostPattern, InstanceTypeName};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{in_future, table};
 use crate::terminal::suggestion::typed_application;
 use crate::terminal::value;
@@ -52,7 +52,7 @@ pub(crate) enum DomainVerb {
     },
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> CommandResult {
     match verb {
         DomainVerb::List { application } => list(connection, application).await,
         DomainVerb::Add {
@@ -72,9 +72,7 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<()
             domain,
         } => {
             let checked = check(connection, application, domain).await?;
-            connection
-                .output
-                .result(&checked, |checked| describe_check(domain, checked))
+            connection.print(&checked, |checked| describe_check(domain, checked))
         }
         DomainVerb::Remove {
             application,
@@ -86,14 +84,14 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<()
                 .change(&REMOVE, target, &(), &format!("remove `{domain}`"))
                 .await?;
             let empty = serde_json::json!({});
-            connection.output.result(&empty, |_| {
+            connection.print(&empty, |_| {
                 format!("Removed `{domain}` from `{application}`.")
             })
         }
     }
 }
 
-async fn list(connection: &Connection, application: &ApplicationName) -> Result<(), CommandError> {
+async fn list(connection: &Connection, application: &ApplicationName) -> CommandResult {
     let view = connection.application(application).await?;
     let domains = connection
         .get(
@@ -102,9 +100,7 @@ async fn list(connection: &Connection, application: &ApplicationName) -> Result<
             &format!("list the domains of `{application}`"),
         )
         .await?;
-    connection
-        .output
-        .result(&domains, |domains| describe(domains))
+    connection.print(&domains, |domains| describe(domains))
 }
 
 /// Warns about domains that lead nowhere since a deployment removed their instance type.
@@ -117,7 +113,7 @@ pub(crate) async fn warn_unrouted(connection: &Connection, application: &Applica
         return;
     };
     for domain in domains.iter().filter(|domain| domain.is_unanswered) {
-        connection.progress.line(&format!(
+        connection.inform(&format!(
             "`{name}` leads nowhere, because the application has no instance type `{}` now; choose another with `pm domain add {} {name} --type TYPE`",
             domain.instance_type,
             typed_application(&view),
@@ -131,7 +127,7 @@ async fn add(
     application: &ApplicationName,
     domain: &HostPattern,
     wanted: AddDomain,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let view = connection.application(application).await?;
     let target = (view.id, domain.clone());
     connection
@@ -147,7 +143,7 @@ async fn add(
             typed_application(&view)
         )),
     });
-    connection.output.result(&checked, |checked| {
+    connection.print(&checked, |checked| {
         format!(
             "`{domain}` belongs to `{application}`. {}",
             describe_check(domain, checked)
@@ -159,7 +155,7 @@ async fn check(
     connection: &Connection,
     application: &ApplicationName,
     domain: &HostPattern,
-) -> Result<DomainChecked, CommandError> {
+) -> CommandResult<DomainChecked> {
     let view = connection.application(application).await?;
     let target = (view.id, domain.clone());
     let checked = connection.client.change(&CHECK, target, &(), None).await;

@@ -18,7 +18,7 @@ use pacemaker_client::dotenv;
 use super::job::finish;
 use crate::connection::queue::when_idle;
 use crate::connection::{Connection, new_application};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value;
@@ -78,7 +78,7 @@ pub(crate) struct SettingTarget {
     detach: bool,
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResult {
     match verb {
         EnvVerb::List { application } => {
             // Programs expect only settings, which they can unset.
@@ -87,7 +87,7 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), C
                 inherited: (!connection.output.is_json()).then_some(true),
             };
             let settings = list(connection, application, &filter).await?;
-            connection.output.result(&settings, |all| describe(all))
+            connection.print(&settings, |all| describe(all))
         }
         EnvVerb::Export { application } => export(connection, application).await,
         EnvVerb::Set(arguments) => set::run(connection, arguments).await,
@@ -130,7 +130,7 @@ pub(crate) async fn list(
     connection: &Connection,
     name: &ApplicationName,
     filter: &SettingFilter,
-) -> Result<Vec<SettingView>, CommandError> {
+) -> CommandResult<Vec<SettingView>> {
     let application = connection.application(name).await?.id;
 
     let response = connection.client.get(&LIST, application, filter).await;
@@ -153,9 +153,9 @@ fn row(setting: &SettingView, all: &[SettingView]) -> Vec<String> {
     ]
 }
 
-async fn export(connection: &Connection, name: &ApplicationName) -> Result<(), CommandError> {
+async fn export(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let settings = list(connection, name, &SettingFilter::default()).await?;
-    connection.output.result(&settings, |settings| {
+    connection.print(&settings, |settings| {
         let for_all = settings
             .iter()
             .filter(|setting| setting.instance_type.is_none());
@@ -179,7 +179,7 @@ async fn change(
     application: &ApplicationName,
     changes: Vec<SettingChange>,
     target: &SettingTarget,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!("change the settings of `{application}`");
     let is_set = changes.iter().any(|change| change.value.is_some());
     let request = ChangeSettings {
@@ -194,7 +194,7 @@ async fn change(
         app_args = format!("{app_args} --type {instance_type}");
     }
     for warning in describe_overrides(&changed.overrides, &app_args) {
-        connection.progress.line(&warning);
+        connection.inform(&warning);
     }
     if !changed.read_by_build.is_empty() {
         let names: Vec<&str> = changed
@@ -202,7 +202,7 @@ async fn change(
             .iter()
             .map(VariableName::as_str)
             .collect();
-        connection.progress.line(&format!(
+        connection.inform(&format!(
             "notice: the build probably read {}, and its result has not changed: run `pm deploy --rebuild {app_args}`",
             names.join(", ")
         ));

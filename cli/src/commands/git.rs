@@ -19,7 +19,7 @@ use common::id::ApplicationName;
 
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::projects::source;
 
 #[derive(Debug, Subcommand)]
@@ -49,7 +49,7 @@ pub(crate) enum GitVerb {
 /// The branches that are deployed by default.
 const BRANCHES: [&str; 2] = ["main", "master"];
 
-pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> Result<(), CommandError> {
+pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> CommandResult {
     match verb {
         GitVerb::Remote(arguments) => {
             // A remote can be added before the first login.
@@ -83,7 +83,7 @@ fn git(arguments: &[&str]) -> Command {
 }
 
 /// Runs git and returns its output, without the final line break.
-fn capture_stdout(mut command: Command, action: &str) -> Result<String, CommandError> {
+fn capture_stdout(mut command: Command, action: &str) -> CommandResult<String> {
     let output = command.stdin(Stdio::null()).output();
     let output =
         output.map_err(|error| failed(action, &format!("could not start git: {error}")))?;

@@ -10,7 +10,7 @@ use common::manifest;
 use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
 
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::recognition::{ApproachArguments, recognise};
 use crate::projects::revision;
@@ -28,7 +28,7 @@ pub(crate) struct InitArguments {
 }
 
 /// Writes a manifest for a directory that has none.
-pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), CommandError> {
+pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
     let directory = &arguments.directory;
     let path = directory.join(MANIFEST_FILE);
     let action = format!("write {}", path.display());

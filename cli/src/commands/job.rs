@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::connection::Connection;
 use crate::connection::follow::{follow, step_line};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::value;
 
@@ -46,7 +46,7 @@ pub(crate) enum JobVerb {
     },
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> CommandResult {
     match verb {
         JobVerb::List { application, limit } => {
             list(connection, application.as_ref(), *limit).await
@@ -59,15 +59,13 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> Result<(), C
                 .map_err(connection.failed(format!("show job {job}")))?;
             let names = names(connection).await?;
             let named = NamedJob::new(&view, &view.job, &names);
-            connection.output.result(&named, detail)
+            connection.print(&named, detail)
         }
         JobVerb::Follow { job } => {
             let view = follow(connection, *job, &format!("finish job {job}")).await?;
             let names = names(connection).await?;
             let named = NamedJob::new(&view, &view.job, &names);
-            connection
-                .output
-                .result(&named, |_| ended(&view.job, &view.urls))
+            connection.print(&named, |_| ended(&view.job, &view.urls))
         }
         JobVerb::Abort { job } => abort(connection, *job).await,
     }
@@ -79,17 +77,15 @@ pub(crate) async fn finish(
     started: &JobStarted,
     action: &str,
     detach: bool,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     if detach {
-        return connection.output.result(started, |started| {
+        return connection.print(started, |started| {
             let job = started.job;
             format!("Started job {job}; `pm job follow {job}` shows its progress.")
         });
     }
     let view = follow(connection, started.job, action).await?;
-    connection
-        .output
-        .result(&view, |view| ended(&view.job, &view.urls))
+    connection.print(&view, |view| ended(&view.job, &view.urls))
 }
 
 fn ended(job: &Job, urls: &[String]) -> String {
@@ -129,7 +125,7 @@ async fn list(
     connection: &Connection,
     application: Option<&ApplicationName>,
     limit: u32,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     const ACTION: &str = "list the jobs";
     let application = connection.application_id(application).await?;
     let filter = JobFilter {
@@ -149,7 +145,7 @@ async fn list(
         .iter()
         .map(|job| NamedJob::new(job, job, &names))
         .collect();
-    connection.output.result(&jobs, |jobs| {
+    connection.print(&jobs, |jobs| {
         let rows = jobs.iter().map(row);
         table(
             &[
@@ -192,7 +188,7 @@ impl<'a, T> NamedJob<'a, T> {
     }
 }
 
-async fn names(connection: &Connection) -> Result<Names, CommandError> {
+async fn names(connection: &Connection) -> CommandResult<Names> {
     let views = connection.client.applications(None, None).await;
     let views = views.map_err(connection.failed("list the applications"))?;
     Ok(views.into_iter().map(|view| (view.id, view)).collect())
@@ -255,13 +251,11 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
     text
 }
 
-async fn abort(connection: &Connection, job: JobId) -> Result<(), CommandError> {
+async fn abort(connection: &Connection, job: JobId) -> CommandResult {
     connection
         .change(&ABORT, job, &(), &format!("abort job {job}"))
         .await?;
-    connection
-        .output
-        .result(&serde_json::json!({ "job": job, "aborted": true }), |_| {
-            format!("Aborted job {job}. Everything that it started is being stopped.")
-        })
+    connection.print(&serde_json::json!({ "job": job, "aborted": true }), |_| {
+        format!("Aborted job {job}. Everything that it started is being stopped.")
+    })
 }

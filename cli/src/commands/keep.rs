@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::suggestion::{command_with_yes, typed, typed_application};
 
@@ -36,10 +36,7 @@ pub(crate) struct KeepArguments {
 }
 
 /// Changes or lists the kept paths.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &KeepArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> CommandResult {
     let name = &arguments.application;
     let mut view = connection.application(name).await?;
     if !arguments.paths.is_empty() {
@@ -47,7 +44,7 @@ pub(crate) async fn run(
         view = connection.application(name).await?;
     }
     let result = json!({ "keep": view.keep });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         let (paths, typed) = (keep::describe(&view.keep), typed_application(&view));
         if arguments.remove {
             format!("The next deployment of `{name}` no longer keeps these paths, unless its manifest does. Their data stays in the service `kept`.")
@@ -65,7 +62,7 @@ async fn change(
     connection: &Connection,
     view: &ApplicationView,
     arguments: &KeepArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!("change the kept paths of `{}`", view.name);
     if !arguments.remove && !arguments.yes {
         confirm_several_machines(view, &arguments.paths, &action)?;
@@ -78,7 +75,7 @@ async fn change(
     let changed = when_idle(connection, &arguments.application, send).await?;
     if view.keep.is_empty() && !arguments.remove {
         let line = format!("notice: from now on, {COST_NOTICE}");
-        connection.progress.line(&line);
+        connection.inform(&line);
     }
     if let Some(started) = changed.job {
         follow(connection, started.job, &action).await?;
@@ -92,7 +89,7 @@ fn confirm_several_machines(
     view: &ApplicationView,
     paths: &[String],
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let instances: Vec<&InstanceView> = current(view).into_iter().flat_map(instances).collect();
     let Some(first) = instances.first() else {
         return Ok(());
@@ -120,7 +117,7 @@ fn instances(version: &VersionView) -> impl Iterator<Item = &InstanceView> {
 pub(crate) fn print_suggestions(connection: &Connection, notices: &[Notice]) {
     for notice in notices.iter().filter(|one| one.path == keep::KEY) {
         let line = format!("notice: {}", notice.message);
-        connection.progress.line(&line);
+        connection.inform(&line);
     }
 }
 
@@ -166,7 +163,7 @@ pub(crate) async fn warn_unkept(
     };
     if !line.is_empty() {
         let line = format!("warning: {}", line.trim_end());
-        connection.progress.line(&line);
+        connection.inform(&line);
     }
 }
 

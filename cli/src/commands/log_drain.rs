@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::login::Secrets;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, table};
 use crate::terminal::suggestion::typed_application;
 
@@ -43,7 +43,7 @@ pub(crate) enum LogDrainVerb {
     },
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> CommandResult {
     let output = connection.output;
     let (LogDrainVerb::Add { application, .. }
     | LogDrainVerb::List { application }
@@ -80,14 +80,14 @@ pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Result<
 }
 
 /// Accepts an argument only if it has no place for a credential.
-fn read_url(argument: Option<&str>) -> Result<Secret, CommandError> {
+fn read_url(argument: Option<&str>) -> CommandResult<Secret> {
     let Some(url) = argument else {
         return Secrets::new(ADD.action).ask("URL");
     };
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     if rest.trim_end_matches('/').contains(['@', '/', '?', '#']) {
         let reason = "a URL with a password, path or query may be a secret, and other users can see arguments: leave it out, and paste it when asked";
-        return Err(CommandError::new(code::USAGE, ADD.action, reason));
+        return Err(CommandError::usage(ADD.action, reason));
     }
     Ok(Secret::new(url.to_owned()))
 }

@@ -21,7 +21,7 @@ use crate::connection::access::{
     Access, GlobalArguments, read_authority, resolve_url, token_variable,
 };
 use crate::connection::credentials::{Login, Logins};
-use crate::error::{CommandError, cause_of, code};
+use crate::error::{CommandError, CommandResult, cause_of, code};
 use crate::terminal::output::Output;
 use user::LoginMethod;
 
@@ -71,7 +71,7 @@ pub(crate) struct LoginTarget<'a> {
 
 impl LoginTarget<'_> {
     /// A connection with this token.
-    fn connect(&self, token: &str) -> Result<Connection, CommandError> {
+    fn connect(&self, token: &str) -> CommandResult<Connection> {
         let access = Access {
             authority: self.authority.clone(),
             ..Access::plain(self.url, token)
@@ -87,10 +87,7 @@ impl LoginTarget<'_> {
 }
 
 /// Finds a valid token and stores the login.
-pub(crate) async fn run(
-    arguments: &LoginArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(arguments: &LoginArguments, global: &GlobalArguments) -> CommandResult {
     let mut logins = Logins::load()?;
     let url = &resolve_url(&arguments.cluster, &logins)?;
     let target = LoginTarget {
@@ -123,7 +120,7 @@ async fn authenticate(
     target: &LoginTarget<'_>,
     arguments: &LoginArguments,
     logins: &Logins,
-) -> Result<(String, ClusterView), CommandError> {
+) -> CommandResult<(String, ClusterView)> {
     let mut secrets = Secrets::new(&target.action);
     let method = match arguments {
         LoginArguments {
@@ -162,7 +159,7 @@ async fn authenticate(
 }
 
 /// Logs out, in the cluster and on this machine.
-pub(crate) async fn end(connection: &Connection) -> Result<(), CommandError> {
+pub(crate) async fn end(connection: &Connection) -> CommandResult {
     let url = &connection.url;
     let ended = connection.client.change(&LOG_OUT, (), &(), None).await;
     let is_logged_out = |error: &pacemaker_client::Error| {
@@ -190,7 +187,7 @@ async fn authority(
     global: &GlobalArguments,
     logins: &Logins,
     url: &str,
-) -> Result<Option<String>, CommandError> {
+) -> CommandResult<Option<String>> {
     if !url.starts_with("https://") {
         return Ok(None);
     }

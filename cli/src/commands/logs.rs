@@ -17,7 +17,7 @@ use common::instance::GoneInstance;
 
 use self::screen::Screen;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::suggestion::typed_application;
 use crate::terminal::value;
 
@@ -103,10 +103,7 @@ impl From<&GoneInstance> for Source {
 }
 
 /// Prints the logs, and follows them with `--follow`.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &LogsArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &LogsArguments) -> CommandResult {
     let view = connection.application(&arguments.application).await?;
     let mut screen = Screen::new(connection, arguments);
     if arguments.follow {

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 pub(crate) use self::facts::{MachineFacts, NodeFacts};
 pub(crate) use self::membership::find_pacemaker;
 use crate::connection::access::GlobalArguments;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Output;
 
 /// A step, and what it returns.
@@ -66,14 +66,13 @@ pub(crate) struct StepError {
 }
 
 /// Carries out the step on standard input.
-pub(crate) async fn run(global: &GlobalArguments) -> Result<(), CommandError> {
+pub(crate) async fn run(global: &GlobalArguments) -> CommandResult {
     let action = "read the step";
     let mut line = String::new();
     let read = io::stdin().lock().read_line(&mut line);
     read.map_err(|error| CommandError::file(action, &error))?;
     let step = serde_json::from_str(&line);
-    let step =
-        step.map_err(|_| CommandError::new(code::USAGE, action, "this verb is only for `pm up`"))?;
+    let step = step.map_err(|_| CommandError::usage(action, "this verb is only for `pm up`"))?;
     let response = execute(step, global).await.map_err(|error| StepError {
         code: error.code.clone(),
         doing: error.action.clone(),
@@ -83,7 +82,7 @@ pub(crate) async fn run(global: &GlobalArguments) -> Result<(), CommandError> {
     Output::new(global.format).bytes(format!("\n{}\n", json!(response)).as_bytes())
 }
 
-async fn execute(step: Step, global: &GlobalArguments) -> Result<Value, CommandError> {
+async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
     Ok(match step {
         Step::Inspect => json!(facts::inspect()?),
         Step::Install => json!(service::install(facts::node()?.is_some())?),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Command, ValueHint};
 use clap_mangen::Man;
 
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::value;
 
 /// Arguments of `pm man-pages`.
@@ -18,7 +18,7 @@ pub(crate) struct ManPagesArguments {
 }
 
 /// Writes `pm.1`, `pm-deploy.1` and so on to an existing directory.
-pub(crate) fn run(arguments: &ManPagesArguments, command: Command) -> Result<(), CommandError> {
+pub(crate) fn run(arguments: &ManPagesArguments, command: Command) -> CommandResult {
     let directory = &arguments.directory;
     let mut command = command.disable_help_subcommand(true);
     command.build();

@@ -12,7 +12,7 @@ use common::id::ApplicationName;
 use common::template::{NAME, QUESTIONS_FILE, Question, fill, questions};
 
 use self::included::BUILT_IN;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::source::{Source, is_repository};
 use crate::projects::temporary::TemporaryDirectory;
@@ -38,7 +38,7 @@ pub(crate) struct NewArguments {
     answers: Vec<(String, String)>,
 }
 
-pub(crate) fn run(arguments: &NewArguments, output: Output) -> Result<(), CommandError> {
+pub(crate) fn run(arguments: &NewArguments, output: Output) -> CommandResult {
     let NewArguments { name, from, .. } = arguments;
     let action = format!("create the project `{name}`");
     let failed = |error: io::Error| CommandError::file(&action, &error);
@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &NewArguments, output: Output) -> Result<(), Comman
     } else {
         let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
         let reason = format!("there is no template `{}`", from.display());
-        return Err(CommandError::new(code::USAGE, action, reason)
+        return Err(CommandError::usage(action, reason)
             .next(format!("choose {}, or name a repository", names.join(", "))));
     };
     source.check_links(&action)?;
@@ -89,8 +89,8 @@ fn ask_all(
     file: &Path,
     arguments: &NewArguments,
     action: &str,
-) -> Result<BTreeMap<String, String>, CommandError> {
-    let refused = |reason: String| CommandError::new(code::USAGE, action, reason);
+) -> CommandResult<BTreeMap<String, String>> {
+    let refused = |reason: String| CommandError::usage(action, reason);
     let all = if file.exists() {
         questions(&text_file::read(file)?).map_err(refused)?
     } else {

@@ -15,7 +15,7 @@ use common::node::Node;
 use common::size::ByteSize;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{in_future, table, variant_name};
 use crate::terminal::value::{self, NodeArgument};
 
@@ -64,7 +64,7 @@ pub(crate) enum NodeVerb {
     },
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResult {
     match verb {
         NodeVerb::List => list(connection).await,
         NodeVerb::Show { node } => show(connection, connection.node(node).await?).await,
@@ -85,9 +85,9 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> Result<(), 
     }
 }
 
-async fn list(connection: &Connection) -> Result<(), CommandError> {
+async fn list(connection: &Connection) -> CommandResult {
     let nodes = connection.get(&LIST, (), "list the nodes").await?;
-    connection.output.result(&nodes, |nodes| {
+    connection.print(&nodes, |nodes| {
         table(
             &["NODE", "NAME", "STATE", "ROLES", "ZONE", "RELEASE", "API"],
             nodes.iter().map(row),
@@ -95,17 +95,13 @@ async fn list(connection: &Connection) -> Result<(), CommandError> {
     })
 }
 
-async fn show(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+async fn show(connection: &Connection, node: NodeId) -> CommandResult {
     let view = view(connection, node, &format!("show node {node}")).await?;
-    connection.output.result(&view, detail)
+    connection.print(&view, detail)
 }
 
 /// One node. If it does not exist, the error points to the list.
-async fn view(
-    connection: &Connection,
-    node: NodeId,
-    action: &str,
-) -> Result<NodeView, CommandError> {
+async fn view(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {
     connection
         .client
         .node(node)
@@ -122,16 +118,14 @@ fn suggest_list(error: CommandError) -> CommandError {
     }
 }
 
-async fn undrain(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+async fn undrain(connection: &Connection, node: NodeId) -> CommandResult {
     connection
         .change(&UNDRAIN, node, &(), &format!("undrain node {node}"))
         .await
         .map_err(suggest_list)?;
-    connection
-        .output
-        .result(&serde_json::json!({ "node": node }), |_| {
-            format!("Node {node} can take instances again.")
-        })
+    connection.print(&serde_json::json!({ "node": node }), |_| {
+        format!("Node {node} can take instances again.")
+    })
 }
 
 fn roles(node: &Node) -> String {

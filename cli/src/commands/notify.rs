@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::login::Secrets;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{table, variant_name};
 
 #[derive(Debug, Subcommand)]
@@ -87,7 +87,7 @@ fn kind(text: &str) -> Result<ChannelKind, String> {
     serde_json::from_value(text.to_ascii_lowercase().into()).map_err(|_| format!("use {expected}"))
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> CommandResult {
     let (client, output) = (&connection.client, connection.output);
     match verb {
         NotifyVerb::Add(arguments) => add(connection, arguments).await,
@@ -131,8 +131,8 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> Result<()
     }
 }
 
-async fn add(connection: &Connection, arguments: &AddArguments) -> Result<(), CommandError> {
-    let usage = |reason| Err(CommandError::new(code::USAGE, ADD.action, reason));
+async fn add(connection: &Connection, arguments: &AddArguments) -> CommandResult {
+    let usage = |reason| Err(CommandError::usage(ADD.action, reason));
     let address = match (arguments.kind, &arguments.address) {
         (ChannelKind::Email, Some(address)) => Secret::new(address.clone()),
         (ChannelKind::Email, None) => return usage("the email address is missing"),
@@ -162,20 +162,16 @@ async fn add(connection: &Connection, arguments: &AddArguments) -> Result<(), Co
         .client
         .change(&ADD, (), &request, Some(&key))
         .await;
-    connection
-        .output
-        .result(&added.map_err(connection.failed(ADD.action))?, |channel| {
-            let (id, scope_text) = (channel.id, describe_scope(channel));
-            format!(
-                "Added channel {id}, for {scope_text}. `pm notify test {id}` sends a test message."
-            )
-        })
+    connection.print(&added.map_err(connection.failed(ADD.action))?, |channel| {
+        let (id, scope_text) = (channel.id, describe_scope(channel));
+        format!("Added channel {id}, for {scope_text}. `pm notify test {id}` sends a test message.")
+    })
 }
 
 async fn set_mail_server(
     connection: &Connection,
     arguments: &MailServerArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = SET_MAIL_SERVER.action;
     let ask = |user: &String| Secrets::new(action).ask(&format!("Password of {user}"));
     let request = MailServerRequest {
@@ -187,14 +183,12 @@ async fn set_mail_server(
     connection
         .change(&SET_MAIL_SERVER, (), &request, action)
         .await?;
-    connection
-        .output
-        .result(&json!({ "url": request.url }), |_| {
-            "Saved. Add a receiver with `pm notify add email ADDRESS`.".to_owned()
-        })
+    connection.print(&json!({ "url": request.url }), |_| {
+        "Saved. Add a receiver with `pm notify add email ADDRESS`.".to_owned()
+    })
 }
 
-async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> Result<(), CommandError> {
+async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> CommandResult {
     let is_on = url.is_some();
     connection
         .change(
@@ -209,9 +203,7 @@ async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> Result<(
     } else {
         "Ended the heartbeat."
     };
-    connection
-        .output
-        .result(&json!({ "heartbeat": is_on }), |_| text.to_owned())
+    connection.print(&json!({ "heartbeat": is_on }), |_| text.to_owned())
 }
 
 fn describe_scope(channel: &ChannelView) -> String {

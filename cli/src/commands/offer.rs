@@ -8,7 +8,7 @@ use common::secret::Secret;
 
 use super::login::Secrets;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 use crate::terminal::value;
 
@@ -74,18 +74,18 @@ pub(crate) struct OfferArguments {
     moved: bool,
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> CommandResult {
     let client = &connection.client;
     match verb {
         OfferVerb::List => {
             let offers = connection.get(&LIST, (), "list the offers").await?;
-            connection.output.result(&offers, |offers| describe(offers))
+            connection.print(&offers, |offers| describe(offers))
         }
         OfferVerb::Add(arguments) => add(connection, arguments).await,
         OfferVerb::Check { offer } => {
             let checked = client.change(&CHECK, offer.clone(), &(), None).await;
             let checked = checked.map_err(connection.failed(format!("check `{offer}`")))?;
-            connection.output.result(&checked, |checked| {
+            connection.print(&checked, |checked| {
                 format!(
                     "The server works, and allows what is needed: {}.",
                     checked.version
@@ -102,14 +102,12 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> Result<(),
                 )
                 .await?;
             let empty = serde_json::json!({});
-            connection
-                .output
-                .result(&empty, |_| format!("Removed the offer `{offer}`."))
+            connection.print(&empty, |_| format!("Removed the offer `{offer}`."))
         }
     }
 }
 
-async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), CommandError> {
+async fn add(connection: &Connection, arguments: &OfferArguments) -> CommandResult {
     let name = &arguments.offer;
     let action = format!("add the offer `{name}`");
     let password = match &arguments.user {
@@ -142,7 +140,7 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), 
         .change(&CHECK, name.clone(), &(), None)
         .await;
     let checked = checked.map_err(connection.failed(format!("use the new offer `{name}`")))?;
-    connection.output.result(&checked, |checked| {
+    connection.print(&checked, |checked| {
         let detail = match &arguments.path {
             Some(path) => format!("Every node with a pacemaker or a heart must mount {path}"),
             None => format!("The server's version is {}", checked.version),

@@ -4,7 +4,7 @@ use clap::Args;
 use common::id::ApplicationName;
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::browser;
 use crate::terminal::suggestion::typed_application;
 
@@ -16,10 +16,7 @@ pub(crate) struct OpenArguments {
 }
 
 /// Prints the application's first URL, and opens it if there is a browser.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &OpenArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &OpenArguments) -> CommandResult {
     let view = connection.application(&arguments.application).await?;
     let Some(url) = view
         .urls
@@ -28,11 +25,11 @@ pub(crate) async fn run(
     else {
         let action = format!("open `{}`", view.name);
         let next = format!("`pm status {}` shows what runs", typed_application(&view));
-        return Err(CommandError::new(code::FAILED, action, "it has no web address").next(next));
+        return Err(CommandError::failed(action, "it has no web address").next(next));
     };
     if browser::is_available() && !connection.output.is_json() {
         browser::open(url);
     }
     let result = serde_json::json!({ "url": url });
-    connection.output.result(&result, |_| url.clone())
+    connection.print(&result, |_| url.clone())
 }

@@ -9,7 +9,7 @@ use super::job::finish;
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::queue::when_idle;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Arguments of `pm app publish --code-only`.
 #[derive(Debug, Args)]
@@ -25,10 +25,7 @@ pub(crate) struct PromoteArguments {
 }
 
 /// Deploys the same package, with the settings and services of the other workspace.
-pub(crate) async fn run(
-    arguments: &PromoteArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) -> CommandResult {
     let connection = &Connection::to_workspace(global).await?;
     // If a job is in progress in the other workspace, this waits for it.
     let target = Connection::open(&GlobalArguments {
@@ -70,7 +67,7 @@ pub(crate) async fn start(
     ApplicationRef { id, name }: ApplicationRef<'_>,
     request: &CopyRequest,
     action: &str,
-) -> Result<JobStarted, CommandError> {
+) -> CommandResult<JobStarted> {
     let send = async || target.change(&COPY, id, request, action).await;
     when_idle(target, name, send).await
 }

@@ -18,7 +18,7 @@ use super::{promote, service};
 use crate::connection::access::GlobalArguments;
 use crate::connection::follow::follow;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
 
@@ -44,10 +44,7 @@ pub(crate) struct PublishArguments {
     detach: bool,
 }
 
-pub(crate) async fn run(
-    arguments: &PublishArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(arguments: &PublishArguments, global: &GlobalArguments) -> CommandResult {
     if !arguments.code_only {
         return publish(arguments, global).await;
     }
@@ -59,10 +56,7 @@ pub(crate) async fn run(
     promote::run(&promotion, global).await
 }
 
-async fn publish(
-    arguments: &PublishArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> CommandResult {
     let (name, to) = (&arguments.application, &arguments.to);
     let origin = &Connection::to_workspace(global).await?;
     let destination = &Connection::open(&GlobalArguments {
@@ -136,24 +130,16 @@ async fn publish(
     })
 }
 
-fn check_source(
-    source: &ApplicationView,
-    to: &WorkspaceStub,
-    action: &str,
-) -> Result<(), CommandError> {
+fn check_source(source: &ApplicationView, to: &WorkspaceStub, action: &str) -> CommandResult {
     if source.workspace == *to {
-        return Err(CommandError::new(
-            code::USAGE,
-            action,
-            "it is already there",
-        ));
+        return Err(CommandError::usage(action, "it is already there"));
     }
     source.weight.map_or(Ok(()), |weight| {
         let reason = format!(
             "release {} has a weight, and would write while the data is copied",
             weight.version
         );
-        Err(CommandError::new(code::FAILED, action, reason).next("promote it, or roll it back"))
+        Err(CommandError::failed(action, reason).next("promote it, or roll it back"))
     })
 }
 
@@ -174,7 +160,7 @@ async fn stop(
     id: ApplicationId,
     name: &ApplicationName,
     types: &BTreeMap<InstanceTypeName, u32>,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     if types.is_empty() {
         return Ok(());
     }
@@ -183,7 +169,7 @@ async fn stop(
         .map(|(name, quantity)| format!(" {name}={quantity}"))
         .collect::<Vec<_>>()
         .concat();
-    connection.progress.line(&format!("stopping the original; if this command is interrupted, run `pm --workspace {} scale {name}{undo}`", connection.workspace));
+    connection.inform(&format!("stopping the original; if this command is interrupted, run `pm --workspace {} scale {name}{undo}`", connection.workspace));
     scale(
         connection,
         id,
@@ -208,7 +194,7 @@ async fn scale(
     connection: &Connection,
     id: ApplicationId,
     quantities: BTreeMap<InstanceTypeName, u32>,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     if quantities.is_empty() {
         return Ok(());
     }
@@ -231,7 +217,7 @@ async fn move_domains(
     connection: &Connection,
     from: ApplicationId,
     to: ApplicationId,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let domains = connection.get(&LIST, from, "list the domains").await?;
     for DomainView {
         name,
@@ -244,7 +230,7 @@ async fn move_domains(
     {
         let action = format!("move the domain `{name}`");
         let domain = HostPattern::parse(&name)
-            .map_err(|error| CommandError::new(code::FAILED, &action, error.to_string()))?;
+            .map_err(|error| CommandError::failed(&action, error.to_string()))?;
         let request = AddDomain {
             instance_type: Some(instance_type),
             redirect_to,
@@ -261,9 +247,7 @@ async fn move_domains(
             add(from).await?;
             return Err(error);
         }
-        connection
-            .progress
-            .line(&format!("moved the domain {name}"));
+        connection.inform(&format!("moved the domain {name}"));
     }
     Ok(())
 }

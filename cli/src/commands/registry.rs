@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::login::Secrets;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 #[derive(Debug, Subcommand)]
@@ -44,7 +44,7 @@ fn host(text: &str) -> Result<String, &'static str> {
     registry_name(text).ok_or("expected a hostname with an optional port, such as ghcr.io")
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> CommandResult {
     let (client, output, workspace) = (
         &connection.client,
         connection.output,

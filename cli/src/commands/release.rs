@@ -14,7 +14,7 @@ use super::job::finish;
 use super::rollback::{self, RollbackArguments};
 use super::status::count_running;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::value;
 
@@ -59,11 +59,11 @@ pub(crate) struct ReleaseTarget {
     detach: bool,
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> CommandResult {
     match verb {
         ReleaseVerb::List { application } => {
             let view = connection.application(application).await?;
-            connection.output.result(&view.versions, |versions| {
+            connection.print(&view.versions, |versions| {
                 let header = [
                     "RELEASE", "CURRENT", "CODE", "CHANGE", "CREATED", "BY", "STATE", "RUNNING",
                 ];
@@ -86,7 +86,7 @@ async fn act(
     connection: &Connection,
     target: &ReleaseTarget,
     step: VersionAction,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let (name, release) = (&target.application, target.release);
     let path = (connection.application(name).await?.id, release, step);
     let action = format!("{} release {release} of `{name}`", variant_name(&step));
@@ -108,14 +108,14 @@ async fn show(
     connection: &Connection,
     name: &ApplicationName,
     release: Option<VersionNumber>,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let view = connection.application(name).await?;
     let wanted = release.or(view.current);
     let mut versions = view.versions.iter();
     let Some(version) = versions.find(|version| Some(version.number) == wanted) else {
         let action = format!("show a release of `{name}`");
         let reason = "there is no such release; `pm release list` lists the ones that are kept";
-        return Err(CommandError::new(code::FAILED, action, reason));
+        return Err(CommandError::failed(action, reason));
     };
     let filter = SettingFilter {
         release: wanted,
@@ -123,7 +123,7 @@ async fn show(
     };
     let settings = env::list(connection, name, &filter).await?;
     let release = Release { version, settings };
-    connection.output.result(&release, |release| {
+    connection.print(&release, |release| {
         let version = release.version;
         let current = if version.is_current { " (current)" } else { "" };
         format!(

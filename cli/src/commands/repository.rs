@@ -9,12 +9,11 @@ use clap::Subcommand;
 use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RepositoryView, VIEW};
 use common::id::{ApplicationId, ApplicationName, JobId};
 use common::time::Timestamp;
-use tokio::time::MissedTickBehavior;
 
 use super::promote::ApplicationRef;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{ago, table};
 use crate::terminal::suggestion::with_workspace;
 
@@ -47,17 +46,14 @@ pub(crate) enum RepositoryVerb {
 /// The time between two requests for the result of a fetch.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-pub(crate) async fn run(
-    connection: &Connection,
-    verb: &RepositoryVerb,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> CommandResult {
     match verb {
         RepositoryVerb::Remote(_) => unreachable!("it is dispatched without a connection"),
         RepositoryVerb::Connect(arguments) => connect::run(connection, arguments).await,
         RepositoryVerb::Show { application } => {
             let id = connection.application(application).await?.id;
             let view = view(connection, id, application).await?;
-            connection.output.result(&view, describe)
+            connection.print(&view, describe)
         }
         RepositoryVerb::Fetch {
             application,
@@ -72,7 +68,7 @@ pub(crate) async fn run(
             view(connection, id, application).await?;
             let action = format!("disconnect the repository of `{application}`");
             connection.change(&DISCONNECT, id, &(), &action).await?;
-            connection.output.result(&serde_json::json!({}), |_| {
+            connection.print(&serde_json::json!({}), |_| {
                 format!("Disconnected the repository of `{application}`, which keeps running.")
             })
         }
@@ -83,7 +79,7 @@ async fn view(
     connection: &Connection,
     id: ApplicationId,
     name: &ApplicationName,
-) -> Result<RepositoryView, CommandError> {
+) -> CommandResult<RepositoryView> {
     connection
         .get(&VIEW, id, &format!("show the repository of `{name}`"))
         .await
@@ -152,7 +148,7 @@ async fn fetch(
     id: ApplicationId,
     name: &ApplicationName,
     is_detached: bool,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!("deploy `{name}` from its repository");
     let before = last(&view(connection, id, name).await?).map(|one| one.ended);
     connection.change(&FETCH, id, &(), &action).await?;
@@ -161,7 +157,7 @@ async fn fetch(
             "`pm repository show {}` shows the result.",
             with_workspace(name.as_str(), &connection.workspace)
         );
-        connection.progress.line(&line);
+        connection.inform(&line);
         return Ok(());
     }
     connection.progress.spin("fetching");
@@ -171,7 +167,7 @@ async fn fetch(
     if let Some(failure) = &outcome.failure {
         return Err(CommandError::new(code::JOB_FAILED, action, failure.clone()));
     }
-    connection.output.result(&outcome, |outcome| {
+    connection.print(&outcome, |outcome| {
         let fetched = &outcome.fetched;
         let version = fetched.version.map(|version| version.to_string());
         let commit = fetched.revision.as_ref().map(ToString::to_string);
@@ -203,9 +199,8 @@ async fn outcome(
     ApplicationRef { id, name }: ApplicationRef<'_>,
     before: Option<Timestamp>,
     action: &str,
-) -> Result<FetchView, CommandError> {
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+) -> CommandResult<FetchView> {
+    let mut ticker = host::ticker(POLL_INTERVAL);
     let mut shown: Option<JobId> = None;
     loop {
         ticker.tick().await;

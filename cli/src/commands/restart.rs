@@ -8,7 +8,7 @@ use super::job::finish;
 use super::keep::warn_unkept;
 use crate::connection::Connection;
 use crate::connection::queue::when_idle;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Arguments of `pm restart`.
 #[derive(Debug, Args)]
@@ -21,10 +21,7 @@ pub(crate) struct RestartArguments {
 }
 
 /// Restarts an application, and waits for it unless `--detach` is given.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &RestartArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &RestartArguments) -> CommandResult {
     let (name, detach) = (&arguments.application, arguments.detach);
     let application = connection.application(name).await?;
     let action = format!("restart `{}`", application.name);

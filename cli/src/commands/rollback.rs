@@ -9,7 +9,7 @@ use super::job::finish;
 use super::scale::report_changes;
 use crate::connection::Connection;
 use crate::connection::queue::when_idle;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::value;
 
 /// Arguments of `pm rollback`.
@@ -29,10 +29,7 @@ pub(crate) struct RollbackArguments {
 }
 
 /// Rolls back, and waits for it unless `--detach` is given.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &RollbackArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &RollbackArguments) -> CommandResult {
     let (name, detach) = (&arguments.application, arguments.detach);
     let application = connection.application(name).await?;
     let action = format!("roll `{}` back", application.name);

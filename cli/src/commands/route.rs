@@ -6,7 +6,7 @@ use common::api::routes::TABLE;
 use common::routing_table::{Route, RoutingTable};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 #[derive(Debug, Subcommand)]
@@ -16,7 +16,7 @@ pub(crate) enum RouteVerb {
 }
 
 /// Lists the pacemaker's routing table.
-pub(crate) async fn run(connection: &Connection, verb: &RouteVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &RouteVerb) -> CommandResult {
     match verb {
         RouteVerb::List => {}
     }
@@ -26,7 +26,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RouteVerb) -> Result<(),
         .await
         .map_err(connection.failed("list the routes"))?
         .unwrap_or_default();
-    connection.output.result(&routes, human)
+    connection.print(&routes, human)
 }
 
 fn human(routes: &RoutingTable) -> String {

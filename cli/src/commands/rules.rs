@@ -10,7 +10,7 @@ use common::id::ApplicationName;
 use common::network::{Network, NetworkError};
 
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Makes the change, if there is one, and prints the rules that are in effect.
 async fn apply(
@@ -18,7 +18,7 @@ async fn apply(
     name: &ApplicationName,
     change: Option<RuleChange>,
     describe: fn(&RulesView) -> String,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let (client, id) = (&connection.client, connection.application(name).await?.id);
     let (verb, rules) = match &change {
         Some(change) => (
@@ -32,10 +32,9 @@ async fn apply(
     let rules = rules.map_err(connection.failed(format!("{verb} the rules of `{name}`")))?;
     if rules.is_pending {
         connection
-            .progress
-            .line("warning: a router has not confirmed the change yet: see `pm cluster status`");
+            .inform("warning: a router has not confirmed the change yet: see `pm cluster status`");
     }
-    connection.output.result(&rules, describe)
+    connection.print(&rules, describe)
 }
 
 fn network(text: &str) -> Result<Network, NetworkError> {

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use super::job::finish;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 
 /// Arguments of `pm run`.
 #[derive(Debug, Args)]
@@ -59,10 +59,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 const QUEUED_CHUNKS: usize = 16;
 
 /// Runs a command in a new instance.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &RunArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> CommandResult {
     let name = &arguments.application;
     let application = connection.application(name).await?;
     let RunArguments {
@@ -72,7 +69,7 @@ pub(crate) async fn run(
     } = arguments;
     let action = format!("run `{}` in `{name}`", command[0]);
     if matches!(&command[..], [line] if line.contains(' ')) {
-        connection.progress.line(
+        connection.inform(
             "notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`",
         );
     }
@@ -98,10 +95,7 @@ pub(crate) async fn run(
 }
 
 /// Runs a command inside a running instance.
-pub(crate) async fn exec(
-    connection: &Connection,
-    arguments: &ExecArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> CommandResult {
     let instance = arguments.instance;
     let action = format!("run `{}` in instance {instance}", arguments.command[0]);
     let applications = connection.client.applications(None, None).await;
@@ -115,7 +109,7 @@ pub(crate) async fn exec(
     let Some(application) = applications.iter().find(has_instance) else {
         let reason =
             "there is no such instance, or you may not see it; `pm status APP` lists the instances";
-        return Err(CommandError::new(code::FAILED, action, reason));
+        return Err(CommandError::failed(action, reason));
     };
     let request = RunRequest {
         command: arguments.command.clone(),
@@ -143,10 +137,10 @@ pub(crate) async fn run_attached(
     application: ApplicationId,
     request: RunRequest,
     action: String,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let has_terminal = request.terminal.is_some();
     let request = serde_json::to_vec(&request)
-        .map_err(|error| CommandError::new(code::FAILED, &action, error.to_string()))?;
+        .map_err(|error| CommandError::failed(&action, error.to_string()))?;
     let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let begin = frame(FrameKind::Begin, &request).into();
     sender.send(begin).await.unwrap_or_default();
@@ -173,7 +167,7 @@ pub(crate) async fn run_attached(
         } => Err(CommandError::silent_exit(exit_code)),
         RunEnd { message, .. } => {
             let reason = message.unwrap_or_else(|| "the command did not start".to_owned());
-            Err(CommandError::new(code::FAILED, action, reason))
+            Err(CommandError::failed(action, reason))
         }
     }
 }
@@ -220,10 +214,10 @@ async fn show(
     output: impl futures_util::Stream<Item = Result<Bytes, pacemaker_client::Error>>,
     connection: &Connection,
     action: &str,
-) -> Result<RunEnd, CommandError> {
+) -> CommandResult<RunEnd> {
     let mut output = pin!(output);
     let mut frames = Frames::default();
-    let stream_error = |reason: &str| CommandError::new(code::FAILED, action, reason);
+    let stream_error = |reason: &str| CommandError::failed(action, reason);
     while let Some(chunk) = output.next().await {
         frames.push(&chunk.map_err(connection.failed(action))?);
         while let Some((kind, content)) = frames

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use common::api::runtimes::{LIST, RuntimeView};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 #[derive(Debug, Subcommand)]
@@ -14,12 +14,12 @@ pub(crate) enum RuntimeVerb {
 }
 
 /// Lists the runtimes that nodes offer.
-pub(crate) async fn run(connection: &Connection, verb: &RuntimeVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &RuntimeVerb) -> CommandResult {
     match verb {
         RuntimeVerb::List => {}
     }
     let runtimes = connection.get(&LIST, (), LIST.action).await?;
-    connection.output.result(&runtimes, |runtimes| {
+    connection.print(&runtimes, |runtimes| {
         if runtimes.is_empty() {
             return "No node can take instances: `pm node list` shows why.".to_owned();
         }

@@ -11,7 +11,7 @@ use common::instance::InstanceState;
 
 use super::status::count_running;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::table;
 use crate::terminal::suggestion::typed_application;
 
@@ -63,10 +63,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CRASH_LOOP_RESTARTS: u32 = 2;
 
 /// Changes the quantities, and waits until they are reached unless `--detach` is given.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &ScaleArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> CommandResult {
     let application = connection.application(&arguments.application).await?;
     let wanted: Vec<String> = arguments
         .quantities
@@ -88,7 +85,7 @@ pub(crate) async fn run(
         view = wait(connection, view, &request, &action).await?;
         connection.progress.clear();
     }
-    connection.output.result(&view, |view| {
+    connection.print(&view, |view| {
         let rows = current_types(view).map(|instance_type| {
             vec![
                 instance_type.name.to_string(),
@@ -116,7 +113,7 @@ pub(crate) async fn report_changes(connection: &Connection, application: &Applic
         if let Some(before) = types.find(|before| before.name == now.name)
             && before.quantity != now.quantity
         {
-            connection.progress.line(&format!(
+            connection.inform(&format!(
                 "instances of `{}`: {} now, but {} in release {}. To let `pm scale` decide for all releases, remove `quantity` from the manifest",
                 now.name,
                 now.quantity,
@@ -139,7 +136,7 @@ async fn wait(
     mut view: ApplicationView,
     request: &ScaleRequest,
     action: &str,
-) -> Result<ApplicationView, CommandError> {
+) -> CommandResult<ApplicationView> {
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     let deadline = tokio::time::Instant::now() + WAIT_LIMIT;
     let mut hint_at = Some(tokio::time::Instant::now() + HINT_AFTER);
@@ -158,14 +155,13 @@ async fn wait(
         }
         if hint_at.is_some_and(|at| at <= tokio::time::Instant::now()) {
             hint_at = None;
-            connection.progress.line(&format!(
+            connection.inform(&format!(
                 "still waiting; `pm why {}` shows the reason",
                 typed_application(&view)
             ));
         }
         if tokio::time::Instant::now() >= deadline {
-            return Err(CommandError::new(
-                code::FAILED,
+            return Err(CommandError::failed(
                 action,
                 format!(
                     "it took longer than {}s; the cluster keeps trying",
@@ -203,8 +199,7 @@ fn start_failure(instance_type: &InstanceTypeView, action: &str) -> Option<Comma
         instance.state == InstanceState::Failed && instance.restarts >= CRASH_LOOP_RESTARTS
     })?;
     let failure = instance.failure.as_ref()?;
-    let mut error = CommandError::new(
-        code::FAILED,
+    let mut error = CommandError::failed(
         action,
         format!(
             "instance {} of `{}` does not start: {}; the cluster keeps trying",

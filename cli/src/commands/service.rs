@@ -35,7 +35,7 @@ use service_tools::ClientTask;
 
 use super::run::{run_attached, terminal};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 
 pub(crate) use self::backup::follow as follow_order;
 pub(crate) use self::change::has_final_backup;
@@ -124,7 +124,7 @@ pub(crate) struct ServiceTarget {
 /// The path of `pm` for processes of applications.
 pub(crate) const PM: &str = "/run/paasmaker/pm";
 
-pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandResult {
     match verb {
         ServiceVerb::List { application } => list::run(connection, application.as_ref()).await,
         ServiceVerb::Show(target) => list::show(connection, target).await,
@@ -135,7 +135,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
             if io::stdout().is_terminal() {
                 let reason = "the data would fill the terminal: redirect it to a file with `>`";
                 let action = format!("export a service of `{}`", target.application);
-                return Err(CommandError::new(code::USAGE, action, reason));
+                return Err(CommandError::usage(action, reason));
             }
             transfer::export(connection, target).await
         }
@@ -144,7 +144,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
             if io::stdin().is_terminal() {
                 let reason = "the data is read from standard input: redirect a file to it with `<`";
                 let action = format!("import into a service of `{}`", target.application);
-                return Err(CommandError::new(code::USAGE, action, reason));
+                return Err(CommandError::usage(action, reason));
             }
             if !arguments.no_backup {
                 transfer::back_up_first(connection, target).await?;
@@ -176,7 +176,7 @@ async fn run_client(
     connection: &Connection,
     target: &ServiceTarget,
     task: ClientTask,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     run_client_with(connection, target, task, &[]).await
 }
 
@@ -186,7 +186,7 @@ async fn run_client_with(
     target: &ServiceTarget,
     task: ClientTask,
     options: &[&str],
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let name = &target.application;
     let application = connection.application(name).await?;
     let action = match task {
@@ -228,7 +228,7 @@ async fn find(
     connection: &Connection,
     target: &ServiceTarget,
     action: &str,
-) -> Result<(ApplicationView, ServiceView), CommandError> {
+) -> CommandResult<(ApplicationView, ServiceView)> {
     let application = connection.application(&target.application).await?;
     choose(application, target.service.as_ref(), action)
 }
@@ -238,7 +238,7 @@ fn choose(
     application: ApplicationView,
     name: Option<&ServiceName>,
     action: &str,
-) -> Result<(ApplicationView, ServiceView), CommandError> {
+) -> CommandResult<(ApplicationView, ServiceView)> {
     let services = application.services.iter();
     let mut chosen = services.clone().filter(|service| match name {
         Some(name) => service.name == *name,
@@ -250,11 +250,11 @@ fn choose(
         (None, _) if application.services.is_empty() => {
             let reason =
                 "the application has no services: add one to its manifest under `services`";
-            return Err(CommandError::new(code::FAILED, action, reason));
+            return Err(CommandError::failed(action, reason));
         }
         (None, _) => "it has no service with that name",
     };
     let names: Vec<&str> = services.map(|service| service.name.as_str()).collect();
     let reason = format!("{reason}: choose one of {}", names.join(", "));
-    Err(CommandError::new(code::FAILED, action, reason))
+    Err(CommandError::failed(action, reason))
 }

@@ -11,7 +11,7 @@ use host::printable;
 
 use super::keep::unkept_files;
 use crate::connection::{Connection, last_output};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::suggestion::{typed, typed_application, with_workspace};
 
@@ -23,19 +23,14 @@ pub(crate) struct StatusArguments {
 }
 
 /// Shows one application, or all applications of the workspace.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &StatusArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) -> CommandResult {
     if let Some(name) = &arguments.application {
         let view = connection.application(name).await?;
         let last_output = match connection.output.is_json() {
             true => Vec::new(),
             false => last_output::collect(connection, &view, view.last_gone(1)).await,
         };
-        return connection
-            .output
-            .result(&view, |view| detail(view, &last_output));
+        return connection.print(&view, |view| detail(view, &last_output));
     }
     let views = connection
         .client
@@ -45,7 +40,7 @@ pub(crate) async fn run(
     if views.is_empty() {
         connection.check_workspace().await?;
     }
-    connection.output.result(&views, |views| {
+    connection.print(&views, |views| {
         if views.is_empty() {
             return format!(
                 "Workspace `{}` has no applications; `pm deploy {}` deploys one.",

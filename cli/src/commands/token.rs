@@ -12,7 +12,7 @@ use common::time::Timestamp;
 use serde::Serialize;
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{ago, table};
 use crate::terminal::value::{self, Time};
 
@@ -68,11 +68,11 @@ pub(crate) struct CreateArguments {
 /// The prefix of all secrets, by which scanners recognize leaked ones.
 pub(crate) const PREFIX: &str = "pm_";
 
-pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> CommandResult {
     match verb {
         TokenVerb::List => {
             let tokens = list(connection).await?;
-            connection.output.result(&tokens, |tokens| {
+            connection.print(&tokens, |tokens| {
                 let header = ["TOKEN", "ROLE", "FOR", "CREATED", "BY", "ENDS", "LAST USED"];
                 table(&header, tokens.iter().map(row))
             })
@@ -82,7 +82,7 @@ pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> Result<(),
     }
 }
 
-async fn list(connection: &Connection) -> Result<Vec<TokenView>, CommandError> {
+async fn list(connection: &Connection) -> CommandResult<Vec<TokenView>> {
     connection.get(&LIST, (), LIST.action).await
 }
 
@@ -94,7 +94,7 @@ struct TokenOutput {
     view: TokenView,
 }
 
-async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<(), CommandError> {
+async fn create(connection: &Connection, arguments: &CreateArguments) -> CommandResult {
     let action = format!("create token `{}`", arguments.name);
     let application = connection.application_id(arguments.app.as_ref()).await?;
     let token = format!("{PREFIX}{}", random_text()?);
@@ -108,7 +108,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
     };
     let view = connection.change(&CREATE, (), &request, &action).await?;
     let created = TokenOutput { token, view };
-    connection.output.result(&created, |TokenOutput { token, view }| {
+    connection.print(&created, |TokenOutput { token, view }| {
         format!(
             "{token}\n\nThis is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {} --token-stdin\n",
             view.name,
@@ -119,7 +119,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
     })
 }
 
-async fn revoke(connection: &Connection, name: &str) -> Result<(), CommandError> {
+async fn revoke(connection: &Connection, name: &str) -> CommandResult {
     let action = format!("revoke token `{name}`");
     let tokens = list(connection).await?;
     let Some(token) = tokens.iter().find(|token| token.name == name) else {
@@ -128,9 +128,7 @@ async fn revoke(connection: &Connection, name: &str) -> Result<(), CommandError>
             .next("`pm user token list` lists the tokens"));
     };
     connection.change(&REVOKE, token.id, &(), &action).await?;
-    connection
-        .output
-        .result(token, |token| format!("Revoked token `{}`.", token.name))
+    connection.print(token, |token| format!("Revoked token `{}`.", token.name))
 }
 
 fn scope(token: &TokenView) -> String {

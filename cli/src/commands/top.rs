@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::top::screen::Screen;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Arguments of `pm top`.
 #[derive(Debug, Args)]
@@ -50,10 +50,7 @@ enum TopSelection {
 }
 
 /// Shows the statistics once, or on a terminal until the user quits.
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &TopArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &TopArguments) -> CommandResult {
     let view = match &arguments.application {
         Some(name) => View::Instances(connection.application(name).await?.id),
         None if arguments.nodes => View::Nodes,
@@ -62,7 +59,7 @@ pub(crate) async fn run(
     let is_once = arguments.once || connection.output.is_json();
     let shown = view.fetch(connection).await?;
     if is_once || !std::io::stdout().is_terminal() {
-        return connection.output.result(&shown, TopSelection::text);
+        return connection.print(&shown, TopSelection::text);
     }
     let mut screen = Screen::open();
     screen.show(&shown.text())?;
@@ -78,7 +75,7 @@ pub(crate) async fn run(
 }
 
 impl View {
-    async fn fetch(self, connection: &Connection) -> Result<TopSelection, CommandError> {
+    async fn fetch(self, connection: &Connection) -> CommandResult<TopSelection> {
         let client = &connection.client;
         let mut query = StatisticsQuery {
             last: Some(SECONDS),

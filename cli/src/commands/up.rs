@@ -32,7 +32,7 @@ use super::machine::Step;
 use crate::connection::access::{self, Access, GlobalArguments};
 use crate::connection::credentials::Logins;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::Output;
 use crate::terminal::progress::Progress;
 use crate::terminal::value;
@@ -86,10 +86,7 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time between two questions to the cluster while waiting for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(crate) async fn run(
-    arguments: &UpArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> CommandResult {
     let progress = &Progress::new(Output::new(global.format));
     let restore = arguments
         .restore
@@ -149,7 +146,7 @@ async fn start_first(
     arguments: &UpArguments,
     restore: Option<&Restore>,
     progress: &Progress,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     match servers.iter().find_map(|server| server.facts.node.as_ref()) {
         Some(node) => check_cluster(servers, &node.cluster)?,
         None => {
@@ -173,7 +170,7 @@ async fn start_first(
 }
 
 /// Refuses machines of other clusters.
-fn check_cluster(servers: &[Server<'_>], cluster: &str) -> Result<(), CommandError> {
+fn check_cluster(servers: &[Server<'_>], cluster: &str) -> CommandResult {
     for server in servers {
         if let Some(node) = server
             .facts
@@ -193,7 +190,7 @@ fn check_cluster(servers: &[Server<'_>], cluster: &str) -> Result<(), CommandErr
 }
 
 /// Starts the agent of a node, unless it is running.
-fn start(server: &mut Server<'_>, progress: &Progress) -> Result<(), CommandError> {
+fn start(server: &mut Server<'_>, progress: &Progress) -> CommandResult {
     if server.facts.program.version.is_none() {
         progress.line(&format!("{server}: starting the agent"));
         server.install()?;
@@ -204,15 +201,12 @@ fn start(server: &mut Server<'_>, progress: &Progress) -> Result<(), CommandErro
 }
 
 /// Logs in at the first pacemaker, with a new token unless the present login works.
-async fn log_in(
-    servers: &[Server<'_>],
-    global: &GlobalArguments,
-) -> Result<Connection, CommandError> {
+async fn log_in(servers: &[Server<'_>], global: &GlobalArguments) -> CommandResult<Connection> {
     let mut nodes = servers
         .iter()
         .filter_map(|server| Some((server, server.facts.node.as_ref()?)));
     let (server, node) = nodes.find(|(_, node)| node.is_pacemaker()).ok_or_else(|| {
-        CommandError::new(code::USAGE, ACTION, "none of these machines is a pacemaker")
+        CommandError::usage(ACTION, "none of these machines is a pacemaker")
             .next("name one too, or use --add")
     })?;
     ports::check_api(server, node).await?;
@@ -262,7 +256,7 @@ async fn join(
     connection: &Connection,
     server: &mut Server<'_>,
     lost: &BTreeSet<u64>,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let client = &connection.client;
     let mut nodes = client.nodes().await.map_err(connection.failed(ACTION))?;
     nodes.retain(|node| {
@@ -282,9 +276,7 @@ async fn join(
     }
     let mut roles = vec![Role::Heart, Role::Router];
     roles.extend((nodes.len() < PACEMAKERS).then_some(Role::Pacemaker));
-    connection
-        .progress
-        .line(&format!("{server}: joining the cluster"));
+    connection.inform(&format!("{server}: joining the cluster"));
     server.install()?;
     let created = client
         .create_join_token(roles, JOIN_TOKEN_TTL, &idempotency_key()?)
@@ -297,7 +289,7 @@ async fn join(
 }
 
 /// Records how a node was reached, for `pm cluster upgrade`.
-fn remember(url: &str, server: &Server<'_>) -> Result<(), CommandError> {
+fn remember(url: &str, server: &Server<'_>) -> CommandResult {
     let mut logins = Logins::load()?;
     if let Some((login, node)) = logins.get_mut(url).zip(server.facts.node.as_ref()) {
         login
@@ -309,10 +301,7 @@ fn remember(url: &str, server: &Server<'_>) -> Result<(), CommandError> {
 }
 
 /// Waits until the pacemakers among the servers are in the group, and vote if their number allows it.
-async fn wait_for_pacemakers(
-    connection: &Connection,
-    servers: &[Server<'_>],
-) -> Result<(), CommandError> {
+async fn wait_for_pacemakers(connection: &Connection, servers: &[Server<'_>]) -> CommandResult {
     let nodes = servers
         .iter()
         .filter_map(|server| server.facts.node.as_ref());

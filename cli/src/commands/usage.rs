@@ -4,7 +4,7 @@ use clap::Args;
 use common::api::usage::{Consumption, MonthlyUsage, USAGE, UsageQuery};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 /// The columns of the table, and of the CSV.
@@ -33,18 +33,13 @@ pub(crate) struct UsageArguments {
     csv: bool,
 }
 
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &UsageArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &UsageArguments) -> CommandResult {
     let query = UsageQuery {
         month: arguments.month.clone().filter(|month| !month.is_empty()),
     };
     let usage = connection.client.get(&USAGE, (), &query).await;
     let usage = usage.map_err(connection.failed("read the usage"))?;
-    connection
-        .output
-        .result(&usage, if arguments.csv { csv } else { describe })
+    connection.print(&usage, if arguments.csv { csv } else { describe })
 }
 
 /// Names contain neither commas nor quotes, and cannot begin a formula.

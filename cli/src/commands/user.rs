@@ -12,7 +12,7 @@ use common::time::Timestamp;
 use common::user::UserName;
 
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
 use crate::terminal::output::{ago, in_future, table};
 
@@ -51,12 +51,12 @@ pub(crate) enum UserVerb {
     Provider(provider::ProviderArguments),
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> CommandResult {
     match verb {
         UserVerb::Invite(arguments) => invite::run(connection, arguments).await,
         UserVerb::List => {
             let accounts = users(connection).await?;
-            connection.output.result(&accounts, |accounts| {
+            connection.print(&accounts, |accounts| {
                 let header = ["NAME", "ROLES", "LOGS IN WITH", "LAST LOGIN"];
                 table(&header, accounts.iter().map(row))
             })
@@ -64,7 +64,7 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), 
         UserVerb::Show { name: None } => whoami(connection).await,
         UserVerb::Show { name: Some(name) } => {
             let account = user(connection, name, format!("show `{name}`")).await?;
-            connection.output.result(&account, describe)
+            connection.print(&account, describe)
         }
         UserVerb::Role(arguments) => role::run(connection, arguments).await,
         UserVerb::Key(verb) => key::run(connection, verb).await,
@@ -78,15 +78,11 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), 
     }
 }
 
-async fn users(connection: &Connection) -> Result<Vec<UserView>, CommandError> {
+async fn users(connection: &Connection) -> CommandResult<Vec<UserView>> {
     connection.get(&LIST, (), LIST.action).await
 }
 
-async fn user(
-    connection: &Connection,
-    name: &UserName,
-    action: String,
-) -> Result<UserView, CommandError> {
+async fn user(connection: &Connection, name: &UserName, action: String) -> CommandResult<UserView> {
     let mut accounts = users(connection).await?.into_iter();
     accounts.find(|user| user.name == *name).ok_or_else(|| {
         let reason = "there is no user with this name";
@@ -94,17 +90,15 @@ async fn user(
     })
 }
 
-async fn whoami(connection: &Connection) -> Result<(), CommandError> {
+async fn whoami(connection: &Connection) -> CommandResult {
     let identity = connection.get(&WHOAMI, (), WHOAMI.action).await?;
-    connection
-        .output
-        .result(&identity, |identity: &WhoamiView| {
-            let kind = if identity.is_person { "" } else { "token " };
-            let end = identity
-                .expires
-                .map_or_else(String::new, |end| format!(" ({})", in_future(end)));
-            format!("{kind}{}{end}\n{}", identity.name, lines(&identity.roles))
-        })
+    connection.print(&identity, |identity: &WhoamiView| {
+        let kind = if identity.is_person { "" } else { "token " };
+        let end = identity
+            .expires
+            .map_or_else(String::new, |end| format!(" ({})", in_future(end)));
+        format!("{kind}{}{end}\n{}", identity.name, lines(&identity.roles))
+    })
 }
 
 fn describe(user: &UserView) -> String {
@@ -174,9 +168,9 @@ fn row(user: &UserView) -> Vec<String> {
     ]
 }
 
-async fn groups(connection: &Connection) -> Result<(), CommandError> {
+async fn groups(connection: &Connection) -> CommandResult {
     let groups = connection.get(&GROUPS, (), GROUPS.action).await?;
-    connection.output.result(&groups, |groups| {
+    connection.print(&groups, |groups| {
         let row = |group: &GroupView| vec![group.name.clone(), describe_roles(&group.roles)];
         table(&["GROUP", "ROLES"], groups.iter().map(row))
     })
@@ -187,7 +181,7 @@ async fn remove(
     name: &UserName,
     keeps_tokens: bool,
     is_confirmed: bool,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!("remove `{name}`");
     let account = user(connection, name, action.clone()).await?;
     if !is_confirmed {

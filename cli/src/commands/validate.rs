@@ -11,7 +11,7 @@ use common::manifest::runtime::SHELL;
 use common::time::Timestamp;
 use serde::Serialize;
 
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::projects::manifest::{self, Manifest};
 use crate::terminal::output::Output;
 use crate::terminal::value;
@@ -45,7 +45,7 @@ struct DueCron {
 }
 
 /// Checks a manifest, or prints the schema of manifests.
-pub(crate) fn run(arguments: &ValidateArguments, output: Output) -> Result<(), CommandError> {
+pub(crate) fn run(arguments: &ValidateArguments, output: Output) -> CommandResult {
     if arguments.schema {
         return output.result(&common::manifest::schema(), |schema| format!("{schema:#}"));
     }

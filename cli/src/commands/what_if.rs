@@ -6,7 +6,7 @@ use common::api::moves::{LOSS, NodeLoss};
 
 use super::cluster::rebalance::table_of;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::value::{self, NodeArgument};
 
 #[derive(Debug, Subcommand)]
@@ -19,13 +19,11 @@ pub(crate) enum WhatIfVerb {
     },
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &WhatIfVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &WhatIfVerb) -> CommandResult {
     let WhatIfVerb::Lose { node } = verb;
     let node = connection.node(node).await?;
     let loss = connection.client.get(&LOSS, node, &NoQuery {}).await;
-    connection
-        .output
-        .result(&loss.map_err(connection.failed(LOSS.action))?, human)
+    connection.print(&loss.map_err(connection.failed(LOSS.action))?, human)
 }
 
 fn human(loss: &NodeLoss) -> String {

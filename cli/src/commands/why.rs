@@ -7,7 +7,7 @@ use common::id::{ApplicationName, InstanceId, JobId};
 use host::printable;
 
 use crate::connection::{Connection, last_output};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::value;
 
 /// The one thing that can be explained without a leader.
@@ -49,16 +49,13 @@ impl std::str::FromStr for Subject {
     }
 }
 
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &WhyArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &WhyArguments) -> CommandResult {
     explain(connection, arguments)
         .await
         .map_err(|error| error.without_leader(WITHOUT_LEADER))
 }
 
-async fn explain(connection: &Connection, arguments: &WhyArguments) -> Result<(), CommandError> {
+async fn explain(connection: &Connection, arguments: &WhyArguments) -> CommandResult {
     let mut application = None;
     let mut query = ReasonQuery::default();
     let action = match &arguments.subject {
@@ -89,7 +86,7 @@ async fn explain(connection: &Connection, arguments: &WhyArguments) -> Result<()
         let lines = last_output::collect(connection, view, gone).await;
         explanation.lines.extend(lines);
     }
-    connection.output.result(&explanation, human)
+    connection.print(&explanation, human)
 }
 
 fn human(explanation: &Explanation) -> String {

@@ -12,7 +12,7 @@ use common::workspace::WorkspaceLimits;
 use indicatif::BinaryBytes;
 
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::table;
 
 #[derive(Debug, Subcommand)]
@@ -83,7 +83,7 @@ impl std::str::FromStr for Limit {
     }
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> CommandResult {
     match verb {
         WorkspaceVerb::List => list(connection).await,
         WorkspaceVerb::Create(arguments) => create(connection, arguments).await,
@@ -93,13 +93,13 @@ pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Result
     }
 }
 
-async fn list(connection: &Connection) -> Result<(), CommandError> {
+async fn list(connection: &Connection) -> CommandResult {
     let workspaces = connection
         .client
         .workspaces()
         .await
         .map_err(connection.failed("list the workspaces"))?;
-    connection.output.result(&workspaces, |workspaces| {
+    connection.print(&workspaces, |workspaces| {
         let rows = workspaces.iter().map(|workspace| {
             vec![
                 workspace.stub.to_string(),
@@ -111,24 +111,17 @@ async fn list(connection: &Connection) -> Result<(), CommandError> {
     })
 }
 
-async fn set(
-    connection: &Connection,
-    arguments: &change::SetArguments,
-) -> Result<(), CommandError> {
+async fn set(connection: &Connection, arguments: &change::SetArguments) -> CommandResult {
     let stub = &arguments.stub;
     let wanted = arguments.change(&change::find(connection, stub).await?.policy);
     if wanted != WorkspaceChange::default() {
         change::send(connection, stub, &wanted).await?;
-        connection
-            .progress
-            .line("Each application gets this with its next deployment or restart.");
+        connection.inform("Each application gets this with its next deployment or restart.");
     }
-    connection
-        .output
-        .result(&change::find(connection, stub).await?, change::describe)
+    connection.print(&change::find(connection, stub).await?, change::describe)
 }
 
-async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<(), CommandError> {
+async fn create(connection: &Connection, arguments: &CreateArguments) -> CommandResult {
     let (stub, name) = (&arguments.stub, arguments.name.as_deref());
     let tags = arguments
         .tags
@@ -139,11 +132,8 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
     if let Some(like) = &arguments.like {
         // Creating is repeatable, but must not let the applications of an existing workspace expire.
         if change::find(connection, stub).await.is_ok() {
-            let error = CommandError::new(
-                code::FAILED,
-                format!("create workspace `{stub}`"),
-                "it already exists",
-            );
+            let error =
+                CommandError::failed(format!("create workspace `{stub}`"), "it already exists");
             return Err(error.next("change it with `pm workspace set` and `pm workspace limit`"));
         }
         model = Some(change::load_template(connection, like).await?);
@@ -172,7 +162,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
         change::send(connection, stub, &wanted).await?;
         workspace = change::find(connection, stub).await?;
     }
-    connection.output.result(&workspace, |workspace| {
+    connection.print(&workspace, |workspace| {
         format!(
             "Created workspace `{}`; `pm --workspace {0} deploy DIR` deploys to it.",
             workspace.stub
@@ -180,7 +170,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
     })
 }
 
-async fn delete(connection: &Connection, stub: &WorkspaceStub) -> Result<(), CommandError> {
+async fn delete(connection: &Connection, stub: &WorkspaceStub) -> CommandResult {
     connection
         .change(
             &DELETE,
@@ -189,13 +179,11 @@ async fn delete(connection: &Connection, stub: &WorkspaceStub) -> Result<(), Com
             &format!("delete workspace `{stub}`"),
         )
         .await?;
-    connection
-        .output
-        .result(&stub, |stub| format!("Deleted workspace `{stub}`."))
+    connection.print(&stub, |stub| format!("Deleted workspace `{stub}`."))
 }
 
 /// Changes the given limits, and shows all of them.
-async fn limit(connection: &Connection, arguments: &LimitArguments) -> Result<(), CommandError> {
+async fn limit(connection: &Connection, arguments: &LimitArguments) -> CommandResult {
     let stub = &arguments.stub;
     let action = format!("limit workspace `{stub}`");
     let client = &connection.client;
@@ -219,20 +207,18 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> Result<()
             .await?;
         quota.limits = limits;
     }
-    connection
-        .output
-        .result(&quota, |QuotaView { limits, used }| {
-            let count = |number: Option<u64>| number.map(|number| number.to_string());
-            let size = |bytes: Option<u64>| bytes.map(|bytes| BinaryBytes(bytes).to_string());
-            let rows = [
-                ("instances", count(used.instances), count(limits.instances)),
-                ("memory", size(used.memory), size(limits.memory)),
-                ("services", count(used.services), count(limits.services)),
-            ];
-            let row = |(what, used, maximum): (&str, Option<String>, Option<String>)| {
-                let maximum = maximum.unwrap_or_else(|| "-".to_owned());
-                vec![what.to_owned(), used.unwrap_or_default(), maximum]
-            };
-            table(&["OF", "USED", "AT MOST"], rows.map(row))
-        })
+    connection.print(&quota, |QuotaView { limits, used }| {
+        let count = |number: Option<u64>| number.map(|number| number.to_string());
+        let size = |bytes: Option<u64>| bytes.map(|bytes| BinaryBytes(bytes).to_string());
+        let rows = [
+            ("instances", count(used.instances), count(limits.instances)),
+            ("memory", size(used.memory), size(limits.memory)),
+            ("services", count(used.services), count(limits.services)),
+        ];
+        let row = |(what, used, maximum): (&str, Option<String>, Option<String>)| {
+            let maximum = maximum.unwrap_or_else(|| "-".to_owned());
+            vec![what.to_owned(), used.unwrap_or_default(), maximum]
+        };
+        table(&["OF", "USED", "AT MOST"], rows.map(row))
+    })
 }

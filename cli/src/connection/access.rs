@@ -13,7 +13,7 @@ use common::time::{Span, Timestamp};
 use pacemaker_client::Client;
 
 use super::credentials::{Login, Logins};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::Format;
 use crate::terminal::value;
 
@@ -75,7 +75,7 @@ pub(crate) struct Access {
 
 impl Access {
     /// Takes the URL from `--url`, `PM_URL` or the login, and the token from `PM_TOKEN` or the login.
-    pub(crate) fn choose(global: &GlobalArguments) -> Result<Self, CommandError> {
+    pub(crate) fn choose(global: &GlobalArguments) -> CommandResult<Self> {
         const ACTION: &str = "reach a cluster";
         let token = token_variable();
         let logins = match (&global.url, &token) {
@@ -124,7 +124,7 @@ impl Access {
         }
     }
 
-    pub(crate) fn client(&self) -> Result<Client, CommandError> {
+    pub(crate) fn client(&self) -> CommandResult<Client> {
         let Self {
             url,
             endpoints,
@@ -168,7 +168,7 @@ fn endpoints(url: &str, known: Option<&Login>) -> Vec<String> {
 }
 
 /// Reads the certificate of an authority.
-pub(crate) fn read_authority(path: &Path) -> Result<String, CommandError> {
+pub(crate) fn read_authority(path: &Path) -> CommandResult<String> {
     // Where variables are configured, there is often no place for files.
     if let Some(text) = path.to_str().filter(|text| text.starts_with(PEM)) {
         return Ok(text.to_owned());

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 
 /// The largest login file that is read; a login has a few hundred bytes.
 const LOGIN_MAX_BYTES: u64 = 1024 * 1024;
@@ -64,11 +64,11 @@ impl Login {
 
 impl Logins {
     /// Reads the file. Without one, there are no logins.
-    pub(crate) fn load() -> Result<Self, CommandError> {
+    pub(crate) fn load() -> CommandResult<Self> {
         Self::load_from(&path()?)
     }
 
-    fn load_from(path: &Path) -> Result<Self, CommandError> {
+    fn load_from(path: &Path) -> CommandResult<Self> {
         let action = || format!("read the logins in {}", path.display());
         let metadata = match fs::metadata(path) {
             Ok(metadata) => metadata,
@@ -166,7 +166,7 @@ impl Logins {
     }
 
     /// Replaces the file.
-    pub(crate) fn save(&self) -> Result<PathBuf, CommandError> {
+    pub(crate) fn save(&self) -> CommandResult<PathBuf> {
         let path = path()?;
         let bytes = serde_json::to_vec_pretty(self)
             .map_err(|error| CommandError::new("output", "save the login", error.to_string()))?;
@@ -181,7 +181,7 @@ fn normalize_url(url: &str) -> String {
     url.trim_end_matches('/').to_ascii_lowercase()
 }
 
-fn path() -> Result<PathBuf, CommandError> {
+fn path() -> CommandResult<PathBuf> {
     let not_empty = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let base = not_empty("XDG_CONFIG_HOME")
         .map(PathBuf::from)

@@ -11,7 +11,7 @@ use common::job::{Job, JobKind, JobState, Step, StepName};
 use tokio::time::Instant;
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::variant_name;
 use crate::terminal::suggestion::typed_application;
 
@@ -29,7 +29,7 @@ pub(crate) async fn follow(
     connection: &Connection,
     job: JobId,
     action: &str,
-) -> Result<JobView, CommandError> {
+) -> CommandResult<JobView> {
     let output = JobOutput {
         connection,
         job,
@@ -71,12 +71,9 @@ pub(crate) async fn follow(
             format!("job {job} was aborted; {}", view.job.describe_leftovers()),
         )
         .job(job)),
-        JobState::Waiting | JobState::Running => Err(CommandError::new(
-            code::FAILED,
-            action,
-            "the job stopped without a final state",
-        )
-        .job(job)),
+        JobState::Waiting | JobState::Running => {
+            Err(CommandError::failed(action, "the job stopped without a final state").job(job))
+        }
     }
 }
 
@@ -132,11 +129,7 @@ fn failure(view: &JobView, action: &str) -> CommandError {
     error
 }
 
-async fn follow_steps(
-    connection: &Connection,
-    job: JobId,
-    action: &str,
-) -> Result<JobView, CommandError> {
+async fn follow_steps(connection: &Connection, job: JobId, action: &str) -> CommandResult<JobView> {
     let mut after = Generation(0);
     let mut shown = StepsShown::default();
     let mut silent_since: Option<Instant> = None;
@@ -153,7 +146,7 @@ async fn follow_steps(
             }
             Err(error) if error.is_unreachable() => {
                 let since = *silent_since.get_or_insert_with(|| {
-                    connection.progress.line(
+                    connection.inform(
                         "the cluster does not respond; trying again (the job continues there)",
                     );
                     Instant::now()
@@ -301,7 +294,7 @@ impl JobOutput<'_> {
 
     fn show(&self, line: &[u8]) {
         let line = heart::process::last_output::render(line);
-        self.connection.progress.line(&format!("    | {line}"));
+        self.connection.inform(&format!("    | {line}"));
         if !line.trim().is_empty() {
             self.last.replace(Some(line));
         }

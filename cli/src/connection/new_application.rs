@@ -35,7 +35,7 @@ pub(crate) async fn warn_if_new(connection: &Connection, name: &ApplicationName)
         let typed = with_workspace(name.as_str(), workspace);
         format!(" Did you mean `{suggestion}`? Then undo this with `pm app delete {typed}`.")
     });
-    connection.progress.line(&format!(
+    connection.inform(&format!(
         "There is no application `{name}` in workspace `{workspace}` yet.{suggestion}"
     ));
 }

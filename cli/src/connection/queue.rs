@@ -3,7 +3,7 @@
 use common::id::{ApplicationName, Generation};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Requests a change. If another change of the application is in progress, this prints a message, waits for its end,
 /// and tries again.
@@ -11,8 +11,8 @@ pub(crate) async fn when_idle<T>(
     connection: &Connection,
     name: &ApplicationName,
 
-    send: impl AsyncFn() -> Result<T, CommandError>,
-) -> Result<T, CommandError> {
+    send: impl AsyncFn() -> CommandResult<T>,
+) -> CommandResult<T> {
     loop {
         let answer = send().await;
         if !answer.as_ref().is_err_and(|error| error.code == "busy") {
@@ -22,7 +22,7 @@ pub(crate) async fn when_idle<T>(
         let Some(job) = connection.application(name).await?.job else {
             continue;
         };
-        connection.progress.line(&format!(
+        connection.inform(&format!(
             "waiting for job {job} of `{name}` to finish (`pm job abort {job}` aborts it)"
         ));
         let mut after = Generation(0);

@@ -130,7 +130,7 @@ fn join_error(action: String, endpoints: &str, error: &JoinError) -> CommandErro
             "create a new token with `pm cluster token --roles ROLES`, on a machine where you are logged in",
         ),
         JoinError::Key(error) | JoinError::Identity(error) => {
-            CommandError::new(code::FAILED, action, host::error_chain(error))
+            CommandError::failed(action, host::error_chain(error))
         }
     }
 }

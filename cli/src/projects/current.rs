@@ -7,7 +7,7 @@ use common::api::ApplicationView;
 
 use super::manifest;
 use super::origin::Project;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 
 const ACTION: &str = "find the application of this directory";
 
@@ -16,7 +16,7 @@ const ACTION: &str = "find the application of this directory";
 pub(crate) fn application(
     start: &Path,
     existing: &[ApplicationView],
-) -> Result<Option<String>, CommandError> {
+) -> CommandResult<Option<String>> {
     let is_top = |path: &&Path| path.join(".git").exists() || path.join(".hg").exists();
     let top = start.ancestors().find(is_top);
     // Any user can leave a manifest in a directory such as /tmp.
@@ -60,7 +60,7 @@ pub(crate) fn application(
 }
 
 /// Chooses among the applications that were deployed from one project.
-fn choose(directory: &Path, deployed: &[&str]) -> Result<String, CommandError> {
+fn choose(directory: &Path, deployed: &[&str]) -> CommandResult<String> {
     if let [only] = deployed {
         return Ok((*only).to_owned());
     }
@@ -69,12 +69,12 @@ fn choose(directory: &Path, deployed: &[&str]) -> Result<String, CommandError> {
         .filter(|name| deployed.contains(&name.as_str()))
         .ok_or_else(|| {
             let reason = format!("several were deployed from it: {}", deployed.join(", "));
-            CommandError::new(code::USAGE, ACTION, reason).next("name one of them in the command")
+            CommandError::usage(ACTION, reason).next("name one of them in the command")
         })
 }
 
 /// The name that `pm deploy` uses.
-fn default_name(directory: &Path) -> Result<String, CommandError> {
+fn default_name(directory: &Path) -> CommandResult<String> {
     let manifest = manifest::read(ACTION, directory, None)?;
     Ok(manifest.checked.spec.application.to_string())
 }

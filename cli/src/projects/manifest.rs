@@ -11,7 +11,7 @@ use common::manifest::{self, CheckedManifest, Fault, MANIFEST_MAX_BYTES, Notice}
 use project::{Approach, ComposeSettings};
 
 use super::recognition::recognise;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// The name of a manifest.
 pub(crate) const MANIFEST_FILE: &str = "manifest.yml";
@@ -35,11 +35,7 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     /// The same manifest for an application with another name.
-    pub(crate) fn renamed(
-        self,
-        name: &ApplicationName,
-        action: &str,
-    ) -> Result<Self, CommandError> {
+    pub(crate) fn renamed(self, name: &ApplicationName, action: &str) -> CommandResult<Self> {
         let text = manifest::renamed(&self.text, name).unwrap_or_default();
         let checked = manifest::parse(&text)
             .ok()
@@ -66,7 +62,7 @@ pub(crate) fn read(
     action: &str,
     path: &Path,
     name: Option<&ApplicationName>,
-) -> Result<Manifest, CommandError> {
+) -> CommandResult<Manifest> {
     let failed = |error: &std::io::Error| {
         let action = format!("{action} ({})", path.display());
         CommandError::file(action, error)
@@ -143,7 +139,7 @@ pub(crate) fn detect(
     directory: &Path,
     name: Option<&ApplicationName>,
     RecognitionOptions { runtimes, approach }: RecognitionOptions<'_>,
-) -> Result<Manifest, CommandError> {
+) -> CommandResult<Manifest> {
     let detected = recognise(directory, name, runtimes, approach);
     let detected =
         detected.map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
@@ -177,7 +173,7 @@ pub(crate) fn detect(
 pub(crate) fn find(
     action: &str,
     directory: &Path,
-) -> Result<Option<(PathBuf, Option<Notice>)>, CommandError> {
+) -> CommandResult<Option<(PathBuf, Option<Notice>)>> {
     let (default, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
     match (default.exists(), other.exists()) {
         (true, false) => Ok(Some((default, None))),

@@ -8,7 +8,7 @@ use nix::unistd::{User, getuid};
 
 use super::revision::{git, hg};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 
 /// Lets git read the settings of a repository that belongs to another user, as in containers of continuous
@@ -31,7 +31,7 @@ impl Project<'_> {
         connection: &Connection,
         name: &ApplicationName,
         action: &str,
-    ) -> Result<(), CommandError> {
+    ) -> CommandResult {
         let workspace = Some(&connection.workspace);
         let applications = connection
             .client

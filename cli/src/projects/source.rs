@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::temporary::TemporaryDirectory;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 pub(crate) use credentials::{Credentials, public_part};
 pub(crate) use folder::FolderArguments;
@@ -50,7 +50,7 @@ impl Source {
         repository: &Repository,
         commit: &str,
         application: &str,
-    ) -> Result<Self, CommandError> {
+    ) -> CommandResult<Self> {
         let action = format!("check out commit {commit}");
         let fetched = create_temp_dir(&action)?;
         let directory = fetched.path().join(application);
@@ -100,7 +100,7 @@ impl Source {
     }
 
     /// Refuses links to files outside. Fetched files may be from strangers, and error messages quote manifests.
-    pub(crate) fn check_links(&self, action: &str) -> Result<(), CommandError> {
+    pub(crate) fn check_links(&self, action: &str) -> CommandResult {
         let Some(fetched) = &self.fetched else {
             return Ok(());
         };
@@ -125,7 +125,7 @@ impl Source {
         location: &Path,
         branch: Option<&str>,
         commit: Option<&str>,
-    ) -> Result<Self, CommandError> {
+    ) -> CommandResult<Self> {
         let text = location.to_string_lossy();
         if is_repository(&text) {
             let wanted = RemoteRevision {
@@ -138,11 +138,7 @@ impl Source {
         }
         if branch.is_some() || commit.is_some() {
             let reason = "--branch and --commit need the address of a repository: give that, or check out the branch or commit yourself";
-            return Err(CommandError::new(
-                code::USAGE,
-                format!("deploy {text}"),
-                reason,
-            ));
+            return Err(CommandError::usage(format!("deploy {text}"), reason));
         }
         let name = text.to_ascii_lowercase();
         // This also matches `.tar.gz`, which has two extensions.
@@ -185,7 +181,7 @@ pub(crate) fn is_repository(text: &str) -> bool {
 
 impl RemoteRevision<'_> {
     /// Fetches the repository with git or Mercurial.
-    pub(crate) fn fetch(&self) -> Result<Source, CommandError> {
+    pub(crate) fn fetch(&self) -> CommandResult<Source> {
         let action = format!("fetch {}", without_password(self.address));
         let fetched = create_temp_dir(&action)?;
         let address = self.address.trim_end_matches('/');
@@ -204,7 +200,7 @@ impl RemoteRevision<'_> {
         })
     }
 
-    fn fetch_by_git(&self, directory: &Path, action: &str) -> Result<(), CommandError> {
+    fn fetch_by_git(&self, directory: &Path, action: &str) -> CommandResult {
         let git = || {
             let mut command = git();
             self.credentials.add_to(&mut command);
@@ -240,12 +236,7 @@ impl RemoteRevision<'_> {
         run(command, "git", action)
     }
 
-    fn fetch_by_mercurial(
-        &self,
-        address: &str,
-        directory: &Path,
-        action: &str,
-    ) -> Result<(), CommandError> {
+    fn fetch_by_mercurial(&self, address: &str, directory: &Path, action: &str) -> CommandResult {
         let mut command = Command::new("hg");
         command.args(["clone", "--quiet"]).env("HGPLAIN", "1");
         if let Some(revision) = self.commit.or(self.branch) {
@@ -256,7 +247,7 @@ impl RemoteRevision<'_> {
     }
 }
 
-fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> Result<Source, CommandError> {
+fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source> {
     let action = format!("unpack {}", archive.display());
     let fetched = create_temp_dir(&action)?;
     let name = archive.file_name().unwrap_or_default().to_string_lossy();
@@ -318,12 +309,12 @@ pub(crate) fn git() -> Command {
     command
 }
 
-fn create_temp_dir(action: &str) -> Result<TemporaryDirectory, CommandError> {
+fn create_temp_dir(action: &str) -> CommandResult<TemporaryDirectory> {
     TemporaryDirectory::new().map_err(|error| CommandError::file(action, &error))
 }
 
 /// Runs a program, and shows its messages only if it fails.
-fn run_quietly(mut command: Command, program: &str, action: &str) -> Result<(), CommandError> {
+fn run_quietly(mut command: Command, program: &str, action: &str) -> CommandResult {
     match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => {
@@ -341,7 +332,7 @@ fn run_quietly(mut command: Command, program: &str, action: &str) -> Result<(), 
 }
 
 /// Runs a program that reports its own errors, and may ask for a password.
-fn run(mut command: Command, program: &str, action: &str) -> Result<(), CommandError> {
+fn run(mut command: Command, program: &str, action: &str) -> CommandResult {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => {

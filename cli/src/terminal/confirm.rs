@@ -2,16 +2,11 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// Says what will happen, and asks the user to type `expected`. If there is no terminal, or the input differs, this fails
 /// and names `yes_command`, the command that does not ask.
-pub(crate) fn ask(
-    warning: &str,
-    expected: &str,
-    action: &str,
-    yes_command: &str,
-) -> Result<(), CommandError> {
+pub(crate) fn ask(warning: &str, expected: &str, action: &str, yes_command: &str) -> CommandResult {
     let refused =
         |reason: String| CommandError::new(code::NOT_CONFIRMED, action, reason).next(yes_command);
     if !io::stdin().is_terminal() {

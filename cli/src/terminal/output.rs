@@ -13,7 +13,7 @@ use common::time::{Span, Timestamp};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::Serialize;
 
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -46,7 +46,7 @@ impl Output {
         self,
         value: &T,
         human: impl FnOnce(&T) -> String,
-    ) -> Result<(), CommandError> {
+    ) -> CommandResult {
         let mut text = match self.format {
             Format::Human => human(value),
             Format::Json => serde_json::to_string_pretty(value).map_err(|error| {
@@ -71,7 +71,7 @@ impl Output {
     }
 
     /// Prints bytes unchanged, such as lines of a log.
-    pub(crate) fn bytes(self, bytes: &[u8]) -> Result<(), CommandError> {
+    pub(crate) fn bytes(self, bytes: &[u8]) -> CommandResult {
         let mut stdout = std::io::stdout().lock();
         match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
             // The reader closed stdout, as in `pm status | head -1`.

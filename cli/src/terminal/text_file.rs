@@ -5,13 +5,13 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use super::value::STANDARD_STREAM;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// More than a bundle of all public root certificates.
 const MAX_BYTES: u64 = 1024 * 1024;
 
 /// The text of a file, or of standard input for `-`, in any encoding that editors save.
-pub(crate) fn read(path: &Path) -> Result<String, CommandError> {
+pub(crate) fn read(path: &Path) -> CommandResult<String> {
     let bytes = bytes(path)?;
     // Only comments can be in a legacy encoding: keys and certificates are ASCII.
     let text = common::text::decode(&bytes);
@@ -19,7 +19,7 @@ pub(crate) fn read(path: &Path) -> Result<String, CommandError> {
 }
 
 /// The same for a page that people will read, where a legacy encoding is an error.
-pub(crate) fn read_page(path: &Path) -> Result<String, CommandError> {
+pub(crate) fn read_page(path: &Path) -> CommandResult<String> {
     let refuse =
         |reason: String| CommandError::new(code::FILE, format!("read {}", path.display()), reason);
     match common::text::decode(&bytes(path)?) {
@@ -29,7 +29,7 @@ pub(crate) fn read_page(path: &Path) -> Result<String, CommandError> {
     }
 }
 
-fn bytes(path: &Path) -> Result<Vec<u8>, CommandError> {
+fn bytes(path: &Path) -> CommandResult<Vec<u8>> {
     let action = format!("read {}", path.display());
     let mut bytes = Vec::new();
     let read = if path == Path::new(STANDARD_STREAM) {

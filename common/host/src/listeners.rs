@@ -3,9 +3,8 @@
 //! A socket stays open while any process has it, and the kernel queues its connections meanwhile. So a port can pass
 //! from one program to the next without refusing a connection, and the first program need not cooperate.
 
-use std::fs;
-use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::{fs, io};
 
 use rustix::io::Errno;
 use rustix::net::sockopt::socket_acceptconn;

@@ -5,10 +5,9 @@
 //! Everything is done relative to open directories, which are never opened through symbolic links, so nothing outside
 //! is ever touched.
 
-use std::fs;
-use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
+use std::{fs, io};
 
 use rustix::fs::{
     AtFlags, CWD, Dir, Mode, OFlags, chmodat, fchmod, fstat, openat, renameat, unlinkat,

@@ -1,8 +1,7 @@
 //! Finds the logs on a disk, and their owners.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use common::api::logs::LogOwner;
 use common::application::LogRetention;

@@ -6,8 +6,7 @@ pub(crate) mod write;
 use std::collections::BTreeMap;
 
 use common::application::keep::KeptPath;
-use common::manifest::service;
-use common::manifest::{runtime, variable_name};
+use common::manifest::{runtime, service, variable_name};
 use serde_json::Value;
 
 use super::{ComposeSettings, DetectedProject};

@@ -5,10 +5,9 @@ mod wordpress;
 use common::manifest::runtime;
 use serde_json::Value;
 
-use super::Source;
 use super::draft::{Draft, Program};
-use super::node;
 use super::version::VersionSource;
+use super::{Source, node};
 
 const FILE: &str = "composer.json";
 const VERSION: VersionSource = VersionSource {

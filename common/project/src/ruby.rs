@@ -2,10 +2,9 @@
 
 use common::manifest::runtime;
 
-use super::Source;
 use super::draft::{Draft, Program};
-use super::node;
 use super::version::VersionSource;
+use super::{Source, node};
 
 const FILE: &str = "Gemfile";
 const VERSION: VersionSource = VersionSource {

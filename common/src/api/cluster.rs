@@ -202,11 +202,5 @@ pub struct JoinTokenCreated {
     pub expires: Timestamp,
 }
 
-/// Leaves out the token.
-impl std::fmt::Debug for JoinTokenCreated {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinTokenCreated")
-            .field("expires", &self.expires)
-            .finish_non_exhaustive()
-    }
-}
+// Leaves out the token.
+crate::debug_fields!(JoinTokenCreated, expires);

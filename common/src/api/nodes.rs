@@ -173,14 +173,8 @@ pub struct JoinRequest {
     pub description: NodeDescription,
 }
 
-/// Leaves out the secret.
-impl std::fmt::Debug for JoinRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinRequest")
-            .field("description", &self.description)
-            .finish_non_exhaustive()
-    }
-}
+// Leaves out the secret.
+crate::debug_fields!(JoinRequest, description);
 
 /// What a new node needs to take part in the cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -200,15 +194,8 @@ pub struct JoinAnswer {
     pub pacemakers: Vec<String>,
 }
 
-/// Leaves out the key.
-impl std::fmt::Debug for JoinAnswer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinAnswer")
-            .field("node", &self.node)
-            .field("cluster", &self.cluster)
-            .finish_non_exhaustive()
-    }
-}
+// Leaves out the key.
+crate::debug_fields!(JoinAnswer, node, cluster);
 
 /// A request to renew the certificate that the node presents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -6,15 +6,14 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::Fault;
 use super::check::did_you_mean;
 use super::excerpt::excerpt;
 use super::fault::{Faults, describe_node};
-use super::mistake;
 use super::path::Path;
 use super::read::json_map;
 use super::suggest::nearest;
 use super::tree::{self, Content, Entry, Node, Position};
+use super::{Fault, mistake};
 
 /// A setting in the file.
 #[derive(Clone, Debug, PartialEq)]

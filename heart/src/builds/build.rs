@@ -504,11 +504,8 @@ fn aborted() -> Failure {
 async fn blocking(
     work: impl FnOnce() -> std::io::Result<()> + Send + 'static,
 ) -> Result<(), Failure> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .unwrap_or_else(|error| Err(std::io::Error::other(error)))
-        .map_err(|error| {
-            let text = format!("could not create or remove the build's directory: {error}");
-            failure(FailureCode::Disk, text)
-        })
+    host::blocking(work).await.map_err(|error| {
+        let text = format!("could not create or remove the build's directory: {error}");
+        failure(FailureCode::Disk, text)
+    })
 }

@@ -1,9 +1,9 @@
 //! Limits the number of builds at once, and knows which jobs the others wait for.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use common::id::JobId;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The builds of a heart, which start in the order of their arrival.
@@ -39,25 +39,21 @@ impl BuildQueue {
         let permit = if let Ok(permit) = self.permits.try_acquire() {
             permit
         } else {
-            let others = self.running().iter().copied().collect();
+            let others = self.running.lock().iter().copied().collect();
             let (permit, ()) = tokio::join!(self.permits.acquire(), on_wait(others));
             permit.expect("the semaphore is never closed")
         };
-        self.running().insert(job);
+        self.running.lock().insert(job);
         BuildPermit {
             queue: self,
             job,
             _permit: permit,
         }
     }
-
-    fn running(&self) -> MutexGuard<'_, BTreeSet<JobId>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for BuildPermit<'_> {
     fn drop(&mut self) {
-        self.queue.running().remove(&self.job);
+        self.queue.running.lock().remove(&self.job);
     }
 }

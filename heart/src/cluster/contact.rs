@@ -4,12 +4,13 @@
 //! after ours. The lease of the shims (`shim::lease`) ends at the same time, and they enforce it when this heart
 //! cannot.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::id::NodeId;
 use common::time::Span;
 use pacemaker_client::Client;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -98,12 +99,12 @@ impl Contact {
 
     /// Records whether the cluster has removed this node.
     pub(crate) fn record_removed(&self, is_removed: bool) {
-        self.state().is_removed = is_removed;
+        self.state.lock().is_removed = is_removed;
     }
 
     /// True while the cluster says that it has removed this node, so requests are not urgent.
     pub(crate) fn is_removed(&self) -> bool {
-        self.state().is_removed
+        self.state.lock().is_removed
     }
 
     /// The time since the last acknowledged report was sent.
@@ -113,27 +114,22 @@ impl Contact {
 
     /// When pacemakers responded so far.
     pub(crate) fn last_contact(&self) -> ContactTimes {
-        self.state().last_contact
+        self.state.lock().last_contact
     }
 
     /// The state of the fence at `now`, according to this rule.
     pub(crate) fn evaluate(&self, rule: &mut FenceRule, now: Moment) -> Fence {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.fence = rule.evaluate(state.last_contact, now);
         state.fence
     }
 
     fn change(&self, change: impl FnOnce(&mut ContactTimes)) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         change(&mut state.last_contact);
         if state.fence != Fence::Open {
             self.reconnected.notify_one();
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, ContactState> {
-        // Each update is a single assignment, so a panic elsewhere leaves the state consistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -17,14 +17,12 @@ use common::protocol::ProtocolVersion;
 use common::time::Span;
 use host::error_chain;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use super::contact::{PacemakerContext, REMOVED_DELAY, node_ttl};
 use super::follow::Assignments;
 use crate::crash_point::CrashPoint;
 use crate::instances::keep_lease::LeaseKeeper;
-use crate::instances::snapshot::Snapshot;
-use crate::instances::snapshot::Usages;
+use crate::instances::snapshot::{Snapshot, Usages};
 use crate::metrics::Metrics;
 use crate::output::log_drains::DrainStatuses;
 use crate::runtimes::server::watch_programs;
@@ -70,8 +68,7 @@ impl Reporter {
     pub(crate) async fn run(mut self) {
         let incarnation = getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()));
         let mut sequence = 0;
-        let mut ticker = tokio::time::interval(REPORT_INTERVAL.duration());
-        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = host::ticker(REPORT_INTERVAL.duration());
         let mut is_acked = true;
         let mut overloads = overload::Overloads::default();
         let missing = watch_programs(self.assignments.clone(), self.context.directories.clone());

@@ -112,9 +112,7 @@ impl AssignmentStore {
     ) -> io::Result<()> {
         let path = self.path.clone();
         let (key, assignment) = (Arc::clone(&self.key), Arc::clone(assignment));
-        tokio::task::spawn_blocking(move || work(&path, &key, &assignment))
-            .await
-            .unwrap_or_else(|error| Err(io::Error::other(error)))
+        host::blocking(move || work(&path, &key, &assignment)).await
     }
 }
 

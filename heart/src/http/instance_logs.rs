@@ -19,7 +19,7 @@ use common::api::logs::{
 };
 use common::api::{LOG_END, LOG_OFFSET, WATCH_SECONDS, instances};
 use common::id::InstanceId;
-use host::Backoff;
+use host::{Backoff, blocking};
 use logs::Chunk;
 use serde::Deserialize;
 use tokio::sync::Semaphore;
@@ -189,15 +189,6 @@ fn read_from(directory: &Path, query: LogQuery) -> io::Result<LogPart> {
         part.times = logs::times_of_lines(directory, &mut part.chunk, max.min(TIMES_MAX))?;
     }
     Ok(part)
-}
-
-/// Reads files on a thread that may block.
-async fn blocking<T: Send + 'static>(
-    read: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(read)
-        .await
-        .map_err(io::Error::other)?
 }
 
 impl IntoResponse for LogPart {

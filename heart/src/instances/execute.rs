@@ -17,12 +17,13 @@ mod supervise;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use common::assignment::Subject;
 use common::id::InstanceId;
 use common::instance::Failure;
 use pacemaker_client::Client;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -152,7 +153,7 @@ impl Executor {
 
     /// Kills what is left of this run of an instance, unless a task is already doing so.
     pub(crate) fn kill(&self, instance: InstanceId, process: ProcessRecord) {
-        if !self.kills().insert(instance) {
+        if !self.kills.lock().insert(instance) {
             return;
         }
         let executor = self.clone();
@@ -164,7 +165,7 @@ impl Executor {
             {
                 tracing::error!(%instance, %error, "could not kill a process");
             }
-            executor.kills().remove(&instance);
+            executor.kills.lock().remove(&instance);
         });
     }
 
@@ -177,14 +178,9 @@ impl Executor {
 }
 
 impl Shared {
-    fn kills(&self) -> MutexGuard<'_, BTreeSet<InstanceId>> {
-        // Each change is a single step, so a panic elsewhere leaves the set consistent.
-        self.kills.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The instances that need not listen any more, because they were told to end. Only the main loop adds to them.
     pub(crate) fn stopping(&self) -> MutexGuard<'_, BTreeSet<InstanceId>> {
-        self.stopping.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stopping.lock()
     }
 
     /// The user who owns an application's files; none without a sandbox.

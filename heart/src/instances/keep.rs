@@ -11,10 +11,11 @@ mod written;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use common::id::ApplicationId;
 use common::instance::{Failure, FailureCode};
+use parking_lot::Mutex;
 
 use crate::failure::failure;
 
@@ -27,7 +28,7 @@ pub(crate) struct KeepLocks(Mutex<BTreeMap<ApplicationId, Arc<tokio::sync::Mutex
 
 impl KeepLocks {
     pub(crate) fn of(&self, application: ApplicationId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(locks.entry(application).or_default())
     }

@@ -1,8 +1,9 @@
 //! Extends the lease of exclusive instances, without waiting long for the disk.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::process::shim::{BootTime, LeaseFile};
@@ -40,8 +41,7 @@ impl LeaseKeeper {
         }
         let (file, was_written) = (Arc::clone(&self.file), self.is_written);
         let mut writing = tokio::task::spawn_blocking(move || {
-            // The lock guards a single number, so a panic elsewhere leaves it consistent.
-            let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut file = file.lock();
             let extended = file.extend(until);
             if let Err(error) = &extended
                 && was_written

@@ -70,8 +70,7 @@ pub(crate) async fn follow(
     mut assignments: Assignments,
     shutdown: CancellationToken,
 ) {
-    let mut ticker = tokio::time::interval(TABLE_INTERVAL);
-    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticker = host::ticker(TABLE_INTERVAL);
     let (mut written, mut last_error) = (None, None);
     loop {
         let is_check_due = tokio::select! {

@@ -11,7 +11,6 @@ use common::instance::{Failure, FailureCode, InstanceState};
 use common::size::ByteSize;
 use futures_util::TryFutureExt as _;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use super::execute::Executor;
 use super::keep;
@@ -73,8 +72,7 @@ impl UsageMonitor {
 
     /// Measures until the agent shuts down.
     pub(crate) async fn run(mut self) {
-        let mut ticker = tokio::time::interval(POLL_INTERVAL);
-        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = host::ticker(POLL_INTERVAL);
         let mut runs: BTreeMap<InstanceId, WatchedRun> = BTreeMap::new();
         let mut rounds = 0_u32;
         loop {

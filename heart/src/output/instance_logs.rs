@@ -10,7 +10,6 @@ use common::assignment::{AssignedInstance, Assignment};
 use common::id::ApplicationId;
 use common::time::{Span, Timestamp};
 use logs::StoredLog;
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::follow::Assignments;
@@ -94,8 +93,7 @@ pub(crate) async fn enforce_limits(
     assignments: Assignments,
     shutdown: CancellationToken,
 ) {
-    let mut interval = tokio::time::interval(CHECK_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = host::ticker(CHECK_INTERVAL);
     while shutdown
         .run_until_cancelled(interval.tick())
         .await

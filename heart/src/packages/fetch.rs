@@ -13,8 +13,8 @@ mod download;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use common::application::image::ImageSpec;
@@ -26,6 +26,7 @@ use common::size::ByteSize;
 use host::{is_full, remove_if_present};
 use pacemaker_client::Client;
 use package::{Limits, UnpackError};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -154,11 +155,7 @@ impl Lease {
         let metadata = PackageMetadata::read(&package).map_err(|error| space.failure(&error))?;
         let is_space_low = space.available() < metadata.bytes.saturating_mul(LOW_SPACE_COPIES);
         let low_space_lock = &self.packages.low_space_lock;
-        let _guard = is_space_low.then(|| {
-            low_space_lock
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        });
+        let _guard = is_space_low.then(|| low_space_lock.lock());
         if space.available() < metadata.bytes
             && !shares_blocks(&package.join(cache::METADATA_FILE), directory)
         {
@@ -175,11 +172,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut leases = self
-            .packages
-            .leases
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut leases = self.packages.leases.lock();
         if let Some(count) = leases.get_mut(&self.digest) {
             *count -= 1;
             if *count == 0 {
@@ -247,7 +240,7 @@ impl Packages {
     }
 
     fn lease(self: &Arc<Self>, digest: &Digest) -> Lease {
-        let mut leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leases = self.leases.lock();
         *leases.entry(digest.clone()).or_default() += 1;
         drop(leases);
         Lease {
@@ -258,7 +251,7 @@ impl Packages {
 
     /// Joins a running fetch of the package, or starts one.
     fn join_fetch(self: &Arc<Self>, package: &PackageReference) -> watch::Receiver<Outcome> {
-        let mut fetching = self.fetching.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetching = self.fetching.lock();
         if let Some(in_flight) = fetching.get(&package.digest)
             // Ignore a fetch that has just ended: it may have failed.
             && in_flight.borrow().is_none()
@@ -273,11 +266,7 @@ impl Packages {
         let package = package.clone();
         self.tasks.spawn(async move {
             let result = packages.fetch(&package, &sender).await;
-            packages
-                .fetching
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(&package.digest);
+            packages.fetching.lock().remove(&package.digest);
             sender.send_replace(Some(result));
         });
         receiver

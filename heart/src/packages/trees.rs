@@ -12,13 +12,13 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
 use common::assignment::AssignedInstance;
 use common::digest::Digest;
 use common::instance::Failure;
 use host::remove_if_present;
+use parking_lot::Mutex;
 
 use crate::machine::directories::{Directories, WorkDirectory};
 
@@ -73,16 +73,14 @@ impl Trees {
             name = format!("{name}-{files}");
         }
         let link = || {
-            let _links_guard = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+            let _links_guard = self.links.lock();
             remove_if_present(&directory.tree())?;
             symlink(Path::new("../../trees").join(&name), directory.tree())?;
             fs::create_dir_all(self.directories.trees())
         };
         link().map_err(&disk)?;
         let lock_index = usize::try_from(version.0).unwrap_or_default() % LOCKS;
-        let _guard = self.create_locks[lock_index]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.create_locks[lock_index].lock();
         let tree = self.directories.trees().join(&name);
         if tree.is_dir() {
             return Ok(());
@@ -97,7 +95,7 @@ impl Trees {
     pub(crate) fn sweep(&self) -> io::Result<()> {
         let mut unneeded = Vec::new();
         {
-            let _links_guard = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+            let _links_guard = self.links.lock();
             let needed = self.needed()?;
             for name in names(&self.directories.trees())? {
                 let tree = self.directories.trees().join(&name);

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 use host::remove_if_present;
+use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::RwLock;
@@ -197,9 +198,7 @@ pub(crate) fn request_stop(process: &ProcessRecord) {
 
 /// Kills what is left of a run, including the shim, and waits until it has ended.
 pub(crate) async fn kill(run_directory: PathBuf, instance: InstanceId) -> io::Result<()> {
-    tokio::task::spawn_blocking(move || shim::kill_tree(&run_directory, instance))
-        .await
-        .map_err(io::Error::other)?
+    host::blocking(move || shim::kill_tree(&run_directory, instance)).await
 }
 
 /// Kills what is left of a run, with several attempts, because the next run starts once this one is reported as ended.
@@ -228,9 +227,7 @@ pub(crate) async fn kill_run(
     instance: InstanceId,
     process: ProcessRecord,
 ) -> io::Result<()> {
-    tokio::task::spawn_blocking(move || shim::kill_tree_of(&run_directory, instance, &process))
-        .await
-        .map_err(io::Error::other)?
+    host::blocking(move || shim::kill_tree_of(&run_directory, instance, &process)).await
 }
 
 /// This file exists if the end of the run is in the instance's log. The next run removes it.
@@ -242,7 +239,7 @@ pub(crate) struct StartLocks(Arc<Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>>>);
 
 impl StartLocks {
     pub(crate) fn of(&self, data: &Path) -> Arc<RwLock<()>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(all.entry(data.to_owned()).or_default())
     }

@@ -1,9 +1,8 @@
 //! Gives an application's files to its user.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::{fs, io};
 
 use host::set_owner;
 

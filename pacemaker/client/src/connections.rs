@@ -1,9 +1,10 @@
 //! HTTP connections from node to node, each to one specific node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use common::id::NodeId;
+use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::tls::{ExpectedPeer, Tls};
@@ -77,7 +78,7 @@ impl Connections {
             ConnectionMode::Plain(client) => return Ok(client.clone()),
             ConnectionMode::Tls { tls, pools } => (tls, pools),
         };
-        let mut pools = pools.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = pools.lock();
         let generation = tls.generation();
         if pools.generation != generation || pools.by_node.len() >= NODES_MAX {
             pools.by_node.clear();

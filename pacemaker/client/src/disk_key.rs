@@ -2,10 +2,8 @@
 //!
 //! This protects secrets in single files, such as those in a partial backup, but not from a reader of all files.
 
-use std::fmt;
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 
@@ -16,12 +14,8 @@ const MAGIC: &[u8] = b"paasmaker sealed 1\n";
 /// The node's key for its own files.
 pub struct DiskKey(RandomizedNonceKey);
 
-/// Leaves out the key.
-impl fmt::Debug for DiskKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DiskKey")
-    }
-}
+// Leaves out the key.
+common::debug_fields!(DiskKey);
 
 impl DiskKey {
     /// Reads the key, or creates it. Blocks.

@@ -3,12 +3,12 @@
 //! Use these methods directly, unless an endpoint has many callers: then it has a method of its own in [`Client`].
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use common::api::{Endpoint, Form, Json, Names, NoQuery, Watch, WatchQuery};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
+use parking_lot::Mutex;
 use reqwest::{RequestBuilder, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -120,7 +120,7 @@ impl Client {
         let input = Mutex::new(input.map(reqwest::Body::wrap_stream));
         let (action, path) = (endpoint.action, endpoint.path_to(&names));
         let build = |request: RequestBuilder| {
-            let input = input.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let input = input.lock().take();
             match input {
                 Some(input) => request.body(input),
                 None => request,

@@ -6,27 +6,27 @@
 //! ```
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::{JoinAnswer, JoinRequest, nodes};
 use common::digest::Digest;
 use common::join_token::JoinToken;
 use common::node::NodeDescription;
+use parking_lot::Mutex;
 use reqwest::Url;
-use rustls::CertificateError;
-use rustls::Error as RustlsError;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, Error as RustlsError};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
 use crate::tls::{
-    ExpectedPeer, NodeIdentity, NodeKey, Roots, ServerVerifier, Tls, TlsError, verify_signatures,
+    ExpectedPeer, NodeIdentity, NodeKey, Roots, ServerVerifier, Tls, TlsError, client_config,
+    pem_of, verify_signatures,
 };
-use crate::tls::{client_config, pem_of};
 use crate::transport::{Transport, read_json};
 
 /// How long a pacemaker may take for the TLS handshake.
@@ -193,11 +193,11 @@ enum SeenAuthority {
 
 impl PresentedAuthority {
     fn put(&self, found: SeenAuthority) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = found;
+        *self.0.lock() = found;
     }
 
     fn take(&self) -> SeenAuthority {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 

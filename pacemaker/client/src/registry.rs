@@ -55,12 +55,8 @@ pub struct RemoteImage {
     login: RegistryAuth,
 }
 
-/// Leaves out the login.
-impl std::fmt::Debug for RemoteImage {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("RemoteImage").field(&self.reference).finish()
-    }
-}
+// Leaves out the login.
+common::debug_fields!(RemoteImage, reference);
 
 impl RemoteImage {
     /// The image with a name, for which one of `registries` may have a login or a mirror.

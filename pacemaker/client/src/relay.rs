@@ -3,11 +3,11 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use common::api::{NoQuery, VISITOR, cluster, nodes};
 use common::secret::Secret;
+use parking_lot::Mutex;
 use reqwest::header::{CONNECTION, HOST, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use tokio::time::Instant;
 
@@ -95,7 +95,7 @@ impl Relay {
         let request = reqwest::Request::try_from(http::Request::from_parts(parts, body));
         let answer = self.http.execute(request.map_err(unreachable)?).await;
         let answer = answer.map_err(|error| {
-            *self.found.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.found.lock() = None;
             unreachable(error)
         })?;
         let mut answer = http::Response::from(answer);
@@ -107,7 +107,7 @@ impl Relay {
 
     /// The key that makes pacemakers trust the reported address.
     async fn key(&self) -> Option<Secret> {
-        let lock = || self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.key.lock();
         let cached = lock().clone();
         let (cached, is_fresh) =
             cached.map_or((None, false), |(key, at)| (key, at.elapsed() < KEY_TTL));
@@ -131,11 +131,7 @@ impl Relay {
 
     /// Finds a pacemaker that is ready, because the body of a request can be sent only once.
     async fn ready(&self) -> Result<String, Error> {
-        let found = self
-            .found
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let found = self.found.lock().clone();
         if let Some((endpoint, _)) = found.filter(|(_, at)| at.elapsed() < READY_TTL) {
             return Ok(endpoint);
         }
@@ -151,7 +147,7 @@ impl Relay {
             match response.and_then(reqwest::Response::error_for_status) {
                 Ok(_) => {
                     let found = Some((endpoint.clone(), Instant::now()));
-                    *self.found.lock().unwrap_or_else(PoisonError::into_inner) = found;
+                    *self.found.lock() = found;
                     return Ok(endpoint);
                 }
                 Err(source) => {

@@ -215,11 +215,7 @@ impl Tls {
 #[derive(Clone)]
 pub struct Changes(watch::Receiver<Arc<ActiveIdentity>>);
 
-impl fmt::Debug for Changes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Changes").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Changes);
 
 impl Changes {
     /// Waits for the next replacement; waits forever if the identity was dropped.
@@ -263,13 +259,8 @@ impl ActiveIdentity {
 /// Presents the current certificate.
 pub(crate) struct CertificateResolver(watch::Receiver<Arc<ActiveIdentity>>);
 
-/// Leaves out the key.
-impl fmt::Debug for CertificateResolver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CertificateResolver")
-            .finish_non_exhaustive()
-    }
-}
+// Leaves out the key.
+common::debug_fields!(CertificateResolver);
 
 impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {

@@ -58,12 +58,8 @@ pub(crate) struct Visitor {
     has_seen_stale: Arc<AtomicBool>,
 }
 
-/// Leaves out the token.
-impl std::fmt::Debug for Visitor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Visitor").finish_non_exhaustive()
-    }
-}
+// Leaves out the token.
+common::debug_fields!(Visitor);
 
 /// An error of the API, or of the console itself.
 #[derive(Clone, Debug)]

@@ -3,8 +3,7 @@
 use common::api::{ApplicationView, InstanceTypeView, InstanceView, VersionView};
 use common::id::NodeId;
 use common::instance::InstanceState;
-use common::size::ByteSize;
-use common::time::{Span, Timestamp, latency};
+use common::time::Timestamp;
 use maud::{Markup, html};
 use serde::Serialize;
 

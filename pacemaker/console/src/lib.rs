@@ -26,7 +26,6 @@ mod tails;
 mod tickets;
 mod visitor_connection;
 
-use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
@@ -70,11 +69,7 @@ pub struct Console {
 /// Concurrent [logins](Console::logins) of a company at nine in the morning.
 pub const LOGINS_MAX: usize = 16;
 
-impl fmt::Debug for Console {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Console").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Console);
 
 /// The routes of all pages, without a fallback.
 pub fn routes(console: Console) -> Router {

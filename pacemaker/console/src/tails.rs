@@ -1,11 +1,12 @@
 //! The logs that open pages follow. Each is read once, for any number of readers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::api::{InstanceLogQuery, JobLogQuery, instances, jobs};
 use common::id::{InstanceId, JobId};
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep_until};
 
@@ -139,7 +140,7 @@ impl Reader {
 impl Tails {
     /// Subscribes to a log. The first subscriber's rights are used to read it; if they end, another reader takes over.
     fn follow(&self, visitor: &Visitor, log: Log, offset: u64) -> broadcast::Receiver<Part> {
-        let mut tails = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tails = self.0.lock();
         if let Some(tail) = tails.get(&log).and_then(Weak::upgrade) {
             return tail.subscribe();
         }

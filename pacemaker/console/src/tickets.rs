@@ -7,11 +7,11 @@ mod owner;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use common::secret::Secret;
 use http::HeaderValue;
+use parking_lot::Mutex;
 
 use crate::session;
 
@@ -31,12 +31,8 @@ struct Ticket {
     until: Instant,
 }
 
-/// Leaves out the token.
-impl std::fmt::Debug for Ticket {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Ticket").finish_non_exhaustive()
-    }
-}
+// Leaves out the token.
+common::debug_fields!(Ticket);
 
 impl Tickets {
     /// The path that signs a browser in with this token. None if the request comes from another machine, or there are
@@ -53,7 +49,7 @@ impl Tickets {
 
     fn insert(&self, ticket: &Secret, token: HeaderValue, owner: Option<u32>) -> bool {
         let now = Instant::now();
-        let mut tickets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tickets = self.0.lock();
         tickets.retain(|_, ticket| ticket.until > now);
         if tickets.len() >= TICKETS_MAX {
             return false;
@@ -78,7 +74,7 @@ impl Tickets {
     }
 
     fn redeem(&self, ticket: &str, owner: Option<u32>) -> Option<HeaderValue> {
-        let mut tickets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tickets = self.0.lock();
         let ticket = tickets.remove(ticket)?;
         let counts = ticket.until > Instant::now() && ticket.owner == owner;
         counts.then_some(ticket.token)

@@ -12,7 +12,7 @@ use common::id::Generation;
 use crate::command::{Command, Once};
 use crate::limits::{ONCE_KEY_MAX_CHARACTERS, ONCE_KEYS_MAX};
 use crate::log_command::LogCommand as _;
-use crate::records::outcome::{ApplyContext, Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{ApplyContext, Outcome, Rejection, RejectionCode};
 use crate::records::users::Author;
 use crate::state::{OnceRecord, State};
 use crate::transition::Transition;
@@ -49,9 +49,7 @@ impl State {
     /// The proposer checks this first, and can name those pacemakers.
     fn check_protocol(&self, command: &Command) -> Result<(), Rejection> {
         match command.needs() {
-            Some(feature) if feature.protocol > self.protocol => Err(reject(
-                RejectionCode::ReleaseNotInForce,
-                format!(
+            Some(feature) if feature.protocol > self.protocol => Err(RejectionCode::ReleaseNotInForce.with(format!(
                     "the cluster does not support {} yet: this needs protocol version {}, and it still uses {}: install the new pm on every pacemaker",
                     feature.name, feature.protocol, self.protocol
                 ),
@@ -62,10 +60,8 @@ impl State {
 
     fn check_initialized(&self, command: &Command) -> Result<(), Rejection> {
         if !matches!(command, Command::InitializeCluster(_)) && !self.is_initialized() {
-            return Err(reject(
-                RejectionCode::ClusterState,
-                "the cluster does not exist yet: initialize it first",
-            ));
+            return Err(RejectionCode::ClusterState
+                .with("the cluster does not exist yet: initialize it first"));
         }
         Ok(())
     }
@@ -81,10 +77,9 @@ impl State {
             by,
         } = once;
         if key.is_empty() || key.chars().count() > ONCE_KEY_MAX_CHARACTERS {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!("an idempotency key must have 1 to {ONCE_KEY_MAX_CHARACTERS} characters"),
-            ));
+            return Err(RejectionCode::Invalid.with(format!(
+                "an idempotency key must have 1 to {ONCE_KEY_MAX_CHARACTERS} characters"
+            )));
         }
         if let Command::Once(inner) = &**command {
             return inner.apply(&mut Transition::new(self, *ctx));
@@ -95,12 +90,9 @@ impl State {
         };
         if let Some(record) = self.once.get(key) {
             if record.fingerprint != fingerprint {
-                return Err(reject(
-                    RejectionCode::Invalid,
-                    format!(
-                        "the idempotency key `{key}` was used for another request: use a new one"
-                    ),
-                ));
+                return Err(RejectionCode::Invalid.with(format!(
+                    "the idempotency key `{key}` was used for another request: use a new one"
+                )));
             }
             return Ok(record.outcome.clone());
         }

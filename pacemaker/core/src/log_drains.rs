@@ -13,7 +13,7 @@ use crate::limits::LOG_DRAINS_PER_APPLICATION_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::log_drains::LogDrain;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::Sealed;
 use crate::state::State;
 use crate::text::check_text;
@@ -54,7 +54,7 @@ impl LogCommand for AddLogDrain {
             let reason = format!(
                 "an application can have at most {LOG_DRAINS_PER_APPLICATION_MAX} log drains: remove one first"
             );
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         let versions = application.versions.values();
         let instances = versions.flat_map(|version| state.instances_of(version));
@@ -109,7 +109,7 @@ impl LogCommand for RemoveLogDrain {
             let reason = format!(
                 "the application has no log drain {drain}: `pm app log-drain list {typed}` shows them"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         change.remove_log_drains(self.application, |id| id == self.drain);
         Ok(Outcome::Done)

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::REGISTRIES_PER_WORKSPACE_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Registry, Sealed};
 use crate::state::State;
 use crate::transition::Transition;
@@ -47,7 +47,7 @@ impl LogCommand for SetRegistry {
             .map(|one| one.id)
         else {
             let reason = format!("there is no workspace `{}`", self.workspace);
-            return Err(reject(RejectionCode::WorkspaceNotFound, reason));
+            return Err(RejectionCode::WorkspaceNotFound.with(reason));
         };
         let mut entries = change
             .state
@@ -63,13 +63,13 @@ impl LogCommand for SetRegistry {
                     "the workspace has no registry {}: `pm workspace registry list` shows them",
                     self.host
                 );
-                return Err(reject(RejectionCode::Invalid, reason));
+                return Err(RejectionCode::Invalid.with(reason));
             }
         }
         if entries.len() > REGISTRIES_PER_WORKSPACE_MAX {
             let reason =
                 format!("a workspace can have at most {REGISTRIES_PER_WORKSPACE_MAX} registries");
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         change.state.registries.insert(workspace, entries);
         change

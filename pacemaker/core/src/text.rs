@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::limits::{NAME_MAX_CHARACTERS, TAGS_MAX_BYTES};
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 
 /// The longest beginning of a text that fits into this many bytes.
 pub(crate) fn truncate(text: &str, bytes: usize) -> String {
@@ -28,12 +28,9 @@ pub(crate) fn tail(text: &str, bytes: usize) -> String {
 pub(crate) fn check_text(label: &str, text: &str) -> Result<(), Rejection> {
     let count = text.chars().count();
     if count == 0 || count > NAME_MAX_CHARACTERS || text.chars().any(char::is_control) {
-        return Err(reject(
-            RejectionCode::Invalid,
-            format!(
-                "{label} must have 1 to {NAME_MAX_CHARACTERS} characters, and no control characters"
-            ),
-        ));
+        return Err(RejectionCode::Invalid.with(format!(
+            "{label} must have 1 to {NAME_MAX_CHARACTERS} characters, and no control characters"
+        )));
     }
     Ok(())
 }
@@ -42,12 +39,9 @@ pub(crate) fn check_text(label: &str, text: &str) -> Result<(), Rejection> {
 pub(crate) fn check_tags(label: &str, tags: &BTreeMap<String, Value>) -> Result<(), Rejection> {
     let size = serde_json::to_vec(tags).map_or(usize::MAX, |bytes| bytes.len());
     if size > TAGS_MAX_BYTES {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!(
-                "the tags of {label} have {size} bytes of JSON, and the limit is {TAGS_MAX_BYTES}"
-            ),
-        ));
+        return Err(RejectionCode::LimitExceeded.with(format!(
+            "the tags of {label} have {size} bytes of JSON, and the limit is {TAGS_MAX_BYTES}"
+        )));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fmt, fs, io};
+use std::{fs, io};
 
 use common::digest::Digest;
 use common::time::{Span, Timestamp};
@@ -37,12 +37,8 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// Leaves out the key.
-impl fmt::Debug for Authority {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority").finish_non_exhaustive()
-    }
-}
+// Leaves out the key.
+common::debug_fields!(Authority);
 
 /// Why the authority cannot be used, or did not sign.
 #[derive(Debug, thiserror::Error)]

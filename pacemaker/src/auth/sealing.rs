@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::{fmt, io};
+use std::io;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -27,12 +27,8 @@ pub(crate) struct Sealer {
     nonces: hmac::Key,
 }
 
-/// Leaves out the keys.
-impl fmt::Debug for Sealer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Sealer")
-    }
-}
+// Leaves out the keys.
+common::debug_fields!(Sealer);
 
 /// A secret cannot be opened: it is damaged, or was sealed by another cluster.
 #[derive(Debug, thiserror::Error)]

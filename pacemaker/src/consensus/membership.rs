@@ -24,7 +24,7 @@ use std::time::Duration;
 use common::id::{Generation, NodeId};
 use common::node::Role;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::clocks::Clocks;
@@ -111,8 +111,7 @@ impl Members {
 
     async fn run_membership(&self, stop: &CancellationToken) {
         let mut changes = self.replica.changes();
-        let mut interval = tokio::time::interval(CHECK_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(CHECK_INTERVAL);
         loop {
             let checked_at = Instant::now();
             changes.mark_unchanged();

@@ -6,7 +6,6 @@
 //! This module neither decides what is sent nor repeats a request.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,11 +110,7 @@ pub(crate) struct Pacemakers {
     authorization: Option<HeaderValue>,
 }
 
-impl fmt::Debug for Pacemakers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pacemakers").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Pacemakers);
 
 impl Pacemakers {
     /// `get_group` returns the current group. The other pacemakers recognize this one by its certificate, or else by the

@@ -20,7 +20,7 @@ pub(crate) mod pem;
 mod renewal_information;
 mod sealed;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::id::Generation;
@@ -29,6 +29,7 @@ use host::{Backoff, error_chain};
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordAccount, Rejection, RemoveCertificate};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -143,7 +144,7 @@ impl CertificateIssuer {
             let authority = &state.certificates().authority;
             matches!(authority, Some(Authority::Acme(now)) if now == acme)
         };
-        if !self.context.replica.read(is_wanted) {
+        if !self.context.read(is_wanted) {
             return true;
         }
         let (credentials, thumbprint) = match self.create_account(acme).await {
@@ -177,11 +178,6 @@ impl CertificateIssuer {
         let key = key.transpose().map_err(|error| error_chain(&error))?;
         let created = acme::create_account(acme, key.as_ref()).await;
         created.map_err(|error| error_chain(&error))
-    }
-
-    /// The rate limits that the authority has reported.
-    fn limits(&self) -> MutexGuard<'_, Limits> {
-        self.limits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Proposes a command until the log accepts it, however long that takes: what an authority has signed must not be

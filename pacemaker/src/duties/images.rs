@@ -99,7 +99,7 @@ fn registries(
     context: &ClusterContext,
     workspace: &WorkspaceStub,
 ) -> Result<Vec<RegistryAccess>, OpenError> {
-    context.replica.read(|state| {
+    context.read(|state| {
         let opened = state.registries(workspace).map(|(view, sealed)| {
             let text = context
                 .sealer

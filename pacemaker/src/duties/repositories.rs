@@ -164,7 +164,7 @@ impl Repositories {
 
     /// The workspace and name under which it is deployed; none if it is not wanted now.
     fn target(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
-        self.context.replica.read(|state| {
+        self.context.read(|state| {
             state.repository(due.application).ok()?;
             let application = state.applications().get(&due.application)?;
             let name = application.name.clone();
@@ -194,7 +194,7 @@ impl Repositories {
         workspace: WorkspaceStub,
         application: ApplicationName,
     ) -> Result<Outcome, RetryReason> {
-        let request = self.context.replica.read(|state| {
+        let request = self.context.read(|state| {
             let repository = state.repository(due.application).ok()?;
             let secrets = Secrets::open(&repository.secrets, &self.context)?;
             let branch = due.wanted.branch.as_ref().or(repository.branch.as_ref());
@@ -274,7 +274,7 @@ impl Repositories {
         application: &ApplicationName,
     ) -> Result<Secret, RetryReason> {
         let find_scope = |state: &State| state.deployment_scope(workspace, application);
-        let scope = self.context.replica.read(find_scope);
+        let scope = self.context.read(find_scope);
         let scope =
             scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
         let no_entropy = || RetryReason::Lost("could not generate random bytes".to_owned());
@@ -296,7 +296,7 @@ impl Repositories {
     async fn revoke_token(&self, token: &Secret) {
         let hash = Digest::of(token.reveal().as_bytes());
         let find = |state: &State| Some(state.access_token(hash.as_str())?.id);
-        let Some(token) = self.context.replica.read(find) else {
+        let Some(token) = self.context.read(find) else {
             return;
         };
         if let Err(error) = self

@@ -15,7 +15,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::records::users::{Author, PLATFORM};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::random::random_key;
@@ -117,8 +117,7 @@ impl DutyLoop {
 /// Starts the tasks that are due, and stops all of them when it is dropped.
 async fn work<D: Duty>(mut duty: D, replica: &Replica) {
     let mut changes = replica.changes();
-    let mut clock = tokio::time::interval(POLL_INTERVAL);
-    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut clock = host::ticker(POLL_INTERVAL);
     let mut tasks = JoinSet::new();
     let mut running = BTreeSet::new();
     loop {

@@ -1,13 +1,14 @@
 //! The duty that spreads a type whose instances are all on one node, while other nodes could run some.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::id::InstanceId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MoveInstance};
 use pacemaker_core::instances::{MoveProgress, TypeKey};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
@@ -65,7 +66,7 @@ impl Duty for SpreadDuty {
         let crowded = state.crowded_types().into_iter();
         let crowded = crowded.map(|key| (self.due_at.get(&key).copied().unwrap_or(settled), key));
         self.due_at = crowded.map(|(at, key)| (key, at)).collect();
-        let mut tried = self.tried.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tried = self.tried.lock();
         tried.retain(|_, at| at.elapsed() < RETRY_DELAY);
         let due = self
             .due_at
@@ -90,10 +91,7 @@ impl Duty for SpreadDuty {
         };
         // Also if nothing can move now, so that the other types get their turn.
         let now = Instant::now();
-        self.tried
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(key.clone(), now);
+        self.tried.lock().insert(key.clone(), now);
         let Some(next) = self
             .replica
             .read(|state| state.next_spreading_move(key, &reports))

@@ -7,7 +7,6 @@ use common::api::account::{AccountSession, AccountView, END_OTHER_SESSIONS, END_
 use common::id::TokenId;
 use common::user::UserName;
 use futures_util::future::try_join_all;
-use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, LogOut};
 
@@ -30,8 +29,7 @@ pub(super) fn session_of(caller: &Caller) -> ApiResult<(&UserName, TokenId)> {
     let login = holder.filter(|holder| holder.is_login);
     let session = login.and_then(|holder| holder.user.as_ref().zip(holder.token));
     session.ok_or_else(|| {
-        Failure::new(
-            StatusCode::CONFLICT,
+        Failure::conflict(
             "no_session",
             "This token is not a login.",
             "Only users have an account: log in as a user.",
@@ -42,7 +40,7 @@ pub(super) fn session_of(caller: &Caller) -> ApiResult<(&UserName, TokenId)> {
 fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
     let (name, current) = session_of(caller)?;
     let now = wall_clock();
-    Ok(api.replica.read(|state| {
+    Ok(api.read(|state| {
         let user = state.users().persons.get(name);
         let all = state.users().sessions.values();
         let mut sessions: Vec<AccountSession> = all

@@ -47,15 +47,13 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec<ApplicationView>> {
     let filter = call.query;
-    let mut views = api
-        .replica
-        .read(|state| state.application_views(api.routers));
+    let mut views = api.read(|state| state.application_views(api.routers));
     // Names of applications are not case-sensitive, like the hostnames that are made from them.
     let is_named = |view: &ApplicationView| {
         let name = filter.name.as_ref();
         name.is_none_or(|name| name.eq_ignore_ascii_case(&view.name))
     };
-    api.replica.read(|state| {
+    api.read(|state| {
         views.retain(|view| {
             let scope = Scope::Application(view.id);
             call.caller.has_role(state, UserRole::Viewer, scope)
@@ -89,7 +87,7 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Application
 
 fn add_failing_backups(api: &Api, views: &mut [ApplicationView]) {
     let now = api.replica.now();
-    api.replica.read(|state| {
+    api.read(|state| {
         for view in views {
             view.failing_backups = state.failing_backups(view.id, now);
         }
@@ -128,18 +126,17 @@ async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
 }
 
 fn find_view(api: &Api, caller: &Caller, application: ApplicationId) -> ApiResult<ApplicationView> {
-    api.replica
-        .read(|state| {
-            let mut view = state.application_view(application, api.routers)?;
-            redact_origins(state, caller, std::slice::from_mut(&mut view));
-            Some(view)
-        })
-        .ok_or_else(|| {
-            Failure::not_found(
-                "application_not_found",
-                format!("There is no application {application}; `pm status` lists all."),
-            )
-        })
+    api.read(|state| {
+        let mut view = state.application_view(application, api.routers)?;
+        redact_origins(state, caller, std::slice::from_mut(&mut view));
+        Some(view)
+    })
+    .ok_or_else(|| {
+        Failure::not_found(
+            "application_not_found",
+            format!("There is no application {application}; `pm status` lists all."),
+        )
+    })
 }
 
 /// Proposes a command that starts a job.

@@ -212,10 +212,7 @@ impl Gate {
                 if user.holder.rights.has_in_any_scope(role) {
                     return Ok(());
                 }
-                return Err(self
-                    .api
-                    .replica
-                    .read(|state| user.missing_role(state, role, None)));
+                return Err(self.api.read(|state| user.missing_role(state, role, None)));
             }
             (Access::User(role), Caller::User(user)) => {
                 return self.authorize_user(user, role, path).await;
@@ -240,7 +237,7 @@ impl Gate {
     async fn authorize_user(&self, user: &User, role: UserRole, path: &str) -> ApiResult<()> {
         let rights = &user.holder.rights;
         let check_role = || {
-            self.api.replica.read(|state| {
+            self.api.read(|state| {
                 let scope = match resource::from_path(state, self.route, path) {
                     Resource::Nothing => Scope::Cluster,
                     Resource::Place(scope) if state.allows(rights, UserRole::Viewer, scope) => {
@@ -314,7 +311,7 @@ impl Gate {
             .ok_or_else(|| Failure::unauthenticated("Send `Authorization: Bearer <token>`."))?;
         let hash = token_hash(&token);
         let lookup = || {
-            self.api.replica.read(|state| {
+            self.api.read(|state| {
                 if state.token_role(&hash) == Some(TokenRole::Node) {
                     return Some(Caller::AnyNode);
                 }

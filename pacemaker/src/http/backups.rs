@@ -74,9 +74,7 @@ async fn restore_set(
 }
 
 fn last_set(api: &Api, application: ApplicationId) -> SetAccepted {
-    let last = api
-        .replica
-        .read(|state| state.applications().get(&application)?.last_set.clone());
+    let last = api.read(|state| state.applications().get(&application)?.last_set.clone());
     let services = last.unwrap_or_default().services.into_iter();
     SetAccepted {
         orders: services
@@ -91,8 +89,7 @@ async fn upload(
     Path((application, service)): Path<Service>,
     request: Request,
 ) -> ApiResult<Json<BackupUploaded>> {
-    api.replica
-        .read(|state| state.check_upload(application, &service))?;
+    api.read(|state| state.check_upload(application, &service))?;
     let content = request.into_body().into_data_stream();
     let content = Box::pin(content.map_err(io::Error::other));
     let backups = api.backups();
@@ -102,7 +99,7 @@ async fn upload(
         .map_err(|error| copy_failed(&service, &error))?;
     let digest = command.content.digest.clone();
     propose_as(&api, &caller, Command::AddUpload(command)).await?;
-    let number = api.replica.read(|state| {
+    let number = api.read(|state| {
         let retained = state.backups_of(application, &service)?.kept.iter();
         let matching = retained.filter(|backup| backup.content.digest == digest);
         matching.map(|backup| backup.number).max()
@@ -148,13 +145,11 @@ pub(super) fn last_order(
     application: ApplicationId,
     service: &ServiceName,
 ) -> OrderAccepted {
-    let order = api.replica.read(|state| {
+    let order = api.read(|state| {
         let backups = state.backups_of(application, service);
         backups.map_or(0, |backups| backups.orders)
     });
-    let job = api
-        .replica
-        .read(|state| state.job_of_order(application, service, Some(order)));
+    let job = api.read(|state| state.job_of_order(application, service, Some(order)));
     OrderAccepted {
         order,
         at: None,
@@ -172,7 +167,7 @@ pub(super) async fn wait_for_order(
     let mut changes = api.replica.changes();
     let ended = |state: &State| Some(state.backups_of(application, service)?.ended.clone());
     loop {
-        let ended = api.replica.read(ended).ok_or_else(|| deleted(service))?;
+        let ended = api.read(ended).ok_or_else(|| deleted(service))?;
         if let Some(ended) = ended.filter(|ended| ended.order >= order) {
             let failure = ended.failure.map(io::Error::other);
             return failure.map_or(Ok(()), |reason| Err(copy_failed(service, &reason)));

@@ -36,7 +36,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
-    Ok(api.replica.read(|state| {
+    Ok(api.read(|state| {
         let buckets = state.buckets();
         let bucket = buckets
             .current
@@ -68,7 +68,7 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
                 )
             })?;
             bucket.keeps_versions =
-                keeps_versions && api.replica.read(State::protocol) >= ProtocolVersion::FOURTH;
+                keeps_versions && api.read(State::protocol) >= ProtocolVersion::FOURTH;
             matching_buckets(&api, &store).await
         }
         None => BTreeSet::new(),
@@ -101,7 +101,7 @@ async fn verify(bucket: &Bucket, sealer: &Sealer) -> io::Result<(Store, bool)> {
 
 /// The known buckets that are this one under another address: it has a backup of theirs.
 async fn matching_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
-    let samples: BTreeMap<u32, String> = api.replica.read(|state| {
+    let samples: BTreeMap<u32, String> = api.read(|state| {
         let needed = state.needed_objects().into_iter();
         let needed = needed.filter(|_| state.protocol() >= ProtocolVersion::THIRD);
         needed
@@ -154,7 +154,7 @@ async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResul
 
 /// The known buckets, and this cluster's name in them.
 fn buckets(api: &Api) -> (BTreeMap<u32, Bucket>, String) {
-    api.replica.read(|state| {
+    api.read(|state| {
         let cluster = state.cluster().map(|(id, _)| id.to_owned());
         (state.buckets().known.clone(), cluster.unwrap_or_default())
     })
@@ -162,7 +162,7 @@ fn buckets(api: &Api) -> (BTreeMap<u32, Bucket>, String) {
 
 async fn unknown(api: Arc<Api>, _: Call) -> ApiResult<UnknownBackups> {
     let (buckets, cluster) = buckets(&api);
-    let known = || api.replica.read(State::known_objects);
+    let known = || api.read(State::known_objects);
     let mut all = UnknownBackups::default();
     for bucket in buckets.values() {
         let found = match Store::open(bucket, &api.context.sealer, SHORT_TIMEOUT) {

@@ -1,15 +1,15 @@
 //! Certificates of nodes: each is signed with the roles that the node has in the state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use common::api::nodes::{PACEMAKERS, RENEW};
 use common::api::{CertificateAnswer, CertificateRequest, NoQuery};
 use common::id::NodeId;
 use common::node::Role;
 use common::time::Timestamp;
-use http::StatusCode;
 use pacemaker_client::tls::{PeerIdentity, Subject, wall_clock};
+use parking_lot::Mutex;
 
 use crate::auth::authority::{Authority, AuthorityError};
 use crate::http::endpoint::{Call, Route, typed};
@@ -29,7 +29,7 @@ pub(crate) struct Certificates {
 impl Certificates {
     /// Remembers when a certificate expires.
     pub(crate) fn record(&self, identity: &PeerIdentity) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         if seen.len() >= SEEN_MAX && !seen.contains_key(&identity.node) {
             seen.clear();
         }
@@ -38,7 +38,7 @@ impl Certificates {
 
     /// When the certificate expires that this node showed last.
     pub(crate) fn expiry(&self, node: NodeId) -> Option<Timestamp> {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.get(&node).copied()
     }
 }
@@ -75,9 +75,7 @@ async fn list_pacemakers(api: Arc<Api>, call: Call) -> ApiResult<Vec<String>> {
 /// The authority that signs certificates of nodes.
 pub(crate) fn authority(api: &Api) -> ApiResult<&Authority> {
     api.authority.as_deref().ok_or_else(|| {
-        Failure::new(
-            StatusCode::CONFLICT,
-            "no_authority",
+        Failure::conflict("no_authority",
             "This cluster has no certificates.",
             "A cluster of `pm dev` has only one machine, and no certificates; to use several machines, create a cluster with `pm cluster init`.",
         )
@@ -91,7 +89,7 @@ pub(crate) fn sign(
     node: NodeId,
     signing_request: &str,
 ) -> ApiResult<(Subject, String)> {
-    let found = api.replica.read(|state| {
+    let found = api.read(|state| {
         let (cluster, _) = state.cluster()?;
         let subject = Subject {
             cluster: cluster.to_owned(),
@@ -110,8 +108,7 @@ pub(crate) fn sign(
 /// The refusal of a signing request, or an internal error.
 pub(crate) fn refused(error: &AuthorityError) -> Failure {
     match error {
-        AuthorityError::Request => Failure::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
+        AuthorityError::Request => Failure::unprocessable(
             "signing_request_invalid",
             "The signing request is not valid.",
             error.to_string(),
@@ -129,7 +126,7 @@ pub(crate) fn pacemakers(api: &Api) -> Vec<String> {
         .iter()
         .map(|member| member.number)
         .collect();
-    let nodes = api.replica.read(pacemaker_core::State::nodes);
+    let nodes = api.read(pacemaker_core::State::nodes);
     nodes
         .into_iter()
         .filter(|node| members.contains(&node.id.0))

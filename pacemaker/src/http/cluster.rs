@@ -9,7 +9,6 @@ use common::api::cluster::{
 };
 use common::api::{ClusterStatus, ClusterView};
 use common::id::{HostPattern, NodeId};
-use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, ForgetHostname, RecordMemberRemoved, SetHostname};
 use pacemaker_core::node_reports::NodeReports;
@@ -58,7 +57,7 @@ async fn ready(State(api): State<Arc<Api>>) -> ApiResult<&'static str> {
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
     let status = api.proposer.status();
     let applied = api.replica.applied();
-    api.replica.read(|state| {
+    api.read(|state| {
         let (id, hostname) = state.cluster().ok_or_else(|| {
             Failure::unavailable("not_ready", "The cluster has not been created yet.")
         })?;
@@ -86,7 +85,7 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         Some(_) => api.leader.node_reports().await.unwrap_or_default(),
         None => NodeReports::default(),
     };
-    api.replica.read(|state| {
+    api.read(|state| {
         let problems = &mut status.problems;
         problems.extend(state.problems_of_data());
         // `pm dev` has no authority, and nobody expects it to survive its machine.
@@ -133,8 +132,7 @@ async fn remove_member(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
 pub(crate) fn removal_failure(error: RemoveError) -> Failure {
     match error {
         RemoveError::NotMember(_) => Failure::not_found("member_not_found", error.to_string()),
-        RemoveError::Refused(reason) => Failure::new(
-            StatusCode::CONFLICT,
+        RemoveError::Refused(reason) => Failure::conflict(
             "majority_at_risk",
             "The other pacemakers could not continue without it.",
             reason,

@@ -12,7 +12,6 @@ use common::api::cluster_backups::{
 };
 use common::api::sessions::PASSWORD_MIN_CHARACTERS;
 use common::secret::Secret;
-use http::StatusCode;
 use pacemaker_core::command::{
     Command, EndClusterBackups, OrderClusterBackup, RecordClusterDownload,
 };
@@ -39,7 +38,7 @@ fn writer(api: &Api) -> ApiResult<BackupWriter> {
     api.backup_writer().ok_or_else(|| {
         let reason = "To back up the cluster of `pm dev`, stop it and copy its data directory.";
         let title = "This cluster cannot be restored from a backup.";
-        Failure::new(StatusCode::CONFLICT, "no_authority", title, reason)
+        Failure::conflict("no_authority", title, reason)
     })
 }
 
@@ -56,9 +55,7 @@ async fn download(State(api): State<Arc<Api>>, caller: Caller) -> ApiResult<Body
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
-    Ok(api
-        .replica
-        .read(pacemaker_core::State::cluster_backups_view))
+    Ok(api.read(pacemaker_core::State::cluster_backups_view))
 }
 
 async fn request_backup(

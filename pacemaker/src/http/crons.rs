@@ -69,9 +69,7 @@ async fn runs(api: Arc<Api>, call: Call<ApplicationId, RunFilter>) -> ApiResult<
         None => None,
     };
     let limit = list_length(filter.limit);
-    let runs = api
-        .replica
-        .read(|state| state.cron_runs(application, cron.as_ref(), filter.before, limit));
+    let runs = api.read(|state| state.cron_runs(application, cron.as_ref(), filter.before, limit));
     if runs.is_empty() {
         all(&api, application)?;
     }
@@ -213,8 +211,7 @@ fn log_response(bytes: Vec<u8>, after: u64, is_end: bool) -> Response {
 
 fn all(api: &Api, application: ApplicationId) -> ApiResult<Vec<CronView>> {
     let wall_time = api.wall_clock.now();
-    api.replica
-        .read(|state| state.crons(application, wall_time))
+    api.read(|state| state.crons(application, wall_time))
         .ok_or_else(|| no_application(application))
 }
 
@@ -231,13 +228,10 @@ async fn find_newest(api: &Api, application: ApplicationId, text: &str) -> ApiRe
 
 /// The cron that `text` names: `TYPE/NAME`, or a name that only one instance type has.
 fn find(api: &Api, application: ApplicationId, text: &str) -> ApiResult<CronKey> {
-    let found = api
-        .replica
-        .read(|state| state.find_crons(application, text));
+    let found = api.read(|state| state.find_crons(application, text));
     match &*found {
         [key] => Ok(key.clone()),
-        [one, other, ..] => Err(Failure::new(
-            StatusCode::CONFLICT,
+        [one, other, ..] => Err(Failure::conflict(
             "cron_ambiguous",
             "Several instance types have a cron with this name.",
             format!("Several instance types have a cron with this name: use `{one}` or `{other}`."),
@@ -255,8 +249,7 @@ fn find(api: &Api, application: ApplicationId, text: &str) -> ApiResult<CronKey>
 }
 
 fn find_run(api: &Api, run: RunId) -> ApiResult<CronRunView> {
-    api.replica
-        .read(|state| state.cron_run_view(run))
+    api.read(|state| state.cron_run_view(run))
         .ok_or_else(|| {
             Failure::not_found(
                 "cron_run_not_found",

@@ -83,13 +83,12 @@ pub(crate) async fn copy(
 ) -> ApiResult<JobStarted> {
     let content = current(&api, call.path)?;
     let workspace = call.body.workspace;
-    let (add, name) = api.replica.read(|state| {
+    let (add, name) = api.read(|state| {
         let (_, name) = state.scope_names(Scope::Application(call.path));
         (state.services_to_add(call.path, &workspace), name)
     });
     if let Some(name) = name {
-        api.replica
-            .read(|state| may_deploy(state, &call.caller, &workspace, &name))?;
+        api.read(|state| may_deploy(state, &call.caller, &workspace, &name))?;
     }
     for service in add {
         suggested_services::add(&api, &call.caller, service).await?;
@@ -112,9 +111,7 @@ pub(crate) async fn rebuild(
     call: Call<ApplicationId, NoQuery, RebuildRequest>,
 ) -> ApiResult<JobStarted> {
     let content = current(&api, call.path)?;
-    let (workspace, _) = api
-        .replica
-        .read(|state| state.scope_names(Scope::Application(call.path)));
+    let (workspace, _) = api.read(|state| state.scope_names(Scope::Application(call.path)));
     let RebuildRequest {
         clean,
         promote,
@@ -138,10 +135,8 @@ pub(crate) async fn rebuild(
 }
 
 fn current(api: &Api, application: ApplicationId) -> ApiResult<Deployed> {
-    api.replica.read(|state| state.deployed(application)).ok_or_else(|| {
-        Failure::new(
-            StatusCode::CONFLICT,
-            "version_state",
+    api.read(|state| state.deployed(application)).ok_or_else(|| {
+        Failure::conflict("version_state",
             "The application has no current release.",
             "The application has no current release to deploy: promote a release, or deploy a new one first.".to_owned(),
         )
@@ -163,8 +158,7 @@ fn check_changed(
     match current
         .filter(|one| one.source.digest == content.source && one.manifest == content.manifest)
     {
-        Some(current) => Err(Failure::new(
-            StatusCode::CONFLICT,
+        Some(current) => Err(Failure::conflict(
             "unchanged",
             "Nothing has changed.",
             format!(
@@ -207,20 +201,16 @@ async fn deploy(
     );
     let checked = read_manifest(&content.manifest).await?;
     let name = &checked.spec.application;
-    api.replica
-        .read(|state| may_deploy(state, caller, workspace, name))?;
+    api.read(|state| may_deploy(state, caller, workspace, name))?;
     if options.unless_unchanged {
-        api.replica
-            .read(|state| check_changed(state, workspace, name, content))?;
+        api.read(|state| check_changed(state, workspace, name, content))?;
     }
-    api.replica
-        .read(|state| state.check_before_upload(&content.source, &checked.spec))?;
+    api.read(|state| state.check_before_upload(&content.source, &checked.spec))?;
     packages::check_usable(api, caller, &content.source).await?;
-    let release = api.replica.read(State::protocol);
+    let release = api.read(State::protocol);
     let is_second = release >= ProtocolVersion::SECOND;
     let mut spec = checked.spec;
-    api.replica
-        .read(|state| keep_quantities(state, workspace, &mut spec, &checked.scaled));
+    api.read(|state| keep_quantities(state, workspace, &mut spec, &checked.scaled));
     let mut notices = checked.notices;
 
     notices.extend(pin_images(api, &mut spec, &deployment).await?);
@@ -242,16 +232,12 @@ async fn deploy(
     if release >= ProtocolVersion::THIRD
         && (content.package.is_none() || content.has_fetched_languages)
     {
-        api.replica
-            .read(|state| state.fetch_missing_languages(&mut spec));
+        api.read(|state| state.fetch_missing_languages(&mut spec));
     }
     if let Some(prepare) = &mut spec.prepare {
         prepare.is_clean = options.clean;
     }
-    notices.extend(
-        api.replica
-            .read(|state| drop_hostnames(state, workspace, &mut spec)),
-    );
+    notices.extend(api.read(|state| drop_hostnames(state, workspace, &mut spec)));
     notices.extend(keep::add_kept_paths(api, workspace, &mut spec, suggested_paths).await?);
     drop_unsupported(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
@@ -320,8 +306,7 @@ async fn pin_images(
         && !before.iter().any(|source| source.is_built())
     {
         let reason = "The current release has no image of which there is a newer one.";
-        return Err(Failure::new(
-            StatusCode::CONFLICT,
+        return Err(Failure::conflict(
             "unchanged",
             "Nothing has changed.",
             reason,
@@ -400,7 +385,7 @@ fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
 /// Services that a command added to the application stay, unless the manifest now has one of the same name.
 fn add_attached(api: &Api, workspace: &WorkspaceStub, spec: &mut VersionSpec) {
     let attached = |state: &State| state.attached_to(workspace, &spec.application);
-    let attached = api.replica.read(attached).into_iter();
+    let attached = api.read(attached).into_iter();
     let is_new = |service: &ServiceSpec| spec.services.iter().all(|one| one.name != service.name);
     let attached: Vec<ServiceSpec> = attached.filter(is_new).collect();
     spec.services.extend(attached);

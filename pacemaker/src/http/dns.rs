@@ -19,7 +19,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<DnsZoneView>> {
-    Ok(api.replica.read(|state| {
+    Ok(api.read(|state| {
         let zones = state.certificates().zones.iter();
         let views = zones.map(|(name, zone)| DnsZoneView {
             zone: name.clone(),

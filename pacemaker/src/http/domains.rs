@@ -32,7 +32,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<DomainV
 }
 
 fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
-    let domains = api.replica.read(|state| state.domains_view(application));
+    let domains = api.read(|state| state.domains_view(application));
     domains.ok_or_else(|| {
         let reason = format!("There is no application {application}.");
         Failure::not_found("application_not_found", reason)
@@ -82,7 +82,7 @@ async fn check(
             missing: domain.failure,
         });
     }
-    let (cluster, port, routers) = api.replica.read(|state| {
+    let (cluster, port, routers) = api.read(|state| {
         let port = match &state.certificates().authority {
             Some(Authority::Acme(acme)) => acme.port,
             Some(Authority::Own(_)) | None => HTTP_PORT,
@@ -92,10 +92,7 @@ async fn check(
     });
     let found = resolve(name, port, &cluster).await;
     let mut missing = found.missing(name, port, &routers);
-    let ports = api
-        .replica
-        .read(|state| state.router_ports(api.routers))
-        .http;
+    let ports = api.read(|state| state.router_ports(api.routers)).http;
     if missing.is_some() && ports != port {
         let at_router = resolve(name, ports, &cluster).await;
         if matches!(at_router.resolution, Resolution::Here(_)) {

@@ -244,7 +244,7 @@ fn serve(method: Method, status: u16, handler: ErasedHandler) -> MethodRouter<Ar
     let answer = move |State(api): State<Arc<Api>>, caller: Caller, request: Request| async move {
         let mut response = handler(Arc::clone(&api), request)
             .await
-            .map_err(|failure| api.replica.read(|state| failure.for_caller(&caller, state)))?;
+            .map_err(|failure| api.read(|state| failure.for_caller(&caller, state)))?;
         *response.status_mut() = status;
         Ok::<Response, Failure>(response)
     };

@@ -72,6 +72,16 @@ impl Failure {
         Self::new(StatusCode::NOT_FOUND, code, "Not found.", detail)
     }
 
+    /// The request does not fit the current state.
+    pub(crate) fn conflict(code: &str, title: &str, detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, code, title, detail)
+    }
+
+    /// The request is well-formed, but a value is not allowed.
+    pub(crate) fn unprocessable(code: &str, title: &str, detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, detail)
+    }
+
     /// No endpoint has this path.
     pub(crate) fn no_such_path() -> Self {
         Self::not_found(

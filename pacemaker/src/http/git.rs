@@ -119,12 +119,11 @@ fn task(
     let name = name.strip_suffix(".git").unwrap_or(&name);
     let application = ApplicationName::parse(name)
         .map_err(|error| Failure::not_found("application_not_found", format!("{error}.")))?;
-    api.replica
-        .read(|state| may_deploy(state, caller, &workspace, &application))?;
+    api.read(|state| may_deploy(state, caller, &workspace, &application))?;
     let token = headers.get(AUTHORIZATION);
     let token = token.and_then(|header| secret_of(header, true));
     let token = token.ok_or_else(|| Failure::unauthenticated("Use a token as the password."))?;
-    let guard = api.replica.read(|state| {
+    let guard = api.read(|state| {
         let repository = state
             .deployed_to(&workspace, &application)?
             .repository

@@ -62,8 +62,7 @@ pub(super) async fn receive(
         ));
     };
     if !is_at(&name, &repository.url) {
-        return Err(Failure::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
+        return Err(Failure::unprocessable(
             "other_repository",
             "The webhook is about another repository.",
             format!(
@@ -92,10 +91,7 @@ async fn find(api: &Api, application: ApplicationId) -> ApiResult<Repository> {
         let reason = "This pacemaker has just started and is catching up with its log.";
         return Err(Failure::unavailable("not_ready", reason));
     }
-    let lookup = || {
-        api.replica
-            .read(|state| state.repository(application).cloned())
-    };
+    let lookup = || api.read(|state| state.repository(application).cloned());
     if lookup().is_err() {
         api.attempts.take()?;
         api.catch_up().await;

@@ -14,7 +14,6 @@ use common::certificate::Certificates;
 use common::id::HostPattern;
 use common::secret::{MASK, Secret};
 use common::time::Timestamp;
-use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, KeepCertificate, RemoveCertificate, SetAuthority};
 use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
@@ -48,7 +47,7 @@ async fn list_for_routers(
     Query(query): Query<WatchQuery>,
 ) -> ApiResult<Response> {
     watch(&api, &query, |api, after| {
-        let found = api.replica.read(|state| {
+        let found = api.read(|state| {
             let is_news = state.certificates().generation > after;
             is_news.then(|| for_routers(state, &api.context.sealer))
         });
@@ -72,7 +71,7 @@ fn without_keys(mut all: Certificates) -> Certificates {
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<CertificatesView> {
     let now = wall_clock();
-    Ok(api.replica.read(|state| state.certificates_view(now)))
+    Ok(api.read(|state| state.certificates_view(now)))
 }
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewCertificate>) -> ApiResult<CertificateView> {
@@ -98,8 +97,7 @@ fn validity_error(from: Timestamp, until: Timestamp, now: Timestamp) -> Option<S
 }
 
 fn unusable(reason: &str) -> Failure {
-    Failure::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
+    Failure::unprocessable(
         "certificate_unusable",
         "The certificate cannot be used.",
         format!("The certificate cannot be used: {reason}."),
@@ -160,7 +158,7 @@ fn seal_account(api: &Api, new_account: NewExternalAccount) -> ApiResult<Externa
 
 /// The cluster's current or earlier authority, so that browsers that trust it continue to do so, or a new one.
 fn own_authority(api: &Api) -> ApiResult<OwnAuthority> {
-    let (known, hostname) = api.replica.read(|state| {
+    let (known, hostname) = api.read(|state| {
         let hostname = state.cluster().map(|(_, hostname)| hostname.to_owned());
         let known = state.certificates().own_authority().cloned();
         (known, hostname.unwrap_or_default())

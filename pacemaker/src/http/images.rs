@@ -4,7 +4,6 @@ use common::application::image::{Capability, NOTICE_KEY, VOLUMES};
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::WorkspaceStub;
 use common::manifest::Notice;
-use http::StatusCode;
 
 use crate::duties::images::{ResolveError, references, resolve};
 use crate::http::Api;
@@ -70,11 +69,7 @@ pub(super) async fn apply_pinned(
         .instance_types
         .iter()
         .any(InstanceTypeSpec::wants_network);
-    if wants_network
-        && !api
-            .replica
-            .read(|state| state.supports(Capability::Network))
-    {
+    if wants_network && !api.read(|state| state.supports(Capability::Network)) {
         messages.push(format!(
             "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name. For their own network, a node needs {}",
             Capability::Network.needs()
@@ -89,8 +84,7 @@ pub(super) async fn apply_pinned(
 }
 
 fn refusal(error: &ResolveError) -> Failure {
-    Failure::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
+    Failure::unprocessable(
         "image_unavailable",
         "An image cannot be used.",
         error.to_string(),

@@ -61,7 +61,7 @@ async fn finish(api: Arc<Api>, call: Call<Import>) -> ApiResult<()> {
         backups.is_some_and(|backups| backups.wanted.is_some())
     };
     // Loading may have taken hours, so a backup in progress must not make the import fail.
-    while api.replica.read(is_busy) && changes.changed().await.is_ok() {}
+    while api.read(is_busy) && changes.changed().await.is_ok() {}
     let task = BackupTask::Import(number);
     let accepted = request_backup(&api, call.key, (owner, name.clone()), task).await?;
     wait_for_order(&api, owner, &name, accepted.order).await
@@ -78,7 +78,7 @@ async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {
 fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<Transfer> {
     let transfer = Transfer::new(application, service, &api.context);
     let transfer = transfer.map_err(|error| copy_failed(service, &error))?;
-    let is_new = api.replica.read(State::protocol) >= ProtocolVersion::THIRD;
+    let is_new = api.read(State::protocol) >= ProtocolVersion::THIRD;
     if is_new && transfer.merges_databases() {
         return Ok(transfer);
     }

@@ -47,7 +47,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, call: Call<(), JobFilter>) -> ApiResult<Vec<Job>> {
     let filter = call.query;
     let limit = list_length(filter.limit);
-    let jobs = api.replica.read(|state| {
+    let jobs = api.read(|state| {
         let can_view = |application| {
             let scope = Scope::Application(application);
             call.caller.has_role(state, UserRole::Viewer, scope)
@@ -74,7 +74,7 @@ async fn view(
 ) -> ApiResult<Response> {
     sync_if_unknown(&api, job).await?;
     watch(&api, &query, |api, after| {
-        api.replica.read(|state| {
+        api.read(|state| {
             let generation = state.job_generation(job).ok_or_else(|| missing(job))?;
             if generation <= after {
                 return Ok(None);
@@ -226,8 +226,7 @@ pub(crate) async fn put_replica_log(
         Ok(length) => Ok(offset_response(length)),
         Err(error) => match refusal(error) {
             Refusal::Failure(failure) => Err(failure),
-            Refusal::Later => Err(Failure::new(
-                StatusCode::CONFLICT,
+            Refusal::Later => Err(Failure::conflict(
                 "stale_term",
                 "Another pacemaker is the leader.",
                 "A leader with a newer term writes the logs.",
@@ -250,8 +249,7 @@ async fn append(api: &Api, job: JobId, offset: u64, chunk: Bytes) -> Result<Resp
         .map_err(|_| Refusal::Later)?;
     // A log without a job would never be deleted.
     if is_final(api, job).map_err(Refusal::Failure)? {
-        return Err(Refusal::Failure(Failure::new(
-            StatusCode::CONFLICT,
+        return Err(Refusal::Failure(Failure::conflict(
             "job_ended",
             "The job has ended.",
             format!("Job {job} has ended, and its log is closed."),
@@ -268,8 +266,7 @@ fn refusal(error: ShareError) -> Refusal {
         ShareError::NoMajority | ShareError::Deposed | ShareError::Silent(_) => {
             return Refusal::Later;
         }
-        ShareError::Append(AppendError::Offset(length)) => Failure::new(
-            StatusCode::CONFLICT,
+        ShareError::Append(AppendError::Offset(length)) => Failure::conflict(
             "offset_mismatch",
             "The log does not continue at this offset.",
             format!("The log is {length} bytes long; continue from there."),
@@ -306,15 +303,14 @@ async fn read(api: &Api, job: JobId, after: u64) -> ApiResult<Chunk> {
 
 /// Waits for the newest state if the job is unknown here: another pacemaker may have acknowledged it a moment ago.
 async fn sync_if_unknown(api: &Api, job: JobId) -> ApiResult<()> {
-    if api.replica.read(|state| state.job(job).is_none()) {
+    if api.read(|state| state.job(job).is_none()) {
         api.proposer.barrier().await?;
     }
     Ok(())
 }
 
 fn is_final(api: &Api, job: JobId) -> ApiResult<bool> {
-    api.replica
-        .read(|state| state.job(job).map(|job| job.state.is_final()))
+    api.read(|state| state.job(job).map(|job| job.state.is_final()))
         .ok_or_else(|| missing(job))
 }
 

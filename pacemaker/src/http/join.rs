@@ -69,7 +69,7 @@ async fn join(api: Arc<Api>, call: Call<(), NoQuery, JoinRequest>) -> ApiResult<
 }
 
 fn is_known(api: &Api, token: &str) -> bool {
-    api.replica.read(|state| {
+    api.read(|state| {
         state
             .join_tokens()
             .is_some_and(|tokens| tokens.contains_key(token))

@@ -12,7 +12,6 @@ use common::manifest::Notice;
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::protocol::ProtocolVersion;
 use common::size::ByteSize;
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_core::records::applications::Application;
@@ -31,11 +30,11 @@ async fn change(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, KeepRequest>,
 ) -> ApiResult<KeepChanged> {
-    let home = api.replica.read(|state| {
+    let home = api.read(|state| {
         let version = state.applications().get(&call.path)?.current_or_newest()?;
         version.spec.home.clone()
     });
-    let has_only_images = api.replica.read(|state| {
+    let has_only_images = api.read(|state| {
         let spec = &state
             .applications()
             .get(&call.path)?
@@ -68,8 +67,7 @@ async fn change(
 }
 
 fn refusal(reason: &str) -> Failure {
-    Failure::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
+    Failure::unprocessable(
         "invalid",
         "The path cannot be kept.",
         format!("The path cannot be kept: {reason}."),
@@ -83,9 +81,7 @@ async fn older_hearts(api: &Api) -> ApiResult<Vec<NodeId>> {
     let hearts = reports.hearts.iter();
     let older = hearts.filter(|(_, heart)| heart.report.protocol < ProtocolVersion::THIRD);
     let older = older.map(|(node, _)| *node);
-    Ok(api
-        .replica
-        .read(|state| older.filter(|node| !state.is_silent(*node)).collect()))
+    Ok(api.read(|state| older.filter(|node| !state.is_silent(*node)).collect()))
 }
 
 async fn check_hearts(api: &Api) -> ApiResult<()> {
@@ -107,7 +103,7 @@ async fn check_space(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
                 .clone(),
         )
     };
-    let writers = api.replica.read(writers).unwrap_or_default();
+    let writers = api.read(writers).unwrap_or_default();
     for (node, heart) in &reports.hearts {
         let instances = heart
             .report
@@ -138,7 +134,7 @@ fn too_old(node: NodeId) -> Failure {
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
 pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    let keeps_paths = api.replica.read(|state| {
+    let keeps_paths = api.read(|state| {
         let current = state.applications().get(&id)?.current_version()?;
         Some(!current.spec.keep.is_empty())
     });
@@ -163,7 +159,7 @@ pub(super) async fn add_kept_paths(
     spec: &mut VersionSpec,
     suggested: SuggestedPaths<'_>,
 ) -> ApiResult<Vec<Notice>> {
-    let (id, added, current, mut obstacle) = api.replica.read(|state| {
+    let (id, added, current, mut obstacle) = api.read(|state| {
         let application = state.deployed_to(workspace, &spec.application);
         let current = application.and_then(Application::current_version);
         (
@@ -179,7 +175,7 @@ pub(super) async fn add_kept_paths(
         .iter()
         .cloned()
         .partition(|path| path.is_in(&current));
-    let is_new = api.replica.read(|state| state.deployed(id?)).is_none();
+    let is_new = api.read(|state| state.deployed(id?)).is_none();
     if is_new && suggested.has_database && obstacle == Some(HAS_DATABASE) {
         // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
         new.retain(|path| {

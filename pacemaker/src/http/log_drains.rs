@@ -32,7 +32,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<LogDrai
     } else {
         NodeReports::default()
     };
-    api.replica.read(|state| {
+    api.read(|state| {
         state.application_name(call.path).ok_or_else(|| {
             let reason = format!("There is no application {}.", call.path);
             Failure::not_found("application_not_found", reason)
@@ -50,7 +50,7 @@ async fn add(
     let invalid = |reason: &str| Failure::bad_request("log_drain_invalid", reason);
     let text = call.body.url.reveal().trim();
     let (scheme, receiver) = check_url(text).map_err(invalid)?;
-    let is_operator = api.replica.read(|state| {
+    let is_operator = api.read(|state| {
         call.caller
             .has_role(state, UserRole::Operator, Scope::Cluster)
     });
@@ -67,7 +67,7 @@ async fn add(
         receiver,
     });
     api.propose(call.key.once(command)).await?;
-    let added = api.replica.read(|state| {
+    let added = api.read(|state| {
         let mut drains = state.log_drains(call.path).iter();
         Some(drains.find(|drain| drain.url == url)?.id)
     });

@@ -29,10 +29,7 @@ async fn search(
     Query(search): Query<LogSearch>,
 ) -> ApiResult<Response> {
     check(&search).map_err(|reason| Failure::bad_request("search_invalid", reason))?;
-    if !api
-        .replica
-        .read(|state| state.applications().contains_key(&application))
-    {
+    if !api.read(|state| state.applications().contains_key(&application)) {
         let detail = format!("There is no application {application}.");
         return Err(Failure::not_found("application_not_found", detail));
     }

@@ -20,7 +20,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {
     let reports = node_reports(&api).await?;
-    Ok(api.replica.read(|state| state.rebalancing(&reports)))
+    Ok(api.read(|state| state.rebalancing(&reports)))
 }
 
 async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> ApiResult<()> {
@@ -36,7 +36,6 @@ async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
     let live = api.members.live_members(&group).await.into_iter();
     let reachable: BTreeSet<NodeId> = live.filter(|node| voters.contains(&node.0)).collect();
     let loss = api
-        .replica
         .read(|state| state.consequences_of_losing(call.path, &reports, voters.len(), &reachable));
     loss.ok_or_else(|| missing(call.path))
 }

@@ -23,15 +23,14 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, StatusCode};
 use pacemaker_core::command::{Command, DescribeNode, Outcome, RegisterNode};
 
-use crate::http::Api;
 use crate::http::authentication::{Caller, removed};
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query};
 use crate::http::protocol::{check_pacemaker, protocol_of};
-use crate::http::visitor;
 use crate::http::watch::watch;
 use crate::http::workspaces::unexpected_outcome;
+use crate::http::{Api, visitor};
 
 /// How long a heart may take to answer, in addition to the time that it waits on purpose.
 const HEART_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 5);
@@ -49,7 +48,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<NodeEntry>> {
-    let nodes = api.replica.read(pacemaker_core::State::nodes);
+    let nodes = api.read(pacemaker_core::State::nodes);
     // Without a leader, asking would only wait in vain, and the nodes can be listed anyway.
     let reports = if api.proposer.has_leader() {
         api.leader.node_reports().await.ok()
@@ -95,7 +94,7 @@ async fn assignment(
     }
     watch(&api, &query, |api, after| {
         let term = api.proposer.status().term;
-        let assignment = api.replica.read(|state| {
+        let assignment = api.read(|state| {
             if state.was_removed(node) {
                 return Err(removed(state, node));
             }
@@ -140,7 +139,7 @@ async fn instance_log(
     RawQuery(query): RawQuery,
     mut request_headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let node = api.replica.read(|state| {
+    let node = api.read(|state| {
         let node = state.log_node(instance).ok_or_else(|| {
             Failure::not_found(
                 "instance_not_found",

@@ -53,7 +53,7 @@ fn has_role(state: &State, caller: &Caller, role: UserRole, channel: &Subscripti
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<ChannelView>> {
-    Ok(api.replica.read(|state| {
+    Ok(api.read(|state| {
         let seen = state
             .channels()
             .filter(|(_, one)| has_role(state, &call.caller, UserRole::Viewer, &one.subscription));
@@ -72,7 +72,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
         scope: Scope::Cluster,
         user: None,
     };
-    api.replica.read(|state| {
+    api.read(|state| {
         let scope = match &call.body.scope {
             ChannelScope::User => {
                 let login = caller.user().filter(|user| user.holder.is_login);
@@ -120,9 +120,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
             .once(Command::AddChannel(AddChannel(subscription.clone()))),
     )
     .await?;
-    let view = api
-        .replica
-        .read(|state| state.channel_view(state.channel_of(&subscription)?));
+    let view = api.read(|state| state.channel_view(state.channel_of(&subscription)?));
     view.ok_or_else(|| {
         Failure::not_found(
             "channel_not_found",
@@ -133,7 +131,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
 
 /// A channel that the caller may change.
 fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
-    api.replica.read(|state| {
+    api.read(|state| {
         let has =
             |role, channel: &Channel| has_role(state, &call.caller, role, &channel.subscription);
         match state
@@ -226,9 +224,7 @@ async fn set_mail_server(
 }
 
 async fn heartbeat(api: Arc<Api>, _: Call) -> ApiResult<HeartbeatView> {
-    let heartbeat = api
-        .replica
-        .read(|state| state.notifications().heartbeat.clone());
+    let heartbeat = api.read(|state| state.notifications().heartbeat.clone());
     Ok(HeartbeatView {
         receiver: heartbeat.map(|one| one.receiver),
     })

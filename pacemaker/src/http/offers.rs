@@ -28,7 +28,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
-    let (mut offers, visible) = api.replica.read(|state| {
+    let (mut offers, visible) = api.read(|state| {
         (
             state.offer_views(),
             workspaces::visible(state, &call.caller),
@@ -59,14 +59,13 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         is_moved,
     } = call.body;
     if plugin.as_str() == FILESYSTEM && path.is_none() {
-        return Err(Failure::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
+        return Err(Failure::unprocessable(
             "invalid",
             "The offer has no path.",
             "Directories need the path at which all nodes mount the shared storage: add `--path /mnt/nfs`.",
         ));
     }
-    let cluster = api.replica.read(State::cluster_id);
+    let cluster = api.read(State::cluster_id);
     let storage = path.map(|mount_point| SharedStorage {
         mount_point,
         cluster,
@@ -135,7 +134,7 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
 }
 
 fn find(api: &Api, name: &PluginName) -> ApiResult<Offer> {
-    let offer = api.replica.read(|state| state.offers().get(name).cloned());
+    let offer = api.read(|state| state.offers().get(name).cloned());
     offer.ok_or_else(|| {
         let reason =
             format!("There is no offer `{name}`; `pm service offer list` lists all offers.");

@@ -305,10 +305,7 @@ async fn may_use(api: &Api, caller: &Caller, digest: &Digest) -> bool {
     let Some(user) = caller.user() else {
         return true;
     };
-    let check = || {
-        api.replica
-            .read(|state| state.may_use_package(&user.holder, digest))
-    };
+    let check = || api.read(|state| state.may_use_package(&user.holder, digest));
     if check() {
         return true;
     }
@@ -320,7 +317,7 @@ async fn may_use(api: &Api, caller: &Caller, digest: &Digest) -> bool {
 /// A package that was looked up may be deployed next, so its grace period starts again before it ends.
 async fn renew(api: &Api, digest: &Digest, size: u64) -> ApiResult<()> {
     let now = api.replica.now();
-    let is_old = api.replica.read(|state| {
+    let is_old = api.read(|state| {
         let record = state.packages().get(digest);
         record.is_some_and(|record| {
             let is_released = record.was_used && !state.is_referenced(digest);
@@ -354,8 +351,7 @@ async fn propose(api: &Api, command: Command) -> ApiResult<()> {
 
 /// The size of a package, if the cluster knows it.
 fn committed_size(api: &Api, digest: &Digest) -> Option<u64> {
-    api.replica
-        .read(|state| Some(state.packages().get(digest)?.size))
+    api.read(|state| Some(state.packages().get(digest)?.size))
 }
 
 async fn stored(api: &Api, digest: &Digest) -> ApiResult<Option<u64>> {

@@ -107,7 +107,7 @@ fn admit(
         let detail = format!("Member {} was removed from the cluster.", hello.member);
         return refuse(MEMBER_REMOVED, detail);
     }
-    let active = api.replica.read(pacemaker_core::State::protocol);
+    let active = api.read(pacemaker_core::State::protocol);
     if hello.protocol < active {
         let detail = format!(
             "The pm of member {} supports protocol version {}, but the cluster uses version {active}: install the new pm there, and restart its agent.",
@@ -169,7 +169,7 @@ fn handshake(
 /// A member that is unknown here may still be the leader, because this log or this state may be behind. Numbers are
 /// assigned in order, and never reused.
 fn may_be_unknown(api: &Api, member: u64) -> bool {
-    api.replica.read(|state| {
+    api.read(|state| {
         let node = state.node(NodeId(member));
         let is_pacemaker =
             node.is_some_and(|node| node.description.roles.contains(&Role::Pacemaker));

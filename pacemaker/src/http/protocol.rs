@@ -4,7 +4,7 @@ use common::api::RELEASE;
 use common::id::NodeId;
 use common::node::{NodeDescription, Role};
 use common::protocol::ProtocolVersion;
-use http::{HeaderMap, StatusCode};
+use http::HeaderMap;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
 
@@ -22,13 +22,12 @@ pub(crate) fn check_pacemaker(
     let header = request.get(RELEASE).and_then(|value| value.to_str().ok());
     let (found, active) = (
         ProtocolVersion::from_header(header),
-        api.replica.read(State::protocol),
+        api.read(State::protocol),
     );
     if found >= active || !description.roles.contains(&Role::Pacemaker) {
         return Ok(());
     }
-    Err(Failure::new(
-        StatusCode::CONFLICT,
+    Err(Failure::conflict(
         RELEASE_TOO_OLD,
         "This machine's pm is too old for a pacemaker.",
         format!(

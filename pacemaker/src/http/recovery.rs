@@ -24,7 +24,7 @@ async fn archive(
     let ((application, service), now) = (call.path, api.replica.now());
     complete_archive(&api, application, &service).await?;
     let view = |state: &State| state.archive_view(application, &service, now);
-    Ok(api.replica.read(view)?)
+    Ok(api.read(view)?)
 }
 
 async fn recover(
@@ -47,10 +47,7 @@ pub(super) async fn complete_archive(
     application: ApplicationId,
     service: &ServiceName,
 ) -> ApiResult<()> {
-    if !api
-        .replica
-        .read(|state| state.is_lost(application, service))
-    {
+    if !api.read(|state| state.is_lost(application, service)) {
         return Ok(());
     }
     let read = api

@@ -31,9 +31,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<Vec<RegistryView>> {
-    Ok(api
-        .replica
-        .read(|state| state.registries(&call.path).map(|(view, _)| view).collect()))
+    Ok(api.read(|state| state.registries(&call.path).map(|(view, _)| view).collect()))
 }
 
 async fn add(

@@ -30,7 +30,7 @@ async fn receive(
 ) -> ApiResult<Response> {
     let node = report.node;
     caller.check_acts_for(node)?;
-    let (is_known, is_draining, other_cluster) = api.replica.read(|state| {
+    let (is_known, is_draining, other_cluster) = api.read(|state| {
         let cluster_id = state.cluster().map_or("", |(id, _)| id);
         let other = is_other_cluster(cluster_id, &report.cluster).then(|| cluster_id.to_owned());
         (state.is_node(node), state.is_draining(node), other)
@@ -47,7 +47,7 @@ async fn receive(
         .await
         .map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
     let record = ports.map(|ports| RecordRouterPorts { node, ports });
-    if let Some(record) = record.filter(|record| api.replica.read(|state| record.is_news(state)))
+    if let Some(record) = record.filter(|record| api.read(|state| record.is_news(state)))
         && let Err(failure) = api.propose(Command::RecordRouterPorts(record)).await
     {
         tracing::debug!(%node, ?failure, "could not record a router's ports: its next report tries again");
@@ -63,8 +63,7 @@ async fn receive(
 
 /// The node joined another cluster, or this one was created again. Either way, its number means a different node here.
 fn wrong_cluster(cluster_id: &str, found: &str) -> Failure {
-    Failure::new(
-        StatusCode::CONFLICT,
+    Failure::conflict(
         "wrong_cluster",
         "The node belongs to another cluster.",
         format!(

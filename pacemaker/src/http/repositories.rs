@@ -38,13 +38,10 @@ async fn connect(
 ) -> ApiResult<RepositoryView> {
     let wanted = call.body;
     let (workspace, name) = (&wanted.workspace, &wanted.application);
-    api.replica
-        .read(|state| may_deploy(state, &call.caller, workspace, name))?;
+    api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     check_url(&wanted.url)?;
     let known = known_secrets(&api, &wanted);
-    let has_private_previews = api
-        .replica
-        .read(|state| has_private_previews(state, &wanted));
+    let has_private_previews = api.read(|state| has_private_previews(state, &wanted));
     let hook = wanted
         .hook_secret
         .filter(|secret| secret.reveal().chars().count() >= HOOK_SECRET_MIN_CHARACTERS);
@@ -99,7 +96,7 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
 
 /// The secrets that the cluster already has for the same address; another host must not get them.
 fn known_secrets(api: &Api, wanted: &ConnectRepository) -> Option<Secrets> {
-    let sealed = api.replica.read(|state| {
+    let sealed = api.read(|state| {
         let scope = state.deployment_scope(&wanted.workspace, &wanted.application);
         let Some(Scope::Application(application)) = scope else {
             return None;
@@ -140,7 +137,7 @@ fn check_url(url: &str) -> ApiResult<()> {
 
 fn find(api: &Api, workspace: &WorkspaceStub, name: &ApplicationName) -> ApiResult<ApplicationId> {
     let scope = |state: &State| state.deployment_scope(workspace, name);
-    match api.replica.read(scope) {
+    match api.read(scope) {
         Some(Scope::Application(id)) => Ok(id),
         _ => Err(Failure::not_found(
             "application_not_found",
@@ -164,7 +161,7 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RepositoryV
 }
 
 fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
-    let view = api.replica.read(|state| {
+    let view = api.read(|state| {
         let host = state.api_hostname().unwrap_or_default();
         let url = state.addresses(api.routers).url(&host);
         let path = HOOK.path_to(&application);
@@ -180,9 +177,7 @@ async fn fetch(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
 }
 
 async fn disconnect(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
-    let (workspace, name) = api
-        .replica
-        .read(|state| state.scope_names(Scope::Application(call.path)));
+    let (workspace, name) = api.read(|state| state.scope_names(Scope::Application(call.path)));
     let (Some(workspace), Some(application)) = (workspace, name) else {
         return Ok(());
     };

@@ -36,7 +36,7 @@ async fn table(
     let protocol =
         ProtocolVersion::from_header(headers.get(RELEASE).and_then(|value| value.to_str().ok()));
     watch(&api, &query, |api, after| {
-        let mut table = api.replica.read(|state| {
+        let mut table = api.read(|state| {
             let is_news = state.routes_generation() > after;
             (is_news || (is_one_shot && state.is_initialized())).then(|| state.routes())
         });

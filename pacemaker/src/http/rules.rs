@@ -50,7 +50,7 @@ fn key(api: &Api) -> RuleKey {
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RulesView> {
-    Ok(api.replica.read(|state| state.rules_view(call.path))?)
+    Ok(api.read(|state| state.rules_view(call.path))?)
 }
 
 async fn change(
@@ -80,7 +80,7 @@ async fn change(
     let is_pending = timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application))
         .await
         .is_err();
-    let view = api.replica.read(|state| state.rules_view(application))?;
+    let view = api.read(|state| state.rules_view(application))?;
     Ok(RulesView { is_pending, ..view })
 }
 
@@ -89,9 +89,7 @@ async fn wait_for_routers(api: &Api, application: ApplicationId) {
     loop {
         ticker.tick().await;
         if let Ok(reports) = api.leader.node_reports().await
-            && api
-                .replica
-                .read(|state| state.are_routes_applied(application, &reports))
+            && api.read(|state| state.are_routes_applied(application, &reports))
         {
             return;
         }
@@ -121,7 +119,7 @@ async fn issue_ticket(
         .ok_or_else(|| call.caller.forbidden())?
         .holder;
     let request = call.body;
-    let found = api.replica.read(|state| {
+    let found = api.read(|state| {
         let url = Url::parse(&request.origin).ok()?.join(TICKET_PATH).ok()?;
         // Any other port could be the TCP service of another application.
         let routers = state.router_ports(api.routers);

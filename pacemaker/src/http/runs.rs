@@ -136,7 +136,7 @@ fn is_client(command: &[String], has_images: impl Fn() -> bool) -> bool {
 }
 
 fn has_images(api: &Api, application: ApplicationId) -> bool {
-    api.replica.read(|state| {
+    api.read(|state| {
         let version = state
             .applications()
             .get(&application)

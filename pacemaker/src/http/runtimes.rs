@@ -14,5 +14,5 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<RuntimeView>> {
-    Ok(api.replica.read(State::runtimes))
+    Ok(api.read(State::runtimes))
 }

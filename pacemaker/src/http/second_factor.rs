@@ -63,7 +63,7 @@ pub(super) fn check_code(
     account: &UserName,
     code: Option<&Secret>,
 ) -> ApiResult<Option<SecondFactor>> {
-    let factor = api.replica.read(|state| {
+    let factor = api.read(|state| {
         let known = state.users().persons.get(account)?;
         known.second_factor.clone()
     });

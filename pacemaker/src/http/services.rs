@@ -129,7 +129,7 @@ async fn restore(
 fn may_use(api: &Api, caller: &Caller, origin: &Origin) -> ApiResult<()> {
     let scope = Scope::Application(origin.application);
     let is_allowed = |state: &State| caller.has_role(state, UserRole::Developer, scope);
-    if api.replica.read(is_allowed) {
+    if api.read(is_allowed) {
         return Ok(());
     }
     let reason = format!("There is no application {}.", origin.application);
@@ -142,7 +142,7 @@ async fn download(
     caller: Caller,
     Path((application, service, number)): Path<(ApplicationId, ServiceName, u64)>,
 ) -> ApiResult<Response> {
-    let backup = api.replica.read(|state| {
+    let backup = api.read(|state| {
         let mut stored = state.backups_of(application, &service)?.kept.iter();
         stored.find(|backup| backup.number == number).cloned()
     });
@@ -256,8 +256,7 @@ async fn move_to(
     // A server that is not running cannot tell its version, but may be moved to a node where it can run.
     let version = services::version(application, &service, &api.context).await;
     if let Ok(version) = version {
-        api.replica
-            .read(|state| state.check_version(application, &service, call.body.node, &version))?;
+        api.read(|state| state.check_version(application, &service, call.body.node, &version))?;
     }
     super::keep::check_move(&api, application, call.body.node).await?;
     let command = Command::MoveFiles(MoveFiles {
@@ -275,7 +274,7 @@ pub(super) fn last_files_order(
     application: ApplicationId,
     service: &ServiceName,
 ) -> ApiResult<OrderAccepted> {
-    let accepted = api.replica.read(|state| {
+    let accepted = api.read(|state| {
         let application = state.applications().get(&application)?;
         let (owner, name) = state.owner_of_files(application, service).ok()?;
         let order = owner.backups.get(name)?.orders;
@@ -324,9 +323,8 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
         service,
         plugin,
     } = call.body;
-    api.replica
-        .read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
-    let plugin = api.replica.read(|state| state.full_plugin_name(plugin));
+    api.read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
+    let plugin = api.read(|state| state.full_plugin_name(plugin));
     let command = Command::AddService(AddService {
         workspace,
         application,
@@ -404,7 +402,7 @@ async fn remove(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiR
     let needs_backup = |state: &State| {
         command.check(state).is_ok() && state.needs_final_backup(application, &command.service)
     };
-    if api.replica.read(needs_backup) {
+    if api.read(needs_backup) {
         final_backup(&api, &call.caller, call.path.clone()).await?;
     }
     remove_without_backup(api, call).await

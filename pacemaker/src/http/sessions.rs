@@ -125,7 +125,7 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
 }
 
 fn find_session(api: &Api, hash: &Digest) -> Option<SessionView> {
-    api.replica.read(|state| {
+    api.read(|state| {
         let session = state.users().sessions.get(hash.as_str())?;
         Some(SessionView {
             person: session.person.clone(),
@@ -142,7 +142,7 @@ pub(super) async fn check_password(
     address: Option<IpAddr>,
 ) -> ApiResult<Option<Secret>> {
     api.logins.guesses.take(user, address)?;
-    let stored_hash = api.replica.read(|state| {
+    let stored_hash = api.read(|state| {
         let known = state.users().persons.get(user)?;
         known.password.clone()
     });
@@ -185,7 +185,7 @@ async fn with_invitation(
 ) -> ApiResult<VerifiedLogin> {
     check_strength(password)?;
     let hash = Digest::of(invitation.reveal().as_bytes());
-    let user = api.replica.read(|state| {
+    let user = api.read(|state| {
         let mut users = state.users().persons.iter();
         let invited = users.find(|(_, user)| {
             let pending = user.invitation.as_ref();
@@ -214,7 +214,7 @@ async fn with_provider(
     access_token: Option<&Secret>,
     login: &Digest,
 ) -> ApiResult<VerifiedLogin> {
-    let provider = api.replica.read(|state| state.users().provider.clone());
+    let provider = api.read(|state| state.users().provider.clone());
     let Some(provider) = provider else {
         return Err(refused(
             "This cluster has no login provider: log in with a password.",
@@ -254,8 +254,7 @@ fn check_strength(password: &Secret) -> ApiResult<()> {
     if (PASSWORD_MIN_CHARACTERS..=PASSWORD_MAX_CHARACTERS).contains(&count) {
         return Ok(());
     }
-    Err(Failure::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
+    Err(Failure::unprocessable(
         "password_invalid",
         "The password is not allowed.",
         format!(
@@ -275,8 +274,7 @@ fn refused(reason: impl Into<String>) -> Failure {
 
 async fn log_out(api: Arc<Api>, call: Call) -> ApiResult<()> {
     let Some(user) = call.caller.user().filter(|user| user.holder.is_login) else {
-        return Err(Failure::new(
-            StatusCode::CONFLICT,
+        return Err(Failure::conflict(
             "no_session",
             "This token is not a login.",
             "This token is not a login; revoke it with `pm user token revoke`.",
@@ -302,9 +300,7 @@ async fn open_console(
     let address = address.map(|Extension(ConnectInfo(address))| address);
     let path = address.and_then(|address| api.logins.tickets.issue(token, address));
     let path = path.ok_or_else(|| {
-        Failure::new(
-            StatusCode::CONFLICT,
-            "not_on_this_machine",
+        Failure::conflict("not_on_this_machine",
             "This only works on the pacemaker's own machine.",
             "This only works on the pacemaker's own machine. Elsewhere, open the console in the browser, and sign in there.",
         )
@@ -326,9 +322,7 @@ async fn whoami(api: Arc<Api>, call: Call) -> ApiResult<WhoamiView> {
     Ok(WhoamiView {
         name: holder.name.clone(),
         is_person: holder.is_login,
-        roles: api
-            .replica
-            .read(|state| roles(state, &holder.rights.grants)),
+        roles: api.read(|state| roles(state, &holder.rights.grants)),
         expires: holder.expires,
     })
 }

@@ -10,7 +10,6 @@ use common::api::settings::{
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::secret::is_secret_name;
 use common::settings::{VALUE_MAX_BYTES, VariableName};
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome};
 use pacemaker_core::records::applications::Application;
@@ -35,7 +34,7 @@ async fn list(
     api: Arc<Api>,
     call: Call<ApplicationId, SettingFilter>,
 ) -> ApiResult<Vec<SettingView>> {
-    let view = api.replica.read(|state| {
+    let view = api.read(|state| {
         let application = state.applications().get(&call.path)?;
         let settings = match call.query.release {
             Some(release) => &application.versions.get(&release)?.settings,
@@ -64,9 +63,8 @@ async fn list(
 }
 
 async fn list_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<SettingView>> {
-    let views = api
-        .replica
-        .read(|state| Some(type_variables(state, state.applications().get(&call.path)?)));
+    let views =
+        api.read(|state| Some(type_variables(state, state.applications().get(&call.path)?)));
     views.ok_or_else(|| unknown_scope(None, Some(call.path)))
 }
 
@@ -121,12 +119,11 @@ async fn change(
 ) -> ApiResult<SettingsChanged> {
     let request = call.body;
     let (workspace, name) = (&request.workspace, &request.application);
-    api.replica
-        .read(|state| may_deploy(state, &call.caller, workspace, name))?;
+    api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     let secrets = known_secrets(&api, workspace, name);
     let set = request.changes.iter().filter(|one| one.value.is_some());
     let set: Vec<VariableName> = set.map(|one| one.name.clone()).collect();
-    let read_by_build = api.replica.read(|state| read_by_build(state, &request));
+    let read_by_build = api.read(|state| read_by_build(state, &request));
     let mut changes: BTreeMap<_, command::SettingChanges> = BTreeMap::new();
     for change in request.changes {
         // The next value of a secret is a secret too, until the setting is unset.
@@ -152,7 +149,7 @@ async fn change(
             let application = find(state, &request.workspace, &request.application)?;
             Some(application.settings().clone())
         };
-        api.replica.read(found)
+        api.read(found)
     };
     let before = settings();
     let command = Command::ChangeSettings(command::ChangeSettings {
@@ -161,7 +158,7 @@ async fn change(
         changes: changes.into_iter().collect(),
     });
     let outcome = api.propose(call.key.once(command)).await?;
-    let overrides = api.replica.read(|state| {
+    let overrides = api.read(|state| {
         let application = find(state, &request.workspace, &request.application)?;
         Some(state.overrides(application, application.current_or_newest(), &set))
     });
@@ -213,7 +210,7 @@ fn known_secrets(
     workspace: &WorkspaceStub,
     name: &ApplicationName,
 ) -> BTreeSet<(Option<InstanceTypeName>, VariableName)> {
-    api.replica.read(|state| {
+    api.read(|state| {
         let application = find(state, workspace, name);
         let settings = application
             .into_iter()
@@ -226,8 +223,7 @@ fn known_secrets(
 }
 
 fn invalid_value(name: &VariableName) -> Failure {
-    Failure::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
+    Failure::unprocessable(
         "invalid",
         "A value is not allowed.",
         format!(

@@ -33,7 +33,7 @@ fn may_manage(state: &State, caller: &Caller, user: &UserName) -> bool {
 
 /// The keys that the caller may manage.
 fn visible_keys(api: &Api, caller: &Caller) -> Vec<SshKeyView> {
-    let mut views: Vec<SshKeyView> = api.replica.read(|state| {
+    let mut views: Vec<SshKeyView> = api.read(|state| {
         let all = state.users().ssh_keys.values();
         let allowed = all.filter(|key| may_manage(state, caller, &key.person));
         allowed
@@ -60,10 +60,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewSshKey>) -> ApiResult<Ssh
         Some(user) => user,
         None => session_of(&call.caller)?.0.clone(),
     };
-    if !api
-        .replica
-        .read(|state| may_manage(state, &call.caller, &account))
-    {
+    if !api.read(|state| may_manage(state, &call.caller, &account)) {
         return Err(call.caller.forbidden());
     }
     let key = keys::read(&call.body.public_key).map_err(|reason| {

@@ -37,7 +37,7 @@ async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResu
         let scope = Scope::Application(subject.application);
         call.caller.has_role(state, UserRole::Viewer, scope)
     };
-    let (visible, mut nodes) = api.replica.read(|state| {
+    let (visible, mut nodes) = api.read(|state| {
         let mut visible = state.subjects(by, call.query.application);
         visible.retain(|subject| can_view(state, subject));
         (visible, state.nodes())
@@ -49,7 +49,7 @@ async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResu
     });
     let answers = api.statistics.query(subjects, nodes).await;
     // Points are added after the state was read, because no change can be made while it is being read.
-    let labeled: Vec<(Subject, Series)> = api.replica.read(|state| {
+    let labeled: Vec<(Subject, Series)> = api.read(|state| {
         let mut visible = visible;
         visible.extend(answers.applications.keys().cloned());
         visible.retain(|subject| can_view(state, subject));
@@ -116,7 +116,7 @@ async fn nodes(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<Node
         by: None,
         application: None,
     };
-    let nodes = api.replica.read(State::nodes);
+    let nodes = api.read(State::nodes);
     let answers = api.statistics.query(subjects, nodes).await;
     Ok(NodeStatistics {
         from: Timestamp(subjects.window.from.saturating_mul(1000)),

@@ -10,8 +10,7 @@ use common::application::keep::KeptPath;
 use common::application::{ServiceSpec, VersionSpec};
 use common::credentials::default_variables;
 use common::id::{ServiceName, WorkspaceStub};
-use common::manifest::Notice;
-use common::manifest::service;
+use common::manifest::{Notice, service};
 use common::secret::Hidden;
 use common::suggestions::{
     LINK_MEDIA, MEDIA, SERVICE_VARIABLES_MAX_BYTES, SERVICES_KEY, SERVICES_MAX,
@@ -39,7 +38,7 @@ pub(super) async fn add_suggested(
     suggested: Vec<SuggestedService>,
 ) -> ApiResult<Vec<Notice>> {
     check_size(&suggested)?;
-    let (missing, is_running) = api.replica.read(|state| {
+    let (missing, is_running) = api.read(|state| {
         let missing = suggested
             .into_iter()
             .filter(|service| is_missing(state, workspace, spec, service));
@@ -65,9 +64,7 @@ pub(super) async fn add_suggested(
             extensions: Vec::new(),
             standby: false,
         };
-        let offered = api
-            .replica
-            .read(|state| state.check_service(workspace, None, &service));
+        let offered = api.read(|state| state.check_service(workspace, None, &service));
         let message = if is_running {
             format!(
                 "the project's files name a {title}, which this application does not have: `pm service create {} {name} --plugin {plugin}` adds an empty one",
@@ -163,7 +160,7 @@ pub(super) async fn share_media(
         .iter()
         .flat_map(|one| &one.startup)
         .flat_map(|script| &script.commands);
-    let (offer, is_new, is_shared) = api.replica.read(|state| {
+    let (offer, is_new, is_shared) = api.read(|state| {
         let application = state.deployed_to(workspace, &spec.application);
         let is_shared = application.is_some_and(|one| {
             one.attached

@@ -8,7 +8,6 @@ use common::digest::Digest;
 use common::join_token::JoinToken;
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
-use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command};
@@ -35,8 +34,7 @@ async fn create(
     let (key, request) = (call.key, call.body);
     let authority = authority(&api)?;
     if request.roles.is_empty() || request.ttl.0 == 0 || request.ttl > JOIN_TOKEN_TTL_MAX {
-        return Err(Failure::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
+        return Err(Failure::unprocessable(
             "invalid",
             "A value is not allowed.",
             format!(
@@ -69,7 +67,7 @@ async fn create(
 /// Returns when the token expires by the wall clock. What matters is the log's time, which may be ahead.
 async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Key) -> ApiResult<Timestamp> {
     let known = || {
-        api.replica.read(|state| {
+        api.read(|state| {
             let grant = state.join_tokens()?.get(hash)?;
             let expires = grant.shown_expires.unwrap_or(grant.expires);
             (grant.roles == request.roles).then_some(expires)
@@ -79,7 +77,7 @@ async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Key) -> Ap
         return Ok(expires);
     }
     // The first release only has the log's time.
-    let has_ttl = api.replica.read(State::protocol) >= ProtocolVersion::SECOND;
+    let has_ttl = api.read(State::protocol) >= ProtocolVersion::SECOND;
     let start = if has_ttl {
         wall_clock()
     } else {

@@ -40,7 +40,6 @@ async fn usage(api: Arc<Api>, call: Call<(), UsageQuery>) -> ApiResult<MonthlyUs
         )
     })?;
     let since = api
-        .replica
         .read(|state| state.unrecorded_since(now))
         .filter(|_| month == month_of(now));
     let unrecorded = match since {
@@ -51,7 +50,7 @@ async fn usage(api: Arc<Api>, call: Call<(), UsageQuery>) -> ApiResult<MonthlyUs
         }
         None => Amounts::new(),
     };
-    let mut applications: Vec<_> = api.replica.read(|state| {
+    let mut applications: Vec<_> = api.read(|state| {
         let rows = state.usage_in(&month, &unrecorded).into_iter();
         rows.filter(|(scope, _)| call.caller.has_role(state, UserRole::Viewer, *scope))
             .map(|(_, row)| row)

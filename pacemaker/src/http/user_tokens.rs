@@ -28,7 +28,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
-    Ok(api.replica.read(|state| {
+    Ok(api.read(|state| {
         let (mut tokens, has_first) = state.access_tokens();
         tokens.retain(|token| is_visible(state, &call.caller, Some(token)));
         let shows_first = has_first && is_visible(state, &call.caller, None);
@@ -71,7 +71,7 @@ fn view(state: &State, token: AccessToken) -> TokenView {
 
 async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResult<TokenView> {
     let request = call.body;
-    let scope = api.replica.read(|state| {
+    let scope = api.read(|state| {
         let scope = scope(state, request.workspace.as_ref(), request.application)?;
         let is_visible =
             scope == Scope::Cluster || call.caller.has_role(state, UserRole::Viewer, scope);
@@ -82,9 +82,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
     let owner = owner(&api, &call.caller, request.role, scope)?;
     let hash = request.hash;
     let known = || {
-        let token = api
-            .replica
-            .read(|state| Some(view(state, state.access_token(hash.as_str())?.clone())));
+        let token = api.read(|state| Some(view(state, state.access_token(hash.as_str())?.clone())));
         token.filter(|token| token.name == request.name && token.role == request.role)
     };
     // The client repeats the request because it lost the answer. The expiry date stays the same.
@@ -113,7 +111,7 @@ fn owner(api: &Api, caller: &Caller, role: UserRole, scope: Scope) -> ApiResult<
         return Ok(None);
     };
     let holder = &user.holder;
-    api.replica.read(|state| {
+    api.read(|state| {
         let is_administrator = state.allows(&holder.rights, UserRole::Admin, Scope::Cluster);
         if is_administrator || holder.is_login && state.allows(&holder.rights, role, scope) {
             return Ok(holder.user.clone());
@@ -139,7 +137,7 @@ fn is_visible(state: &State, caller: &Caller, token: Option<&AccessToken>) -> bo
 async fn revoke(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
     let id = call.path;
     let is_known = || {
-        api.replica.read(|state| {
+        api.read(|state| {
             let (tokens, _) = state.access_tokens();
             let token = tokens.iter().find(|token| token.id == id);
             is_visible(state, &call.caller, token)

@@ -34,7 +34,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<UserView>> {
-    Ok(api.replica.read(|state| {
+    Ok(api.read(|state| {
         let users = state.users().persons.iter();
         users.map(|(name, user)| view(state, name, user)).collect()
     }))
@@ -133,9 +133,7 @@ async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InviteUser>) -> ApiResult
     let grant = match &request.role {
         Some(given) => Some(Grant {
             role: given.role,
-            scope: api
-                .replica
-                .read(|state| scope(state, given.workspace.as_ref(), given.application))?,
+            scope: api.read(|state| scope(state, given.workspace.as_ref(), given.application))?,
         }),
         None => None,
     };
@@ -147,7 +145,7 @@ async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InviteUser>) -> ApiResult
         grant,
     });
     api.propose(call.key.once(command)).await?;
-    let known = api.replica.read(|state| {
+    let known = api.read(|state| {
         let known = state.users().persons.get(&user)?;
         Some(view(state, &user, known))
     });
@@ -174,9 +172,7 @@ async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<
             return Err(invalid("Give either a `person` or a `group`."));
         }
     };
-    let scope = api
-        .replica
-        .read(|state| scope(state, request.workspace.as_ref(), request.application))?;
+    let scope = api.read(|state| scope(state, request.workspace.as_ref(), request.application))?;
     let command = Command::SetRole(command::SetRole {
         of,
         role: request.role,
@@ -187,7 +183,7 @@ async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<
 }
 
 async fn groups(api: Arc<Api>, _: Call) -> ApiResult<Vec<GroupView>> {
-    Ok(api.replica.read(|state| {
+    Ok(api.read(|state| {
         let groups = state.users().groups.iter();
         let view = |(name, grants): (&String, &Vec<Grant>)| GroupView {
             name: name.clone(),
@@ -222,7 +218,7 @@ async fn set_provider(api: Arc<Api>, call: Call<(), NoQuery, ProviderView>) -> A
 }
 
 async fn provider(api: Arc<Api>, _: Call) -> ApiResult<ProviderView> {
-    let provider = api.replica.read(|state| state.users().provider.clone());
+    let provider = api.read(|state| state.users().provider.clone());
     Ok(provider.map_or_else(
         || ProviderView {
             issuer: None,

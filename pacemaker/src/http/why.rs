@@ -17,7 +17,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explanation> {
-    let is_visible = api.replica.read(|state| {
+    let is_visible = api.read(|state| {
         let scope = scope_of(state, call.query)?;
         ApiResult::Ok(
             scope.is_some_and(|scope| call.caller.has_role(state, UserRole::Viewer, scope)),
@@ -36,7 +36,7 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
         instance,
         job,
     } = call.query;
-    let explanation = api.replica.read(|state| {
+    let explanation = api.read(|state| {
         let for_application = application.and_then(|id| state.explain_application(id, &reports));
         let for_instance = instance.and_then(|id| state.explain_instance(id, &reports));
         let for_job = job.and_then(|id| state.explain_job(id, &reports));

@@ -9,7 +9,6 @@ use common::api::{CreateWorkspace, NoQuery};
 use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::workspace::{Workspace, WorkspaceLimits};
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{
     self, ChangeWorkspace, Command, DeleteWorkspace, LimitWorkspace, Outcome,
@@ -33,7 +32,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<Workspace>> {
-    Ok(api.replica.read(|state| visible(state, &call.caller)))
+    Ok(api.read(|state| visible(state, &call.caller)))
 }
 
 /// The workspaces for which the caller has a role, or for an application in them.
@@ -55,7 +54,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateWorkspace>) -> ApiR
     let Outcome::Workspace(id) = api.propose(call.key.once(command)).await? else {
         return Err(unexpected_outcome());
     };
-    let mut workspaces = api.replica.read(State::workspaces).into_iter();
+    let mut workspaces = api.read(State::workspaces).into_iter();
     workspaces
         .find(|workspace| workspace.id == id)
         .ok_or_else(|| {
@@ -75,7 +74,7 @@ async fn remove(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<()> {
 
 async fn quota(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<QuotaView> {
     let stub = call.path;
-    let view = api.replica.read(|state| {
+    let view = api.read(|state| {
         let mut workspaces = state.workspaces().into_iter();
         let workspace = workspaces.find(|workspace| workspace.stub == stub)?;
         Some(QuotaView {
@@ -119,7 +118,7 @@ fn check_administrator(api: &Api, caller: &Caller) -> ApiResult<()> {
     let Some(user) = caller.user() else {
         return Ok(());
     };
-    api.replica.read(|state| {
+    api.read(|state| {
         let is_allowed = state.allows(&user.holder.rights, UserRole::Admin, Scope::Cluster);
         is_allowed
             .then_some(())
@@ -129,8 +128,7 @@ fn check_administrator(api: &Api, caller: &Caller) -> ApiResult<()> {
 
 /// An `Idempotency-Key` was already used for a different request.
 pub(crate) fn unexpected_outcome() -> Failure {
-    Failure::new(
-        StatusCode::CONFLICT,
+    Failure::conflict(
         "idempotency_key_reused",
         "The Idempotency-Key was already used.",
         "The Idempotency-Key was already used for a different request; use a new key for each change.",

@@ -4,11 +4,11 @@
 //! a follower is a sign of life, like the answer to a probe.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use common::id::NodeId;
 use common::time::Span;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::consensus::peer::{PeerResponse, Request};
@@ -23,13 +23,13 @@ pub(super) struct ReceivedReports(Mutex<BTreeMap<NodeId, Instant>>);
 
 impl ReceivedReports {
     pub(super) fn record(&self, node: NodeId) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.insert(node, Instant::now());
     }
 
     /// The time since then.
     pub(super) fn ages(&self) -> BTreeMap<NodeId, Span> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         let age = |at: &Instant| Span(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX));
         all.iter().map(|(node, at)| (*node, age(at))).collect()
     }

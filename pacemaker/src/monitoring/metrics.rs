@@ -1,6 +1,5 @@
 //! The pacemaker's metrics for Prometheus.
 
-use std::fmt;
 use std::sync::Arc;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -69,11 +68,7 @@ pub(crate) struct Metrics {
 #[derive(Clone)]
 struct Shared(Arc<Registry>);
 
-impl fmt::Debug for Shared {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Registry")
-    }
-}
+common::debug_fields!(Shared);
 
 /// The result of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -82,13 +82,7 @@ struct Instances {
     running: u64,
 }
 
-impl fmt::Debug for Cluster {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cluster")
-            .field("names", &self.names)
-            .finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Cluster, names);
 
 impl Cluster {
     /// A registry that counts at each scrape.

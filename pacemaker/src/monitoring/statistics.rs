@@ -3,7 +3,7 @@
 //! The same question within a second gets the same answer, so many open pages cost the nodes no more than one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::statistics::{NodePoint, NodeSeries, Point, QUERY_NODE, Question, SeriesGrouping};
@@ -13,6 +13,7 @@ use common::statistics::{Machine, PeriodMetrics, Record, Subject, Window};
 use futures_util::{StreamExt as _, stream};
 use host::error_chain;
 use pacemaker_client::tls::wall_clock;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 
@@ -84,7 +85,7 @@ impl Rounds {
     }
 
     fn cache_entry(&self, subjects: Subjects) -> Arc<OnceCell<Arc<MergedStatistics>>> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.lock();
         cache.retain(|subjects, (since, _)| {
             since.elapsed() < subjects.window.shift_interval().duration().min(CACHE_TTL)
         });
@@ -101,16 +102,12 @@ impl Rounds {
         Arc::clone(answers)
     }
 
-    fn suspects(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.suspects.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn query_all(&self, subjects: Subjects, nodes: Vec<Node>) -> MergedStatistics {
         let deadline = Instant::now() + TIMEOUT;
         let requests = stream::iter(nodes).map(|node| async move {
             let record = timeout_at(deadline, self.query_one(&subjects, &node)).await;
             let record = record.ok().flatten();
-            let mut suspects = self.suspects();
+            let mut suspects = self.suspects.lock();
             match record {
                 Some(_) => suspects.remove(&node.id),
                 None => suspects.insert(node.id),
@@ -141,7 +138,7 @@ impl Rounds {
             application: subjects.application,
             now: wall_clock(),
         };
-        let timeout = match self.suspects().contains(&node.id) {
+        let timeout = match self.suspects.lock().contains(&node.id) {
             true => SUSPECT_TIMEOUT,
             false => NODE_TIMEOUT,
         };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use common::api::runs::{HeartRun, RunEnd};
@@ -17,6 +17,7 @@ use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::secret::Secret;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_core::instances::ClientPurpose;
+use parking_lot::Mutex;
 use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -201,7 +202,7 @@ impl OneOffs {
 }
 
 fn take<T>(shared: &Mutex<Option<T>>) -> Option<T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner).take()
+    shared.lock().take()
 }
 
 impl RunningTask {

@@ -103,11 +103,7 @@ pub(super) enum LocalOutcome {
     Unknown,
 }
 
-impl std::fmt::Debug for Proposer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Proposer").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Proposer);
 
 impl Proposer {
     /// Adds a command to the log, and waits until it has been applied here.

@@ -117,11 +117,7 @@ impl PartialEq for Encoded {
     }
 }
 
-impl fmt::Debug for Encoded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Encoded").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Encoded);
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -23,10 +23,7 @@ impl ServiceDuty {
         cleanup: &ServiceCleanup,
         backoff: &mut Backoff,
     ) -> AttemptOutcome {
-        let is_wanted = self
-            .context
-            .replica
-            .read(|state| state.wants_cleanup(cleanup));
+        let is_wanted = self.context.read(|state| state.wants_cleanup(cleanup));
         if !is_wanted {
             return AttemptOutcome::Done;
         }

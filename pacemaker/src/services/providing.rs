@@ -162,7 +162,7 @@ impl ServiceDuty {
 
     /// Reports which services a deployment no longer uses, because a name may have been mistyped.
     async fn report_unused(&self, work: &ServiceWork) {
-        let unused: Vec<String> = self.context.replica.read(|state| {
+        let unused: Vec<String> = self.context.read(|state| {
             let application = state.applications().get(&work.application);
             let before = application.and_then(Application::current_version);
             let before = before
@@ -188,7 +188,7 @@ impl ServiceDuty {
     /// Reports which new services the application will not use, because its settings override them: it may have
     /// received a `.env` file before its first deployment.
     async fn report_overridden(&self, work: &ServiceWork) {
-        let warnings = self.context.replica.read(|state| {
+        let warnings = self.context.read(|state| {
             let application = state.applications().get(&work.application)?;
             let before = application.current_version();
             let before = before.map_or(&[][..], |version| &version.spec.services);
@@ -210,7 +210,6 @@ impl ServiceDuty {
         for service in work.services.iter().filter(|service| service.standby) {
             let source = self
                 .context
-                .replica
                 .read(|state| state.source_of(work.application, service));
             if !matches!(source, Source::Own(_)) {
                 let line = format!(

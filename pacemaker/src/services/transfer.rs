@@ -58,7 +58,7 @@ impl Transfer {
             let service = services.find(|one| one.name == *name)?.clone();
             Some((application.clone(), service))
         };
-        let found = context.replica.read(|state| {
+        let found = context.read(|state| {
             let (found, service) = find(state, application, service)?;
             match state.source_of(found.id, &service) {
                 Source::Borrowed(origin) => find(state, origin.application, &origin.service),

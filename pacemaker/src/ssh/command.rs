@@ -110,9 +110,7 @@ impl SessionCommand {
         input: impl Stream<Item = Vec<u8>> + Send + 'static,
     ) -> Result<RunningTask, String> {
         let (context, one_offs) = (&self.server.context, &self.server.one_offs);
-        let workspace = context
-            .replica
-            .read(|state| state.session_workspace(&self.user.rights));
+        let workspace = context.read(|state| state.session_workspace(&self.user.rights));
         // No application has this name, so the sandbox gets nothing of any. It also spreads sessions over the hearts.
         let name = random_key().and_then(|key| ApplicationName::parse(&format!("ssh-{key}")).ok());
         let task = DelegatedTask {

@@ -73,16 +73,13 @@ pub(super) async fn serve(
 impl SshServer {
     fn rights_of(&self, token: &Secret) -> Option<Rights> {
         let hash = token_hash(token.reveal());
-        self.context
-            .replica
-            .read(|state| Some(state.holder(&hash)?.rights))
+        self.context.read(|state| Some(state.holder(&hash)?.rights))
     }
 
     fn user_of(&self, key: &PublicKey) -> Option<SshUser> {
         let fingerprint = keys::fingerprint(key);
         let key = self
             .context
-            .replica
             .read(|state| state.ssh_key(&fingerprint).cloned())?;
         let token = keys::token(&self.context.sealer, &fingerprint, key.created);
         Some(SshUser {
@@ -160,7 +157,7 @@ impl Handler for SshConnection {
         _: &mut Session,
     ) -> Result<(), Error> {
         let command = self.command()?;
-        let line = self.server.context.replica.read(|state| {
+        let line = self.server.context.read(|state| {
             let (workspace, application, service) =
                 state.forwarded_service(host, &command.user.rights)?;
             let [workspace, application, service] =

@@ -198,7 +198,7 @@ impl BackupRunner {
     }
 
     fn has_protocol(&self, protocol: ProtocolVersion) -> bool {
-        self.context.replica.read(State::protocol) >= protocol
+        self.context.read(State::protocol) >= protocol
     }
 
     /// Proposes a command without which the work cannot continue.

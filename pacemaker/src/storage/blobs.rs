@@ -30,7 +30,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::cron_logs::{BODY_KEPT_BYTES, CronLogs, LogWriter};
@@ -95,8 +95,7 @@ impl Blobs {
 
     async fn sweep_packages(&self, replica: &Arc<Replica>, proposer: &Proposer) {
         let (mut unused, mut seen) = (UnusedPackages::default(), SeenPackages::default());
-        let mut interval = tokio::time::interval(SWEEP_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(SWEEP_INTERVAL);
         loop {
             interval.tick().await;
             unused.forget(replica, proposer).await;
@@ -106,8 +105,7 @@ impl Blobs {
 
     async fn collect(&self, replica: &Arc<Replica>, proposer: &Proposer) {
         let started = Instant::now();
-        let mut interval = tokio::time::interval(COLLECT_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(COLLECT_INTERVAL);
         loop {
             interval.tick().await;
             // The state that is applied here may be older than a file.

@@ -3,9 +3,8 @@
 //! The file contains private keys, so it is encrypted with a key of this node and readable only by its owner. It is
 //! replaced atomically. A file that cannot be decrypted is ignored with a warning.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use common::certificate::Certificates;
 use common::id::is_other_cluster;

@@ -1,7 +1,6 @@
 //! One client connection: what its requests need to know, and how its worker watches and closes it.
 
 use std::cell::{Cell, RefCell};
-use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -71,13 +70,7 @@ pub(crate) struct WatchedConnection {
     is_lingering: Cell<bool>,
 }
 
-impl fmt::Debug for WatchedConnection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WatchedConnection")
-            .field("order", &self.signal)
-            .finish_non_exhaustive()
-    }
-}
+common::debug_fields!(WatchedConnection, signal);
 
 impl WatchedConnection {
     pub(crate) fn new(activity: Arc<Activity>) -> Self {

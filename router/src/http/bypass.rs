@@ -4,12 +4,11 @@
 //! threads; they are never contended.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use http::HeaderMap;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
+use parking_lot::{Mutex, MutexGuard};
 use socket2::Socket;
 
 use crate::http::refusal::Refusal;
@@ -205,5 +204,5 @@ impl Bypass {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -27,12 +27,11 @@ use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 
 use crate::connections::client::Client;
-use crate::http::answer;
 use crate::http::body::ResponseBody;
 use crate::http::borrowed::{BodyRegistry, ClientBody};
-use crate::http::headers;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
+use crate::http::{answer, headers};
 use crate::upstream::backend::Backend;
 use crate::upstream::exchange::{BackendConnection, SendFailure, Sent, WaitOutcome};
 use crate::worker::Worker;

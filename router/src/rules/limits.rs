@@ -1,10 +1,11 @@
 //! The counters for the limits of one instance type. All workers and all routes to the type share them.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::rules::RequestLimits;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::password::GUESS_RATE;
@@ -75,5 +76,5 @@ impl Limiter {
 }
 
 fn lock(rate: &Mutex<RateLimit>) -> MutexGuard<'_, RateLimit> {
-    rate.lock().unwrap_or_else(PoisonError::into_inner)
+    rate.lock()
 }

@@ -3,7 +3,6 @@
 //! Each worker adds to its own copy. The first request since the last reading sends the copy to the reader. So the
 //! reader only visits copies with new counts, and misses none whose instance is gone.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, OnceLock};
@@ -47,17 +46,9 @@ struct Tally {
     durations: [AtomicU32; BUCKETS],
 }
 
-impl fmt::Debug for Tallies {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Tallies").field(&self.subject).finish()
-    }
-}
+common::debug_fields!(Tallies, subject);
 
-impl fmt::Debug for TallySender {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TallySender").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(TallySender);
 
 impl Tallies {
     pub(crate) fn new(subject: Subject, workers: usize, reader: TallySender) -> Self {

@@ -7,11 +7,12 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -36,7 +37,7 @@ impl StreamState {
         self.is_answer_next.store(true, Ordering::Relaxed);
         let has_target = target.is_some();
         if has_target {
-            *self.target.lock().unwrap_or_else(PoisonError::into_inner) = target;
+            *self.target.lock() = target;
         }
         self.has_target.store(has_target, Ordering::Relaxed);
     }
@@ -59,10 +60,7 @@ impl StreamState {
             return None;
         }
         self.has_target.store(false, Ordering::Relaxed);
-        self.target
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.target.lock().take()
     }
 }
 

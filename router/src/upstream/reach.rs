@@ -8,9 +8,9 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -85,7 +85,7 @@ impl Reachability {
 
     /// Records a failed connection attempt that started at `started`.
     pub(crate) fn record_failure(&self, started: Instant, is_refusing: bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.failing = Some(FailureStreak::extend(state.failing, started, is_refusing));
         self.is_failing.store(true, Ordering::Relaxed);
         self.should_report.store(true, Ordering::Relaxed);
@@ -93,14 +93,14 @@ impl Reachability {
 
     /// True if the backend has been unreachable for too long.
     pub(crate) fn is_unreachable(&self) -> bool {
-        let failing = self.state().failing;
+        let failing = self.state.lock().failing;
         failing.is_some_and(|failing| failing.has_lasted(SILENCE_LIMIT, Instant::now()))
     }
 
     /// Called when a worker has connected or received a response, or when no worker tries any longer.
     pub(crate) fn clear(&self) {
         if self.is_failing() {
-            self.state().failing = None;
+            self.state.lock().failing = None;
             self.is_failing.store(false, Ordering::Relaxed);
         }
     }
@@ -108,7 +108,7 @@ impl Reachability {
     /// True if the caller should check whether the backend is alive, because no check was made recently. If the
     /// network failed while a connection was idle, a request on it looks just like one with a slow response.
     pub(crate) fn claim_probe(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_due = state
             .probed_at
             .is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
@@ -127,7 +127,7 @@ impl Reachability {
             Ok(Err(error)) => Some(is_refusal(&error)),
             Err(_elapsed) => Some(false),
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let before = state.last_probe.and_then(|(_, failing)| failing);
         let failing =
             is_refusing.map(|is_refusing| FailureStreak::extend(before, started, is_refusing));
@@ -140,7 +140,7 @@ impl Reachability {
         if !self.should_report.load(Ordering::Relaxed) {
             return None;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_fresh = |at: Instant| now.saturating_duration_since(at) < RESULT_TTL;
         state.last_probe = state.last_probe.filter(|(at, _)| is_fresh(*at));
         let should_report = state.failing.is_some() || state.last_probe.is_some();
@@ -156,11 +156,6 @@ impl Reachability {
             // Another router has already waited long enough.
             (_, Some(failing)) => failing.has_lasted(Duration::ZERO, now).then_some(false),
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, BackendReach> {
-        // Each change is a single step, so a panic elsewhere cannot leave the state inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -217,11 +212,11 @@ mod tests {
         let reach = Reachability::default();
         let now = Instant::now();
         reach.should_report.store(true, Ordering::Relaxed);
-        reach.state().last_probe = Some((now, None));
+        reach.state.lock().last_probe = Some((now, None));
         assert_eq!(reach.verdict(now), Some(true));
 
         let failing = FailureStreak::extend(None, now, false);
-        reach.state().last_probe = Some((now, Some(failing)));
+        reach.state.lock().last_probe = Some((now, Some(failing)));
         assert_eq!(reach.verdict(now), Some(false));
         assert!(!reach.is_failing(), "workers find out by themselves");
 

@@ -4,13 +4,13 @@
 //! has recently promised to keep the instance awake, and that promise is renewed for as long as requests are in flight.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use common::application::renewal;
 use common::id::InstanceId;
 use common::routing_table::Sleep;
 use pacemaker_client::Waker;
+use parking_lot::Mutex;
 
 /// The promise of a backend's heart.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl AwakeLease {
 
     /// True if [`renew`](Self::renew) must be called before a request.
     pub(crate) fn is_expired(&self) -> bool {
-        *self.until.lock().unwrap_or_else(PoisonError::into_inner) <= Instant::now()
+        *self.until.lock() <= Instant::now()
     }
 
     /// True while the heart is being asked.
@@ -54,8 +54,7 @@ impl AwakeLease {
             } else {
                 Instant::now()
             };
-            *self.until.lock().unwrap_or_else(PoisonError::into_inner) =
-                since + renewal(self.sleep.after).duration();
+            *self.until.lock() = since + renewal(self.sleep.after).duration();
         }
     }
 }

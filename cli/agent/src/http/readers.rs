@@ -3,7 +3,7 @@
 //! The pacemakers check tokens. While none responds, the last accepted token stays valid, because that is when
 //! administrators need the metrics most.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
@@ -13,6 +13,7 @@ use common::metrics::Names;
 use host::error_chain;
 use pacemaker_client::tls::Tls;
 use pacemaker_client::{Client, Error};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 /// The timeout for the pacemakers; Prometheus waits for ten seconds.
@@ -63,10 +64,7 @@ impl Readers {
         };
         let digest = Digest::of(token.as_bytes());
         let answer = timeout(TIMEOUT, self.verify_token(token)).await;
-        let mut last_accepted = self
-            .last_accepted
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_accepted = self.last_accepted.lock();
         match answer {
             Ok(Ok(())) => {
                 *last_accepted = Some(digest);

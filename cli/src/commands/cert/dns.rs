@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::commands::login::Secrets;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::table;
 use crate::terminal::value;
 
@@ -49,10 +49,7 @@ enum ProviderName {
     None,
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &DnsArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &DnsArguments) -> CommandResult {
     let (client, output) = (&connection.client, connection.output);
     let Some(zone) = arguments.zone.clone() else {
         let zones = connection.get(&LIST, (), LIST.action).await?;
@@ -87,10 +84,9 @@ pub(super) async fn run(
     output.result(&json!({ "zone": zone }), |_| text)
 }
 
-fn provider(arguments: &DnsArguments, action: &str) -> Result<Option<DnsProvider>, CommandError> {
+fn provider(arguments: &DnsArguments, action: &str) -> CommandResult<Option<DnsProvider>> {
     let required = |value: &Option<String>, flag: &str| {
-        let missing =
-            || CommandError::new(code::USAGE, action, format!("this provider needs {flag}"));
+        let missing = || CommandError::usage(action, format!("this provider needs {flag}"));
         value.clone().ok_or_else(missing)
     };
     Ok(Some(match arguments.provider {

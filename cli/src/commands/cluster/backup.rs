@@ -21,7 +21,7 @@ use serde_json::json;
 use crate::commands::login::Secrets;
 use crate::commands::service::write_out;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{ago, table};
 use crate::terminal::value::{self, STANDARD_STREAM, Time};
 
@@ -75,10 +75,7 @@ fn interval(text: &str) -> Result<Span, String> {
     }
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &BackupArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) -> CommandResult {
     let client = &connection.client;
     match &arguments.file {
         Some(file) if arguments.writes_a_file() => {
@@ -86,7 +83,7 @@ pub(super) async fn run(
         }
         Some(_) if io::stdout().is_terminal() => {
             let reason = "the data would fill the terminal: redirect it to a file with `>`";
-            return Err(CommandError::new(code::USAGE, ACTION, reason));
+            return Err(CommandError::usage(ACTION, reason));
         }
         Some(_) => {
             services::prepare(connection, arguments).await?;
@@ -106,7 +103,7 @@ pub(super) async fn run(
         }
         None => back_up_to_bucket(connection, arguments).await?,
     }
-    connection.output.result(&view(connection).await?, describe)
+    connection.print(&view(connection).await?, describe)
 }
 
 /// Replaces a file only with a backup that is complete and checked.
@@ -114,7 +111,7 @@ async fn download(
     connection: &Connection,
     arguments: &BackupArguments,
     path: &Path,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!("back up the cluster to {}", path.display());
     let failed = |error: io::Error| CommandError::file(&action, &error);
     let directory = path.parent().filter(|parent| *parent != Path::new(""));
@@ -141,7 +138,7 @@ async fn download(
     partial.persist(path).map_err(|error| failed(error.error))?;
     host::sync_directory(directory).map_err(failed)?;
     let result = json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": backup.missing_packages() });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         format!(
             "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
             path.display(),
@@ -152,7 +149,7 @@ async fn download(
 }
 
 /// Reads and checks a backup.
-pub(crate) fn read(path: &Path, action: &str) -> Result<ClusterBackup, CommandError> {
+pub(crate) fn read(path: &Path, action: &str) -> CommandResult<ClusterBackup> {
     let file = File::open(path).map_err(|error| CommandError::file(action, &error))?;
     let backup = ClusterBackup::read(BufReader::new(file), None);
     backup.map_err(|error| CommandError::new(code::FILE, action, host::error_chain(&error)))
@@ -167,13 +164,10 @@ pub(crate) fn missing_packages(backup: &ClusterBackup) -> Option<String> {
 }
 
 /// Orders a backup into the bucket, and waits for it.
-async fn back_up_to_bucket(
-    connection: &Connection,
-    arguments: &BackupArguments,
-) -> Result<(), CommandError> {
+async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments) -> CommandResult {
     let should_prompt = arguments.new_passphrase || !view(connection).await?.has_passphrase;
     let prompt = || {
-        connection.progress.line("Choose a passphrase, and keep it outside the cluster: a restore is impossible without it.");
+        connection.inform("Choose a passphrase, and keep it outside the cluster: a restore is impossible without it.");
         Secrets::new(ACTION).ask_new("Passphrase")
     };
     let request = ClusterBackupRequest {
@@ -189,14 +183,14 @@ async fn back_up_to_bucket(
         let view = view(connection).await?;
         if !view.is_ordered {
             connection.progress.clear();
-            return view.failure.map_or(Ok(()), |reason| {
-                Err(CommandError::new(code::FAILED, ACTION, reason))
-            });
+            return view
+                .failure
+                .map_or(Ok(()), |reason| Err(CommandError::failed(ACTION, reason)));
         }
     }
 }
 
-async fn view(connection: &Connection) -> Result<ClusterBackupsView, CommandError> {
+async fn view(connection: &Connection) -> CommandResult<ClusterBackupsView> {
     connection.get(&LIST, (), LIST.action).await
 }
 

@@ -4,16 +4,16 @@ use common::api::disks::{ApplicationDisk, NodeDisk, USAGE};
 use common::size::ByteSize;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 /// The commands that free the space in each column.
 const ADVICE: &str = "To free space: `pm service shell` for data, `pm service backup --delete` for backups and replaced \
 data, and `pm app delete` for an application. On a disk that is over 80 % full, old releases are dropped automatically.\n";
 
-pub(super) async fn run(connection: &Connection) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection) -> CommandResult {
     let disks = connection.get(&USAGE, (), USAGE.action).await?;
-    connection.output.result(&disks, |disks| {
+    connection.print(&disks, |disks| {
         let nodes: Vec<String> = disks.iter().map(format_node).collect();
         format!("{}\n{ADVICE}", nodes.join("\n"))
     })

@@ -7,7 +7,7 @@ use common::id::HostPattern;
 use serde_json::json;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::value;
 
 /// Arguments of `pm cluster hostname`.
@@ -24,10 +24,7 @@ pub(crate) struct HostnameArguments {
     forget: Option<HostPattern>,
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &HostnameArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) -> CommandResult {
     if let Some(hostname) = &arguments.hostname {
         set(connection, hostname).await?;
     }
@@ -48,7 +45,7 @@ pub(super) async fn run(
         ..
     } = view.map_err(connection.failed("read the cluster's hostname"))?;
     let result = json!({ "hostname": hostname, "former_hostnames": former_hostnames });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         let previous = former_hostnames.iter().map(|previous| {
             format!(
                 "Names under {previous} still work, until `pm cluster hostname --forget {previous}`.\n"
@@ -59,10 +56,7 @@ pub(super) async fn run(
 }
 
 /// Changes the cluster's hostname.
-pub(crate) async fn set(
-    connection: &Connection,
-    hostname: &HostPattern,
-) -> Result<(), CommandError> {
+pub(crate) async fn set(connection: &Connection, hostname: &HostPattern) -> CommandResult {
     connection
         .change(
             &SET_HOSTNAME,

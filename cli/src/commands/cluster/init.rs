@@ -24,7 +24,7 @@ use super::JoinCommand;
 use crate::configuration;
 use crate::configuration::flags::{ConfigurationArguments, NodeArguments};
 use crate::connection::credentials::{Login, Logins};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{Output, in_future};
 use crate::terminal::progress::write_stderr;
 use crate::terminal::value::{self, Time};
@@ -90,7 +90,7 @@ struct InitOutput {
     join: JoinCommand,
 }
 
-pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), CommandError> {
+pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
     let (created, directory) = create(arguments, NodeSettings::from(arguments.settings.clone()))?;
     output.result(&created, |created| {
         human(created, &directory, arguments.no_login)
@@ -98,21 +98,18 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
 }
 
 /// Creates a cluster with the default flags, and neither logs in nor prints anything.
-pub(crate) fn create_with_defaults(
-    hostname: &str,
-    overrides: NodeSettings,
-) -> Result<(), CommandError> {
+pub(crate) fn create_with_defaults(hostname: &str, overrides: NodeSettings) -> CommandResult {
     let arguments = InitArguments::augment_args(clap::Command::new("init"))
         .try_get_matches_from(["init", "--no-login", "--hostname", hostname])
         .and_then(|matches| InitArguments::from_arg_matches(&matches))
-        .map_err(|error| CommandError::new(code::USAGE, ACTION, error.to_string()))?;
+        .map_err(|error| CommandError::usage(ACTION, error.to_string()))?;
     create(&arguments, overrides).map(drop)
 }
 
 fn create(
     arguments: &InitArguments,
     overrides: NodeSettings,
-) -> Result<(InitOutput, NodeDirectory), CommandError> {
+) -> CommandResult<(InitOutput, NodeDirectory)> {
     let hostname = checked_hostname(&arguments.hostname)?;
     check_ttl(arguments.node_ttl.0)?;
     let settings = configuration::settings(&arguments.configuration, overrides.clone())?;
@@ -160,7 +157,7 @@ fn create(
 }
 
 /// The plan of the first machine, which is a pacemaker.
-fn first_plan(settings: NodeSettings) -> Result<NodePlan, CommandError> {
+fn first_plan(settings: NodeSettings) -> CommandResult<NodePlan> {
     let plan = NodePlan::new(settings, &[])?;
     if plan.roles.contains(&Role::Pacemaker) {
         return Ok(plan);
@@ -178,7 +175,7 @@ fn initial_settings(
     arguments: &InitArguments,
     hostname: String,
     token: &JoinToken,
-) -> Result<InitialSettings, CommandError> {
+) -> CommandResult<InitialSettings> {
     Ok(InitialSettings {
         hostname,
         administrator_token: random_text()?,
@@ -217,10 +214,10 @@ fn human(created: &InitOutput, directory: &NodeDirectory, no_login: bool) -> Str
 
 #[expect(clippy::needless_pass_by_value, reason = "used with map_err")]
 fn failed(error: AuthorityError) -> CommandError {
-    CommandError::new(code::FAILED, ACTION, host::error_chain(&error))
+    CommandError::failed(ACTION, host::error_chain(&error))
 }
 
-fn check_not_a_node(directory: &NodeDirectory) -> Result<(), CommandError> {
+fn check_not_a_node(directory: &NodeDirectory) -> CommandResult {
     if directory.identity()?.is_none() {
         return Ok(());
     }
@@ -237,7 +234,7 @@ fn check_not_a_node(directory: &NodeDirectory) -> Result<(), CommandError> {
 
 /// Hearts stop exclusive instances after a limit of their own. It must have passed before the cluster starts them
 /// elsewhere.
-fn check_ttl(ttl: Span) -> Result<(), CommandError> {
+fn check_ttl(ttl: Span) -> CommandResult {
     let shortest = heart::config::DEFAULT_NODE_TTL;
     if ttl >= shortest {
         return Ok(());
@@ -251,7 +248,7 @@ fn check_ttl(ttl: Span) -> Result<(), CommandError> {
     ))
 }
 
-fn checked_hostname(hostname: &str) -> Result<String, CommandError> {
+fn checked_hostname(hostname: &str) -> CommandResult<String> {
     let hostname = hostname.to_ascii_lowercase();
     if HostPattern::parse(&hostname).is_ok_and(|pattern| !pattern.is_wildcard()) {
         return Ok(hostname);
@@ -265,7 +262,7 @@ fn checked_hostname(hostname: &str) -> Result<String, CommandError> {
 }
 
 /// Makes a new cluster the current one.
-pub(crate) fn log_in(api: &str, token: &str, authority: &str) -> Result<(), CommandError> {
+pub(crate) fn log_in(api: &str, token: &str, authority: &str) -> CommandResult {
     let mut logins = Logins::load()?;
     let login = Login::new(token.to_owned(), Some(authority.to_owned()));
     let before = logins.choose(api, Some(login));

@@ -5,10 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use common::api::applications::VIEW;
 use common::api::moves::{InstanceMove, InstanceMoveRequest, PLAN, START};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::table;
 
 /// The time between two looks at a move in progress.
@@ -25,10 +25,7 @@ pub(crate) struct RebalanceArguments {
     dry_run: bool,
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &RebalanceArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &RebalanceArguments) -> CommandResult {
     let plan = async || connection.get(&PLAN, (), PLAN.action).await;
     let mut moves = plan().await?;
     if !arguments.dry_run {
@@ -43,12 +40,12 @@ pub(super) async fn run(
             );
             connection.progress.spin(&format!("Moving {label}"));
             execute_move(connection, &one, &format!("move {label}")).await?;
-            connection.progress.line(&format!("Moved {label}."));
+            connection.inform(&format!("Moved {label}."));
             moves.push(one);
         }
         connection.progress.clear();
     }
-    connection.output.result(&moves, |moves| {
+    connection.print(&moves, |moves| {
         if moves.is_empty() {
             "Nothing to move.\n".to_owned()
         } else if arguments.dry_run {
@@ -60,18 +57,13 @@ pub(super) async fn run(
 }
 
 /// Starts a move, and waits until the instance is gone.
-async fn execute_move(
-    connection: &Connection,
-    one: &InstanceMove,
-    action: &str,
-) -> Result<(), CommandError> {
+async fn execute_move(connection: &Connection, one: &InstanceMove, action: &str) -> CommandResult {
     let request = InstanceMoveRequest {
         instance: one.instance,
         to: one.to,
     };
     connection.change(&START, (), &request, action).await?;
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = host::ticker(POLL_INTERVAL);
     let until = Instant::now() + MOVE_TIMEOUT;
     while ticker.tick().await < until {
         let view = connection.get(&VIEW, one.application, action).await?;

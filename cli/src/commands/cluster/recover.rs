@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::configuration;
 use crate::configuration::flags::ConfigurationArguments;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{Output, ago};
 use crate::terminal::{confirm, value};
 
@@ -73,7 +73,7 @@ impl From<LostMember> for LostPacemaker {
 }
 
 /// Checks that the others are lost, asks for confirmation, and recovers.
-pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<(), CommandError> {
+pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> CommandResult {
     let overrides = NodeSettings {
         data_dir: arguments.data_dir.clone(),
         ..NodeSettings::default()
@@ -124,7 +124,7 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<
 }
 
 /// Two groups at once would be worse than none.
-async fn check_others_down(lost: &[LostPacemaker]) -> Result<(), CommandError> {
+async fn check_others_down(lost: &[LostPacemaker]) -> CommandResult {
     for LostPacemaker { node, address } in lost {
         let connecting = TcpStream::connect(address);
         if let Ok(Ok(_)) = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await {
@@ -161,5 +161,5 @@ fn summary(recovered: &RecoverOutput, removal_text: &str) -> String {
 }
 
 fn failed(error: &dyn std::error::Error) -> CommandError {
-    CommandError::new(code::FAILED, ACTION, host::error_chain(error))
+    CommandError::failed(ACTION, host::error_chain(error))
 }

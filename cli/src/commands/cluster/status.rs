@@ -5,17 +5,17 @@ use common::id::NodeId;
 use common::size::ByteSize;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{in_future, table, variant_name};
 
 /// Shows the status. Problems have their own exit code, so that scripts can tell them from a failed request.
-pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection) -> CommandResult {
     let status = connection
         .client
         .cluster_status()
         .await
         .map_err(connection.failed("read the cluster's status"))?;
-    connection.output.result(&status, human)?;
+    connection.print(&status, human)?;
     if status.problems.is_empty() {
         Ok(())
     } else {

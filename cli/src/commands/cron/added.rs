@@ -7,7 +7,7 @@ use common::id::{ApplicationName, InstanceTypeName};
 
 use super::CronTarget;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::suggestion::typed_application;
 
 /// Arguments of `pm cron add`.
@@ -37,10 +37,7 @@ pub(crate) struct AddArguments {
     timeout: Option<String>,
 }
 
-pub(super) async fn add(
-    connection: &Connection,
-    arguments: &AddArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn add(connection: &Connection, arguments: &AddArguments) -> CommandResult {
     let (application, name) = (&arguments.application, &arguments.name);
     let view = connection.application(application).await?;
     let request = NewCron {
@@ -55,7 +52,7 @@ pub(super) async fn add(
     let action = format!("add cron `{name}` to `{application}`");
     connection.change(&ADD, view.id, &request, &action).await?;
     let result = serde_json::json!({ "cron": name, "added": true });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         format!(
             "Added cron `{name}` to `{application}`. `pm cron list {}` shows when it runs next.",
             typed_application(&view)
@@ -66,7 +63,7 @@ pub(super) async fn add(
 pub(super) async fn remove(
     connection: &Connection,
     CronTarget { application, name }: &CronTarget,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
     let action = format!("remove cron `{name}` of `{application}`");
@@ -75,5 +72,5 @@ pub(super) async fn remove(
         .await?;
     let result = serde_json::json!({ "cron": name, "removed": true });
     let text = format!("Removed cron `{name}` of `{application}`.");
-    connection.output.result(&result, |_| text)
+    connection.print(&result, |_| text)
 }

@@ -9,7 +9,7 @@ use host::printable;
 use super::suggest_list;
 use crate::commands::status::optional;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{table, variant_name};
 use crate::terminal::value;
 
@@ -29,20 +29,17 @@ pub(crate) struct HistoryArguments {
 const PAGE: u32 = 100;
 
 /// Shows the newest runs.
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &HistoryArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &HistoryArguments) -> CommandResult {
     let view = connection.application(&arguments.application).await?;
     let runs = fetch(connection, &view, arguments).await?;
-    connection.output.result(&runs, |runs| human(runs))
+    connection.print(&runs, |runs| human(runs))
 }
 
 async fn fetch(
     connection: &Connection,
     view: &ApplicationView,
     arguments: &HistoryArguments,
-) -> Result<Vec<CronRunView>, CommandError> {
+) -> CommandResult<Vec<CronRunView>> {
     let HistoryArguments { name, limit, .. } = arguments;
     let action = match name {
         Some(name) => format!("show the runs of cron `{name}` of `{}`", view.name),

@@ -6,23 +6,18 @@ use common::id::ApplicationName;
 use host::printable;
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{ago, table, until, variant_name};
 use crate::terminal::suggestion::typed_application;
 
-pub(super) async fn run(
-    connection: &Connection,
-    application: &ApplicationName,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, application: &ApplicationName) -> CommandResult {
     let view = connection.application(application).await?;
     let crons = connection
         .client
         .crons(view.id)
         .await
         .map_err(connection.failed(format!("list the crons of `{application}`")))?;
-    connection
-        .output
-        .result(&crons, |crons| human(&view, crons))
+    connection.print(&crons, |crons| human(&view, crons))
 }
 
 fn human(view: &ApplicationView, crons: &[CronView]) -> String {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::{CronTarget, read_log, suggest_list};
 use crate::connection::follow::INTERRUPTED;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::suggestion::{typed, typed_application};
 
 /// Arguments of `pm cron run`.
@@ -35,10 +35,7 @@ const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 const LINES_SHOWN: usize = 20;
 
 /// Starts the run, and waits for it unless `--detach` was given.
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &RunArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &RunArguments) -> CommandResult {
     let target = &arguments.target;
     let application = connection.application(&target.application).await?;
     let action = format!("run cron `{}` of `{}`", target.name, target.application);
@@ -51,7 +48,7 @@ pub(super) async fn run(
         .map_err(|error| suggest_list(error, &application))
         .map_err(|error| add_hint(error, arguments, &typed_name))?;
     if arguments.detach {
-        return connection.output.result(&started, |started| {
+        return connection.print(&started, |started| {
             format!(
                 "Started run {} of `{}`; `pm cron history {} {}` shows its outcome.",
                 started.id,
@@ -78,9 +75,7 @@ pub(super) async fn run(
         let application = typed_application(&application);
         return Err(failure(&ended, answer, &action, &application));
     }
-    connection
-        .output
-        .result(&ended, |ended| human(ended, &answer))
+    connection.print(&ended, |ended| human(ended, &answer))
 }
 
 /// Polls until the run has ended.
@@ -88,14 +83,14 @@ async fn wait(
     connection: &Connection,
     mut run: CronRunView,
     action: &str,
-) -> Result<CronRunView, CommandError> {
+) -> CommandResult<CronRunView> {
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     let mut last_contact = Instant::now();
     let mut attempts = 0;
     while !run.state.is_final() {
         if run.state == CronRunState::Backoff && run.attempts > attempts {
             attempts = run.attempts;
-            connection.progress.line(&format!(
+            connection.inform(&format!(
                 "attempt {attempts} failed: {}; trying again",
                 run.outcome
             ));

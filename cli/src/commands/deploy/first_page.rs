@@ -42,7 +42,7 @@ pub(super) async fn warn_of_errors(connection: &Connection, deployed: &DeployOut
         |status: &StatusCode| status.is_server_error() || *status == StatusCode::BAD_REQUEST;
     if let Some(status) = status_of(url).await.filter(is_failure) {
         let application = with_workspace(deployed.application.as_str(), &connection.workspace);
-        connection.progress.line(&format!(
+        connection.inform(&format!(
             "warning: {url} responds with {status}: `pm logs {application}` should say why"
         ));
     }

@@ -7,14 +7,14 @@ use project::from_image;
 use super::{DeployArguments, deploy, find, human};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::temporary::TemporaryDirectory;
 use crate::terminal::confirm;
 
 /// The image that the arguments name, if they name one. It needs a tag, a digest or a registry, so that a mistyped
 /// directory never runs a stranger's image.
-pub(super) fn from_arguments(arguments: &DeployArguments) -> Result<Option<&str>, CommandError> {
+pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Option<&str>> {
     let is_image = |text: &&str| {
         let has_registry = text
             .split_once('/')
@@ -24,7 +24,7 @@ pub(super) fn from_arguments(arguments: &DeployArguments) -> Result<Option<&str>
     let reference = arguments.directory.to_str().filter(is_image);
     if reference.is_none() && (arguments.port.is_some() || arguments.auto_update.is_some()) {
         let reason = "--port and --auto-update are for an image with its tag, such as nginx:1";
-        return Err(CommandError::new(code::USAGE, "deploy", reason)
+        return Err(CommandError::usage("deploy", reason)
             .next("for a project, write `port` or `auto_update` in its manifest"));
     }
     Ok(reference)
@@ -34,7 +34,7 @@ pub(super) async fn run(
     reference: &str,
     arguments: &DeployArguments,
     global: &GlobalArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!("deploy {reference}");
     let connection = Connection::to_workspace(global).await?;
     let image_name = repository(reference)
@@ -45,8 +45,7 @@ pub(super) async fn run(
     let name = match &arguments.name {
         Some(name) => name.clone(),
         None => ApplicationName::parse(&image_name).map_err(|error| {
-            CommandError::new(code::USAGE, &action, error.to_string())
-                .next("choose one with --name")
+            CommandError::usage(&action, error.to_string()).next("choose one with --name")
         })?,
     };
     let before = find(&connection, &name).await?;
@@ -87,9 +86,7 @@ pub(super) async fn run(
         image: Some(reference.to_owned()),
         ..arguments.clone()
     };
-    connection
-        .output
-        .result(&deploy(&connection, &arguments).await?, human)
+    connection.print(&deploy(&connection, &arguments).await?, human)
 }
 
 /// The name of an image without its tag and its digest.

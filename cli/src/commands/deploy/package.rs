@@ -12,7 +12,7 @@ use package::{Contents, GitIgnored, PMIGNORE, PackError, SkippedFile};
 use static_site::unsupported_rules;
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::projects::revision;
 use crate::projects::temporary::TemporaryFile;
@@ -48,7 +48,7 @@ impl Package {
         directory: &Path,
         manifest: &Manifest,
         action: &str,
-    ) -> Result<Self, CommandError> {
+    ) -> CommandResult<Self> {
         let progress = &connection.progress;
         progress.spin("packing");
         let source = directory.to_owned();
@@ -110,7 +110,7 @@ impl Package {
         connection: &Connection,
         application: &ApplicationName,
         action: &str,
-    ) -> Result<(), CommandError> {
+    ) -> CommandResult {
         let progress = &connection.progress;
         if self.reference.size > FULL_UPLOAD_BYTES
             && self.upload_changes(connection, application).await
@@ -178,10 +178,10 @@ fn ignored_notice(ignored: &GitIgnored) -> String {
 async fn blocking<Done: Send + 'static>(
     action: &str,
     work: impl FnOnce() -> Result<Done, PackError> + Send + 'static,
-) -> Result<Done, CommandError> {
+) -> CommandResult<Done> {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done.map_err(|error| pack_error(action, &error)),
-        Err(error) => Err(CommandError::new(code::FAILED, action, error.to_string())),
+        Err(error) => Err(CommandError::failed(action, error.to_string())),
     }
 }
 

@@ -9,12 +9,9 @@ use super::{
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::queue::when_idle;
-use crate::error::{CommandError, code};
+use crate::error::{CommandResult, code};
 
-pub(super) async fn run(
-    arguments: &DeployArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -> CommandResult {
     let name = application(arguments)?;
     let connection = &Connection::to_workspace(global).await?;
     let action = format!("build `{name}` again");
@@ -33,15 +30,13 @@ pub(super) async fn run(
     let started = match (started, before.current) {
         (Err(error), Some(version)) if error.code == code::UNCHANGED => {
             let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
-            return connection.output.result(&result, |_| {
+            return connection.print(&result, |_| {
                 format!("Nothing has changed: release {version} has the newest images.")
             });
         }
         (started, _) => started?,
     };
-    connection
-        .progress
-        .line("building the source of the current release again; no files are sent");
+    connection.inform("building the source of the current release again; no files are sent");
     let deployed = await_deployment(
         connection,
         arguments,
@@ -53,11 +48,11 @@ pub(super) async fn run(
         &action,
     )
     .await?;
-    connection.output.result(&deployed, human)
+    connection.print(&deployed, human)
 }
 
 /// The application that the arguments name. A word without a slash is its name, even if a directory has it too.
-fn application(arguments: &DeployArguments) -> Result<ApplicationName, CommandError> {
+fn application(arguments: &DeployArguments) -> CommandResult<ApplicationName> {
     let argument = arguments
         .directory
         .to_str()

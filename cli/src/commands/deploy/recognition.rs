@@ -6,13 +6,10 @@ use project::Approach;
 
 use super::{DeployArguments, deploy_action, find};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::{self, Manifest, RecognitionOptions};
 
-pub(super) fn read_manifest(
-    arguments: &DeployArguments,
-    action: &str,
-) -> Result<Manifest, CommandError> {
+pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> CommandResult<Manifest> {
     let directory = &arguments.directory;
     if directory.is_file() {
         let reason = format!("{} is a file", directory.display());
@@ -29,8 +26,7 @@ pub(super) fn read_manifest(
         Some(_)
             if arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists() =>
         {
-            Err(CommandError::new(
-                code::USAGE,
+            Err(CommandError::usage(
                 action,
                 "--compose and --dockerfile are for projects without a manifest",
             ))
@@ -70,7 +66,7 @@ pub(super) async fn fit_runtimes(
     connection: &Connection,
     arguments: &DeployArguments,
     manifest: Manifest,
-) -> Result<Manifest, CommandError> {
+) -> CommandResult<Manifest> {
     if manifest.reasons.is_empty() {
         return Ok(manifest);
     }
@@ -117,14 +113,12 @@ fn approach_of(application: Option<&ApplicationView>) -> Approach {
 pub(super) fn print_detected(connection: &Connection, manifest: &Manifest) {
     if !manifest.reasons.is_empty() {
         let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
-        connection.progress.line(line);
+        connection.inform(line);
     }
     for reason in &manifest.reasons {
-        connection.progress.line(&format!("  {reason}"));
+        connection.inform(&format!("  {reason}"));
     }
     for notice in &manifest.checked.notices {
-        connection
-            .progress
-            .line(&manifest::notice_line(&manifest.path, notice));
+        connection.inform(&manifest::notice_line(&manifest.path, notice));
     }
 }

@@ -6,7 +6,7 @@ use common::api::ApplicationView;
 use common::api::statistics::{APPLICATIONS, Statistics, StatisticsQuery};
 use common::job::{Job, StepName};
 use common::time::{Span, Timestamp};
-use tokio::time::{MissedTickBehavior, timeout};
+use tokio::time::timeout;
 
 use crate::connection::Connection;
 
@@ -32,7 +32,7 @@ pub(super) async fn report_requests(
     if let Ok(Some((requests, errors))) = timeout(TIMEOUT, count(connection, job)).await {
         let noun = if requests == 1 { "request" } else { "requests" };
         let (requests, errors) = (with_commas(requests), with_commas(errors));
-        connection.progress.line(&format!(
+        connection.inform(&format!(
             "{requests} {noun} during the switch, {errors} failed"
         ));
     }
@@ -51,8 +51,7 @@ async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
         step: Some(1),
         by: None,
     };
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = host::ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
         let statistics = connection

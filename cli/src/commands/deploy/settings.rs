@@ -8,7 +8,7 @@ use common::id::InstanceTypeName;
 use project::ComposeSettings;
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::terminal::suggestion::with_workspace;
 
@@ -18,7 +18,7 @@ pub(super) async fn import(
     manifest: &Manifest,
     before: Option<&ApplicationView>,
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let (name, wanted) = (&manifest.checked.spec.application, &manifest.settings);
     if *wanted == ComposeSettings::default() {
         return Ok(());
@@ -62,10 +62,10 @@ pub(super) async fn import(
     }
     if !missing.is_empty() {
         let names = missing.join(" ");
-        connection.progress.line(&format!("notice: the compose file uses variables that are not set; `pm env set {typed} {names}` sets them"));
+        connection.inform(&format!("notice: the compose file uses variables that are not set; `pm env set {typed} {names}` sets them"));
     }
     if !changes.is_empty() {
-        connection.progress.line(&format!("notice: the values in the compose file's `.env` files become secret settings: `pm env list {typed}`"));
+        connection.inform(&format!("notice: the values in the compose file's `.env` files become secret settings: `pm env list {typed}`"));
         let request = ChangeSettings {
             workspace: connection.workspace.clone(),
             application: name.clone(),
@@ -81,7 +81,7 @@ fn check_required<'a>(
     names: impl Iterator<Item = &'a String>,
     typed: &str,
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let names: Vec<&str> = names.map(String::as_str).collect();
     if names.is_empty() {
         return Ok(());

@@ -7,7 +7,7 @@ use super::package::Package;
 use super::{DeployArguments, Skip};
 use crate::connection::queue::when_idle;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// The request that starts a deployment.
 pub(super) struct Start<'a> {
@@ -22,7 +22,7 @@ impl Start<'_> {
     /// Starts the deployment, and uploads the package first if the cluster does not have it.
     ///
     /// Trying this before the upload saves a request: after a mistake elsewhere, the package is usually known.
-    pub(super) async fn send(&self, request: &DeployRequest) -> Result<JobStarted, CommandError> {
+    pub(super) async fn send(&self, request: &DeployRequest) -> CommandResult<JobStarted> {
         let answer = self.send_once(request).await?;
         let needs_v3 = request.origin.is_some()
             || !request.suggested_keep.is_empty()
@@ -31,7 +31,7 @@ impl Start<'_> {
         let is_new = needs_v3 || request.revision.is_some();
         if is_new && answer.as_ref().is_err_and(is_unknown_key) {
             for service in &request.suggested_services {
-                self.connection.progress.line(&format!(
+                self.connection.inform(&format!(
                     "notice: this cluster is too old to add databases by itself; if `{0}` lacks one, run `pm service create {0} {1} --plugin {2}`",
                     self.application, service.name, service.plugin
                 ));
@@ -64,7 +64,7 @@ impl Start<'_> {
     async fn send_once(
         &self,
         request: &DeployRequest,
-    ) -> Result<Result<JobStarted, pacemaker_client::Error>, CommandError> {
+    ) -> CommandResult<Result<JobStarted, pacemaker_client::Error>> {
         let attempt = async || {
             self.check_current(request).await?;
             let key = idempotency_key()?;
@@ -80,7 +80,7 @@ impl Start<'_> {
     }
 
     /// Refuses a deployment if the commit that it follows is no longer current, or if its own commit already is.
-    async fn check_current(&self, request: &DeployRequest) -> Result<(), CommandError> {
+    async fn check_current(&self, request: &DeployRequest) -> CommandResult {
         let follows = &self.arguments.follows;
         let skips_current = self.arguments.skips == Skip::SameCommit;
         if follows.is_none() && !skips_current {

@@ -16,7 +16,7 @@ pub(super) async fn warn_without_sandboxes(connection: &Connection) {
         && isolation.files == Files::Shared
         && let Some(missing) = isolation.lacks.last()
     {
-        connection.progress.line(&format!("notice: {missing}"));
+        connection.inform(&format!("notice: {missing}"));
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 
 /// Applications that have passed their start check respond sooner than this.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
@@ -15,10 +15,9 @@ const HEAD_MAX_BYTES: usize = 64 * 1024;
 /// Requests `url` from the router, and returns the application's status.
 ///
 /// Does not resolve the name: `*.localhost` works in browsers, but not on every machine.
-pub(crate) async fn get_status(router: &str, url: &str) -> Result<u16, CommandError> {
-    let failed = |reason: String| {
-        CommandError::new(code::FAILED, format!("get a response from {url}"), reason)
-    };
+pub(crate) async fn get_status(router: &str, url: &str) -> CommandResult<u16> {
+    let failed =
+        |reason: String| CommandError::failed(format!("get a response from {url}"), reason);
     let head = match tokio::time::timeout(ANSWER_LIMIT, exchange(router, url)).await {
         Ok(Ok(head)) => head,
         Ok(Err(error)) => return Err(failed(error.to_string())),

@@ -7,13 +7,13 @@ use common::api::NoQuery;
 use common::api::certificates::{AuthorityRequest, LIST, NewAuthority, SET_AUTHORITY};
 use pacemaker_client::Client;
 
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 
 /// The name of the file with the root certificate.
 pub(super) const FILE: &str = "root.pem";
 
 /// Makes the cluster sign certificates, unless another authority is configured, and writes the root certificate.
-pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> Result<(), CommandError> {
+pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> CommandResult {
     let url = &node.addresses.api;
     let failed =
         |error: pacemaker_client::Error| CommandError::api("sign certificates", url, &error);

@@ -8,7 +8,7 @@ use common::text::decode;
 use pacemaker_client::dotenv::{self, Dotenv};
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// The largest `.env` file that is read.
 const MAX_BYTES: u64 = 1024 * 1024;
@@ -19,7 +19,7 @@ pub(super) fn read(
     connection: &Connection,
     path: &Path,
     except: &[String],
-) -> Result<Dotenv, CommandError> {
+) -> CommandResult<Dotenv> {
     let is_input = path == Path::new("-");
     let name = match is_input {
         true => "standard input".to_owned(),
@@ -54,12 +54,12 @@ pub(super) fn read(
                 format!("; did you mean `{suggestion}`?")
             });
             let reason = format!("--except names `{name}`, which it does not have{suggestion}");
-            return Err(CommandError::new(code::USAGE, action, reason));
+            return Err(CommandError::usage(action, reason));
         }
     }
     for name in found.reserved.keys() {
         let notice = format!("left out `{name}`, because Paasmaker sets it");
-        connection.progress.line(&notice);
+        connection.inform(&notice);
     }
     Ok(found)
 }

@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 
 use crate::commands::service::{Tunnel, output_of};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::value;
 
 /// The first line of the file. Only a file that starts with it is replaced.
@@ -49,12 +49,12 @@ pub(super) async fn run(
         file,
         instance_type,
     }: &PullArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!(
         "write the variables of `{application}` to {}",
         file.display()
     );
-    let failed = |reason: String| CommandError::new(code::FAILED, &action, reason);
+    let failed = |reason: String| CommandError::failed(&action, reason);
     if file.exists() && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEADER.as_bytes())) {
         return Err(
             failed("the file exists, and this command has not written it".to_owned()).next(
@@ -102,15 +102,14 @@ pub(super) async fn run(
     let written =
         std::path::absolute(file).and_then(|file| host::write_private(&file, text.as_bytes()));
     written.map_err(|error| CommandError::file(&action, &error))?;
-    connection.output.result(&json!({ "path": file }), |_| {
+    connection.print(&json!({ "path": file }), |_| {
         format!("Wrote {}, with secrets.", file.display())
     })?;
     if tunnels.is_empty() {
         return Ok(());
     }
     connection
-        .progress
-        .line("Its addresses lead to the application's real databases until you press Ctrl-C.");
+        .inform("Its addresses lead to the application's real databases until you press Ctrl-C.");
     let (reason, ..) = select_all(
         tunnels
             .iter()

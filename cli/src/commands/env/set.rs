@@ -10,7 +10,7 @@ use common::settings::VariableName;
 use super::{SettingTarget, change};
 use crate::commands::login::Secrets;
 use crate::connection::{Connection, new_application};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::with_workspace;
 
 /// Arguments of `pm env set`.
@@ -58,10 +58,7 @@ impl std::str::FromStr for Assignment {
     }
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &SetArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> CommandResult {
     let action = format!("set variables of `{}`", arguments.application);
     let mut secrets = Secrets::new(&action);
     let mut changes = Vec::new();
@@ -71,7 +68,7 @@ pub(super) async fn run(
             "--generate creates the values, but `{}` already has one",
             with_value.name
         );
-        return Err(CommandError::new(code::USAGE, action, reason));
+        return Err(CommandError::usage(action, reason));
     }
     // Comes first, so that users do not type a secret for the wrong application.
     new_application::warn_if_new(connection, &arguments.application).await;
@@ -90,14 +87,14 @@ pub(super) async fn run(
         let hint = format!(
             "asking for the values of two secrets; if you meant `{name}=VALUE`, press Ctrl-C and write it with `=`"
         );
-        connection.progress.line(&hint);
+        connection.inform(&hint);
     }
     for setting in &arguments.settings {
         let name = &setting.name;
         let value = match &setting.value {
             Some(value) => {
                 if is_secret_name(name.as_str()) && !value.is_empty() {
-                    connection.progress.line(&format!(
+                    connection.inform(&format!(
                         "`{name}` looks like a secret, but everybody who may see the settings can read it; to keep it secret, use `pm env set {} {name}`, which asks for the value",
                         with_workspace(arguments.application.as_str(), &connection.workspace)
                     ));

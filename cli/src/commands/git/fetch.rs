@@ -10,7 +10,7 @@ use common::revision::Revision;
 use super::failed;
 use crate::commands::deploy::{self, DeployArguments, DeployOutput};
 use crate::connection::access::GlobalArguments;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::projects::revision;
 use crate::projects::source::{Credentials, RemoteRevision};
 use crate::terminal::output::Output;
@@ -21,10 +21,7 @@ const REQUEST_VARIABLE: &str = "PM_FETCH";
 /// How long to wait for the forge; the deployment does not depend on it.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(
-    application: &ApplicationName,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(application: &ApplicationName, global: &GlobalArguments) -> CommandResult {
     let action = format!("fetch the repository of `{application}`");
     let request = std::env::var(REQUEST_VARIABLE).ok();
     let request = request.and_then(|text| serde_json::from_str::<FetchTask>(&text).ok());

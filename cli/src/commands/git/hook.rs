@@ -13,7 +13,7 @@ use super::receiver::{
 use super::{BRANCHES, capture_stdout, failed};
 use crate::commands::deploy::{self, DeployArguments, superseded_error};
 use crate::connection::access::GlobalArguments;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::projects::source::{Repository, Source};
 use crate::terminal::progress::write_stderr;
 
@@ -32,10 +32,7 @@ pub(crate) struct PushedArguments {
 }
 
 /// Deploys a branch that is being pushed, and accepts the push if that succeeds. Tags are accepted without any effect.
-pub(super) async fn run(
-    pushed: &PushedArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> CommandResult {
     let action = "accept the push";
     let variable = |name: &str| {
         let only_git = |_| failed(action, &"this command is only for `git push`");
@@ -74,7 +71,7 @@ pub(super) async fn run(
     deploy::run_source(&source, &arguments, global).await
 }
 
-fn check_branch(name: &str, action: &str) -> Result<(), CommandError> {
+fn check_branch(name: &str, action: &str) -> CommandResult {
     let branch = std::env::var(BRANCH).ok();
     let is_deployed = match &branch {
         Some(branch) => branch == name,
@@ -92,7 +89,7 @@ fn check_branch(name: &str, action: &str) -> Result<(), CommandError> {
     .next(next))
 }
 
-fn check_commit(pushed: &PushedArguments, action: &str) -> Result<(), CommandError> {
+fn check_commit(pushed: &PushedArguments, action: &str) -> CommandResult {
     let is_null = |commit: &str| commit.chars().all(|digit| digit == NULL_DIGIT);
     if is_null(&pushed.new) {
         let reason = "a deployed branch cannot be deleted";

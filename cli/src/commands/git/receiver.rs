@@ -20,7 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{BRANCHES, capture_stdout, failed, git};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
 use crate::projects::temporary::TemporaryDirectory;
 
@@ -105,10 +105,7 @@ enum ExistingObjects {
 }
 
 /// Receives a push from git on this machine.
-pub(super) async fn serve(
-    arguments: &ServeArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn serve(arguments: &ServeArguments, global: &GlobalArguments) -> CommandResult {
     let application = &arguments.application;
     let action = format!("receive a push for `{application}`");
     if arguments.service != RECEIVE_PACK {
@@ -131,7 +128,7 @@ pub(super) async fn serve(
 pub(super) async fn handle_push(
     arguments: &AnswerArguments,
     global: &GlobalArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let application = &arguments.application;
     let action = format!("receive a push for `{application}`");
     let cache = std::env::var_os(CACHE).map(|cache| PathBuf::from(cache).join("push/objects"));
@@ -153,7 +150,7 @@ pub(super) async fn handle_push(
 }
 
 /// The directory with the objects of the pushing repository.
-fn pushing_repository(action: &str) -> Result<PathBuf, CommandError> {
+fn pushing_repository(action: &str) -> CommandResult<PathBuf> {
     // Git runs this in the pushing repository, or sets GIT_DIR to it.
     let pushing = std::env::var_os("GIT_DIR").map_or_else(|| PathBuf::from("."), PathBuf::from);
     let pushing = pushing
@@ -178,7 +175,7 @@ struct Push<'a> {
 }
 
 impl Push<'_> {
-    async fn receive(&self, global: &GlobalArguments, action: &str) -> Result<(), CommandError> {
+    async fn receive(&self, global: &GlobalArguments, action: &str) -> CommandResult {
         // Ctrl-C stops git and its children. This process must survive it to remove the directory.
         let _interrupted =
             signal(SignalKind::interrupt()).map_err(|error| failed(action, &error))?;
@@ -298,7 +295,7 @@ fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> boo
 async fn current(
     application: &ApplicationName,
     global: &GlobalArguments,
-) -> Result<(Option<VersionView>, ProjectFolder), CommandError> {
+) -> CommandResult<(Option<VersionView>, ProjectFolder)> {
     let connection = Connection::open(global)?;
     let found = connection
         .client

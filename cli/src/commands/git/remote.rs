@@ -8,7 +8,7 @@ use reqwest::Url;
 
 use super::{BRANCHES, capture_stdout, failed, git};
 use crate::connection::access::GlobalArguments;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
 use crate::terminal::output::Output;
 
@@ -32,10 +32,7 @@ pub(crate) struct RemoteArguments {
     folder: FolderArguments,
 }
 
-pub(super) fn run(
-    arguments: &RemoteArguments,
-    global: &GlobalArguments,
-) -> Result<(), CommandError> {
+pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> CommandResult {
     let RemoteArguments {
         application,
         name,
@@ -93,7 +90,7 @@ fn address(
     arguments: &RemoteArguments,
     global: &GlobalArguments,
     action: &str,
-) -> Result<String, CommandError> {
+) -> CommandResult<String> {
     let RemoteArguments {
         application,
         branch,

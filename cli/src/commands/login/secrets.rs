@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 use common::secret::Secret;
 use common::settings::VALUE_MAX_BYTES;
 
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// The longest line that is read; ours have 64 characters.
 const LINE_MAX_BYTES: u64 = 4096;
@@ -26,26 +26,26 @@ impl Secrets {
     }
 
     /// Reads one secret.
-    pub(crate) fn ask(&mut self, label: &str) -> Result<Secret, CommandError> {
+    pub(crate) fn ask(&mut self, label: &str) -> CommandResult<Secret> {
         if io::stdin().is_terminal() {
             let typed = rpassword::prompt_password(format!("{label}: "));
             let typed = typed.map_err(|error| CommandError::file(&self.action, &error))?;
             if typed.is_empty() {
                 let reason = format!("nothing was typed for `{label}`");
-                return Err(CommandError::new(code::FAILED, &self.action, reason));
+                return Err(CommandError::failed(&self.action, reason));
             }
             return Ok(Secret::new(typed));
         }
         let line = self.line()?;
         if line.is_empty() {
             let reason = format!("standard input has no line for `{label}`");
-            return Err(CommandError::new(code::FAILED, &self.action, reason));
+            return Err(CommandError::failed(&self.action, reason));
         }
         Ok(Secret::new(line))
     }
 
     /// Reads a secret that may have several lines, such as a key: all of standard input, unless it is a terminal.
-    pub(crate) fn read_multiline(&mut self, label: &str) -> Result<Secret, CommandError> {
+    pub(crate) fn read_multiline(&mut self, label: &str) -> CommandResult<Secret> {
         if io::stdin().is_terminal() {
             return self.ask(label);
         }
@@ -63,13 +63,13 @@ impl Secrets {
                 }
                 false => format!("the value of `{label}` has more than {VALUE_MAX_BYTES} bytes"),
             };
-            return Err(CommandError::new(code::FAILED, &self.action, reason));
+            return Err(CommandError::failed(&self.action, reason));
         }
         Ok(Secret::new(text.to_owned()))
     }
 
     /// Reads a new password, twice if it is typed, because it is not visible.
-    pub(crate) fn ask_new(&mut self, label: &str) -> Result<Secret, CommandError> {
+    pub(crate) fn ask_new(&mut self, label: &str) -> CommandResult<Secret> {
         let first = self.ask(label)?;
         if io::stdin().is_terminal() && self.ask("Repeat it")? != first {
             let reason = "the two passwords are different";
@@ -79,7 +79,7 @@ impl Secrets {
     }
 
     /// Reads a name, with echo.
-    pub(super) fn name(&mut self, label: &str) -> Result<String, CommandError> {
+    pub(super) fn name(&mut self, label: &str) -> CommandResult<String> {
         if io::stdin().is_terminal() {
             let prompted = write!(io::stderr(), "{label}: ");
             prompted.map_err(|error| CommandError::file(&self.action, &error))?;
@@ -88,7 +88,7 @@ impl Secrets {
     }
 
     /// Reads a token: all of standard input.
-    pub(super) fn token(&mut self) -> Result<String, CommandError> {
+    pub(super) fn token(&mut self) -> CommandResult<String> {
         let mut text = String::new();
         io::stdin()
             .lock()
@@ -106,7 +106,7 @@ impl Secrets {
         Ok(token.to_owned())
     }
 
-    fn line(&self) -> Result<String, CommandError> {
+    fn line(&self) -> CommandResult<String> {
         let mut line = String::new();
         let stdin = io::stdin();
         let mut limited = stdin.lock().take(LINE_MAX_BYTES);
@@ -114,7 +114,7 @@ impl Secrets {
         read.map_err(|error| CommandError::file(&self.action, &error))?;
         if u64::try_from(line.len()).is_ok_and(|length| length >= LINE_MAX_BYTES) {
             let reason = format!("a line of standard input has more than {LINE_MAX_BYTES} bytes");
-            return Err(CommandError::new(code::FAILED, &self.action, reason));
+            return Err(CommandError::failed(&self.action, reason));
         }
         // Any line ending is accepted.
         Ok(line.trim_end_matches(['\r', '\n']).to_owned())

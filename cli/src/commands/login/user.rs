@@ -14,7 +14,7 @@ use super::browser::{self, BrowserLocation};
 use super::secrets::Secrets;
 use super::{LoginTarget, Logins};
 use crate::commands::token::PREFIX;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// How a person proves who they are.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(super) enum LoginMethod {
 pub(super) async fn default_method(
     target: &LoginTarget<'_>,
     logins: &Logins,
-) -> Result<LoginMethod, CommandError> {
+) -> CommandResult<LoginMethod> {
     let response = target
         .connect("")?
         .client
@@ -64,7 +64,7 @@ pub(super) async fn log_in(
     target: &LoginTarget<'_>,
     method: LoginMethod,
     secrets: &mut Secrets,
-) -> Result<(String, ClusterView), CommandError> {
+) -> CommandResult<(String, ClusterView)> {
     let token = format!("{PREFIX}{}", random_text()?);
     let hash = Digest::of(token.as_bytes());
     let connection = target.connect(&token)?;

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::recent::{CONCURRENT_READS, LogReader, take_oldest};
 use super::screen::Screen;
 use super::{LINES_SHOWN, LogsArguments, search, sources};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Chunks that wait to be printed. If the terminal is slow, the readers slow down too.
 const QUEUED_CHUNKS: usize = 16;
@@ -38,7 +38,7 @@ pub(super) async fn run(
     screen: &mut Screen<'_>,
     arguments: &LogsArguments,
     mut view: ApplicationView,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     if arguments.requests {
         return search::follow_requests(screen, arguments, &view).await;
     }
@@ -108,7 +108,7 @@ async fn print_history(
     screen: &mut Screen<'_>,
     arguments: &LogsArguments,
     view: &ApplicationView,
-) -> Result<Vec<LogReader>, CommandError> {
+) -> CommandResult<Vec<LogReader>> {
     let client = &screen.connection.client;
     // A search prints the past itself, up to where each log ends now.
     let lines = arguments.lines.unwrap_or(LINES_SHOWN);
@@ -148,11 +148,7 @@ async fn print_history(
 
 impl LogFollower<'_, '_> {
     /// Prints the complete lines of a chunk; without one, the log has ended, and the rest is printed.
-    fn print(
-        &mut self,
-        instance: InstanceId,
-        chunk: Option<&LogChunk>,
-    ) -> Result<(), CommandError> {
+    fn print(&mut self, instance: InstanceId, chunk: Option<&LogChunk>) -> CommandResult {
         let Some(reader) = self.readers.get_mut(&instance) else {
             return Ok(());
         };
@@ -179,7 +175,7 @@ impl LogFollower<'_, '_> {
 
     /// Shows a person the incomplete lines that do not continue, such as a question or a row of dots. Programs and
     /// filters only get complete lines.
-    fn print_stalled(&mut self) -> Result<(), CommandError> {
+    fn print_stalled(&mut self) -> CommandResult {
         let active = std::mem::take(&mut self.active);
         if self.wanted.is_some() || self.screen.connection.output.is_json() {
             return Ok(());

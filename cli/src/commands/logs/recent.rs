@@ -8,7 +8,7 @@ use pacemaker_client::{Client, Error, LogChunk, LogPosition};
 
 use super::Source;
 use super::screen::Screen;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::progress::write_stderr;
 
 /// The logs that are read at the same time.
@@ -79,7 +79,7 @@ pub(super) async fn print_all(
     screen: &mut Screen<'_>,
     sources: Vec<Source>,
     lines: u32,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let connection = screen.connection;
     screen.prefixed = sources.len() > 1;
     let reader = |source| LogReader::new(source, LogPosition::LastLines(lines));

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::{LogsArguments, Source};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 
 /// The output that is collected before it is written.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -63,7 +63,7 @@ impl<'a> Screen<'a> {
     }
 
     /// Prints output of an instance. It may lack the end of its line, which the next output continues.
-    pub(super) fn print(&mut self, source: &Source, line: &RawLine) -> Result<(), CommandError> {
+    pub(super) fn print(&mut self, source: &Source, line: &RawLine) -> CommandResult {
         if self.connection.output.is_json() {
             return self.print_json(&JsonLine {
                 time: line.time,
@@ -85,7 +85,7 @@ impl<'a> Screen<'a> {
     }
 
     /// Prints a line that a search found.
-    pub(super) fn print_found(&mut self, line: &LogLine) -> Result<(), CommandError> {
+    pub(super) fn print_found(&mut self, line: &LogLine) -> CommandResult {
         if self.connection.output.is_json() {
             return self.print_json(&JsonLine {
                 time: Some(line.time),
@@ -102,7 +102,7 @@ impl<'a> Screen<'a> {
         self.flush_if_full()
     }
 
-    fn print_json(&mut self, line: &JsonLine<'_>) -> Result<(), CommandError> {
+    fn print_json(&mut self, line: &JsonLine<'_>) -> CommandResult {
         serde_json::to_writer(&mut self.buffer, line)
             .map_err(|error| CommandError::file("print the result", &error.into()))?;
         self.buffer.push(b'\n');
@@ -131,7 +131,7 @@ impl<'a> Screen<'a> {
         }
     }
 
-    fn flush_if_full(&mut self) -> Result<(), CommandError> {
+    fn flush_if_full(&mut self) -> CommandResult {
         if self.buffer.len() < BUFFER_BYTES {
             return Ok(());
         }
@@ -144,7 +144,7 @@ impl<'a> Screen<'a> {
     }
 
     /// Writes what has been collected.
-    pub(super) fn flush(&mut self) -> Result<(), CommandError> {
+    pub(super) fn flush(&mut self) -> CommandResult {
         let text = std::mem::take(&mut self.buffer);
         self.connection.output.bytes(&text)
     }

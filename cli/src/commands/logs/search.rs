@@ -9,11 +9,10 @@ use common::time::{Span, Timestamp};
 use futures_util::{FutureExt as _, StreamExt as _};
 use jiff::Zoned;
 use pacemaker_client::tls::wall_clock;
-use tokio::time::MissedTickBehavior;
 
 use super::screen::Screen;
 use super::{LINES_SHOWN, LogsArguments, period};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::local;
 use crate::terminal::progress::write_stderr;
 
@@ -26,10 +25,10 @@ const REQUESTS_OVERLAP: Span = Span::seconds(5);
 const CLOCK_DIFFERENCE: Span = Span::seconds(60);
 
 /// The search that the arguments describe.
-pub(super) fn build_search(arguments: &LogsArguments) -> Result<LogSearch, CommandError> {
+pub(super) fn build_search(arguments: &LogsArguments) -> CommandResult<LogSearch> {
     let (since, until) = (arguments.since.as_deref(), arguments.until.as_deref());
     let (since, until) = period::parse(since, until, &Zoned::now())
-        .map_err(|reason| CommandError::new(code::USAGE, "search the logs", reason))?;
+        .map_err(|reason| CommandError::usage("search the logs", reason))?;
     let is_filtered = until.is_some() || arguments.grep.is_some() || arguments.request.is_some();
     let is_unlimited = since.is_some() || (is_filtered && !arguments.follow);
     Ok(LogSearch {
@@ -51,7 +50,7 @@ pub(super) async fn print_all(
     screen: &mut Screen<'_>,
     arguments: &LogsArguments,
     view: &ApplicationView,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let search = build_search(arguments)?;
     let mut is_empty = true;
     let on_line = |_: &LogLine| {
@@ -75,7 +74,7 @@ pub(super) async fn print(
     view: &ApplicationView,
     search: &LogSearch,
     is_shown: impl FnMut(&LogLine) -> bool,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     print_once(
         screen,
         ApplicationSearch { view, search },
@@ -98,7 +97,7 @@ async fn print_once(
     ApplicationSearch { view, search }: ApplicationSearch<'_>,
     warned: &mut BTreeSet<String>,
     mut is_shown: impl FnMut(&LogLine) -> bool,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let (connection, action) = (
         screen.connection,
         format!("search the logs of `{}`", view.name),
@@ -140,10 +139,9 @@ pub(super) async fn follow_requests(
     screen: &mut Screen<'_>,
     arguments: &LogsArguments,
     view: &ApplicationView,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let mut search = build_search(arguments)?;
-    let mut interval = tokio::time::interval(REQUESTS_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = host::ticker(REQUESTS_INTERVAL);
     let (mut shown, mut warned) = (BTreeSet::<(Timestamp, String)>::new(), BTreeSet::new());
     // Requests before this time were left out on purpose.
     let mut floor = None;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::firewall::Firewall;
 use super::service::{self, InstalledProgram};
 use crate::configuration::{self, flags::ConfigurationArguments};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// The file in the data directory that marks a restore as under way.
 pub(super) const RESTORING: &str = "restoring";
@@ -83,7 +83,7 @@ impl NodeFacts {
     }
 }
 
-pub(super) fn inspect() -> Result<MachineFacts, CommandError> {
+pub(super) fn inspect() -> CommandResult<MachineFacts> {
     service::check_systemd()?;
     service::check_settings()?;
     let (node, plan) = match stored()? {
@@ -109,11 +109,11 @@ fn missing_packages() -> Vec<(String, String)> {
 }
 
 /// This machine's node, once it has joined a cluster.
-pub(super) fn node() -> Result<Option<NodeFacts>, CommandError> {
+pub(super) fn node() -> CommandResult<Option<NodeFacts>> {
     Ok(stored()?.map(|(node, _)| node))
 }
 
-fn stored() -> Result<Option<(NodeFacts, NodePlan)>, CommandError> {
+fn stored() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
     let Some((identity, record)) = agent::stored_node(&data_directory()?)? else {
         return Ok(None);
     };
@@ -143,13 +143,13 @@ fn stored() -> Result<Option<(NodeFacts, NodePlan)>, CommandError> {
 }
 
 /// The settings in `paasmaker.yml`.
-pub(super) fn configured() -> Result<NodeSettings, CommandError> {
+pub(super) fn configured() -> CommandResult<NodeSettings> {
     configuration::settings(
         &ConfigurationArguments { config: None },
         NodeSettings::default(),
     )
 }
 
-pub(super) fn data_directory() -> Result<PathBuf, CommandError> {
+pub(super) fn data_directory() -> CommandResult<PathBuf> {
     Ok(configuration::data_directory(&configured()?))
 }

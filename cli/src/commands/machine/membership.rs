@@ -22,7 +22,7 @@ use crate::commands::cluster::init;
 use crate::commands::token::PREFIX;
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// The usual ports, each followed by the one to take if another program has it.
 const HTTP_PORTS: [u16; 2] = [80, 4253];
@@ -37,15 +37,12 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two attempts meanwhile.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) fn create(hostname: &str) -> Result<(), CommandError> {
+pub(super) fn create(hostname: &str) -> CommandResult {
     init::create_with_defaults(hostname, prepare()?.0)
 }
 
 /// Restores the backup on standard input, which was `backup_time` then.
-pub(super) async fn restore(
-    backup_time: Timestamp,
-    passphrase: Option<&Secret>,
-) -> Result<(), CommandError> {
+pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>) -> CommandResult {
     let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
     let directory = NodeDirectory::lock(&data)?;
@@ -66,7 +63,7 @@ pub(super) async fn restore(
     .await?)
 }
 
-pub(super) fn end_restore() -> Result<(), CommandError> {
+pub(super) fn end_restore() -> CommandResult {
     let removed = host::remove_if_present(&facts::data_directory()?.join(facts::RESTORING));
     removed.map_err(|error| CommandError::file("end the restore", &error))
 }
@@ -81,7 +78,7 @@ pub(crate) async fn find_pacemaker(apis: &[String], fingerprint: &Digest) -> Opt
 }
 
 /// Joins. If an interrupted run has made this machine a node, the cluster accepts only the token of that run.
-pub(super) async fn join(token: &Secret) -> Result<(), CommandError> {
+pub(super) async fn join(token: &Secret) -> CommandResult {
     let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
     let (directory, saved) = (NodeDirectory::lock(&data)?, data.join(JOIN_TOKEN));
@@ -100,7 +97,7 @@ pub(super) async fn join(token: &Secret) -> Result<(), CommandError> {
 }
 
 /// Checks that the machine is free. Returns the settings that are chosen for it, and all of its settings.
-fn prepare() -> Result<(NodeSettings, NodeSettings), CommandError> {
+fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
     let refuse =
         |reason: String| CommandError::new(code::IN_USE, "make the machine a node", reason);
     if let Some(node) = facts::node()? {
@@ -139,10 +136,7 @@ fn prepare() -> Result<(NodeSettings, NodeSettings), CommandError> {
 }
 
 /// Creates an administrator's token with the node's certificate.
-pub(super) async fn create_token(
-    name: String,
-    global: &GlobalArguments,
-) -> Result<Secret, CommandError> {
+pub(super) async fn create_token(name: String, global: &GlobalArguments) -> CommandResult<Secret> {
     let connection = Connection::for_node(&facts::data_directory()?, global)?;
     let token = format!("{PREFIX}{}", random_text()?);
     let request = CreateToken {

@@ -11,7 +11,7 @@ use agent::handover;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;
 
 /// The path of `pm` as `install.sh` installs it, and as the Debian package does.
@@ -50,26 +50,22 @@ pub(crate) struct InstalledProgram {
     pub(crate) is_this: bool,
 }
 
-pub(super) fn check_systemd() -> Result<(), CommandError> {
+pub(super) fn check_systemd() -> CommandResult {
     if Path::new("/run/systemd/system").is_dir() {
         return Ok(());
     }
-    let error = CommandError::new(
-        code::FAILED,
-        "install the service",
-        "the machine does not run systemd",
-    );
+    let error = CommandError::failed("install the service", "the machine does not run systemd");
     Err(error.next("set it up by hand, as docs/operations/nodes.md describes"))
 }
 
 /// Refuses a service with flags or variables that the steps would not see. It might look like an empty machine.
-pub(super) fn check_settings() -> Result<(), CommandError> {
+pub(super) fn check_settings() -> CommandResult {
     let unit = systemctl(&["show", "--property=ExecStart,Environment"])?;
     let file = fs::read_to_string(ENVIRONMENT).unwrap_or_default();
     match hidden_setting(&format!("{unit}\n{file}")) {
         Some(key) => {
             let reason = format!("its unit or {ENVIRONMENT} sets `{key}`");
-            let error = CommandError::new(code::FAILED, "read the settings of the service", reason);
+            let error = CommandError::failed("read the settings of the service", reason);
             Err(error.next(format!("move that setting to {CONFIGURATION}")))
         }
         None => Ok(()),
@@ -131,7 +127,7 @@ fn program_path() -> PathBuf {
 }
 
 /// Installs what is missing. The program of a node is replaced only by an upgrade. Returns the path of this program.
-pub(super) fn install(is_node: bool) -> Result<PathBuf, CommandError> {
+pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
     let failed = |error| CommandError::file("install pm and its service", &error);
     let (current_exe, target) = (std::env::current_exe().map_err(failed)?, program_path());
     if !Path::new(CONFIGURATION).exists()
@@ -150,7 +146,7 @@ pub(super) fn install(is_node: bool) -> Result<PathBuf, CommandError> {
     Ok(target)
 }
 
-fn write_unit() -> Result<(), CommandError> {
+fn write_unit() -> CommandResult {
     let text = [
         UNIT_MARKER,
         include_str!("../../../../packaging/paasmaker.service"),
@@ -191,13 +187,13 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
 }
 
 /// Enables and starts the service, and waits until the agent runs.
-pub(super) async fn start(data: &Path) -> Result<(), CommandError> {
+pub(super) async fn start(data: &Path) -> CommandResult {
     systemctl(&["enable", "--now"])?;
     wait_for_agent(data).await
 }
 
 /// Installs this program, and restarts the agent while its router's `ports` stay open.
-pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> Result<(), CommandError> {
+pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
     if let Some(running) = running_program().filter(|running| !is_this_program(running)) {
         let saved = File::open(running).and_then(|old| replace(Path::new(PREVIOUS), old, 0o755));
         saved.map_err(|error| CommandError::file("keep the previous pm", &error))?;
@@ -230,7 +226,7 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> Result<(), CommandErr
 }
 
 /// Waits until the service's process has started all its roles.
-async fn wait_for_agent(data: &Path) -> Result<(), CommandError> {
+async fn wait_for_agent(data: &Path) -> CommandResult {
     let deadline = Instant::now() + START_TIMEOUT;
     let restarts = || systemctl(&["show", "--value", "--property=NRestarts"]);
     let before = restarts()?;
@@ -247,7 +243,7 @@ async fn wait_for_agent(data: &Path) -> Result<(), CommandError> {
         "it ended, or took too long:\n{}",
         journal.unwrap_or_else(|error| error.reason.clone())
     );
-    Err(CommandError::new(code::FAILED, "start the agent", reason))
+    Err(CommandError::failed("start the agent", reason))
 }
 
 fn main_process() -> Option<u32> {
@@ -256,20 +252,19 @@ fn main_process() -> Option<u32> {
 }
 
 /// Runs `systemctl` for the service.
-pub(super) fn systemctl(arguments: &[&str]) -> Result<String, CommandError> {
+pub(super) fn systemctl(arguments: &[&str]) -> CommandResult<String> {
     run(Command::new("systemctl")
         .args(arguments)
         .arg("paasmaker.service"))
 }
 
 /// Runs a program of the system, and returns its output.
-pub(super) fn run(command: &mut Command) -> Result<String, CommandError> {
+pub(super) fn run(command: &mut Command) -> CommandResult<String> {
     let action = format!("run {}", command.get_program().display());
     let output = command.stdin(Stdio::null()).output();
     let output = output.map_err(|error| CommandError::file(&action, &error))?;
     if !output.status.success() {
-        return Err(CommandError::new(
-            code::FAILED,
+        return Err(CommandError::failed(
             action,
             String::from_utf8_lossy(&output.stderr),
         ));

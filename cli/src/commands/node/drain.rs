@@ -8,12 +8,12 @@ use common::api::nodes::{DRAIN, StoredData};
 use common::id::NodeId;
 use common::node::{NodeState, Role};
 use common::time::Span;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use super::{suggest_list, view};
 use crate::connection::Connection;
 use crate::connection::follow::INTERRUPTED;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::suggestion::with_workspace;
 
@@ -29,10 +29,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Asks before the last node that takes instances is drained. Without a terminal, it only warns, because scripts that
 /// were written before there was a question must keep working.
-pub(crate) async fn confirm_if_last(
-    connection: &Connection,
-    node: NodeId,
-) -> Result<(), CommandError> {
+pub(crate) async fn confirm_if_last(connection: &Connection, node: NodeId) -> CommandResult {
     let action = format!("drain node {node}");
     let nodes = connection.client.nodes().await;
     let nodes = nodes.map_err(connection.failed(action.clone()))?;
@@ -47,7 +44,7 @@ pub(crate) async fn confirm_if_last(
         "Node {node} is the only machine that takes instances. Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."
     );
     if !io::stdin().is_terminal() {
-        connection.progress.line(&warning);
+        connection.inform(&warning);
         return Ok(());
     }
     let yes_command = format!("pm node drain {node} --yes");
@@ -55,11 +52,7 @@ pub(crate) async fn confirm_if_last(
 }
 
 /// Drains a node, and waits until it is empty unless `detach` is set.
-pub(crate) async fn run(
-    connection: &Connection,
-    node: NodeId,
-    detach: bool,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> CommandResult {
     let action = format!("drain node {node}");
     connection
         .change(&DRAIN, node, &(), &action)
@@ -67,7 +60,7 @@ pub(crate) async fn run(
         .map_err(suggest_list)?;
     let mut seen = view(connection, node, &action).await?;
     for data in &seen.data {
-        connection.progress.line(&move_data_hint(node, data));
+        connection.inform(&move_data_hint(node, data));
     }
     if !detach {
         connection.progress.spin(&action);
@@ -83,7 +76,7 @@ pub(crate) async fn run(
         };
         connection.progress.clear();
     }
-    connection.output.result(&seen, |seen| {
+    connection.print(&seen, |seen| {
         if seen.instances == 0 {
             let router = if seen.node.description.roles.contains(&Role::Router) {
                 " Its router still serves requests, but tells load balancers on /healthz to send them elsewhere."
@@ -126,13 +119,8 @@ fn interruption(node: NodeId, action: &str) -> CommandError {
     .exit_code(INTERRUPTED)
 }
 
-async fn follow(
-    connection: &Connection,
-    node: NodeId,
-    action: &str,
-) -> Result<NodeView, CommandError> {
-    let mut interval = tokio::time::interval(POLL_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {
+    let mut interval = host::ticker(POLL_INTERVAL);
     let mut remaining = None;
     let mut changed = Instant::now();
     let mut last_contact = Instant::now();
@@ -152,8 +140,7 @@ async fn follow(
         if seen.node.state == NodeState::Down
             && seen.silent_for.is_none_or(|silent| silent > DEAD_AFTER)
         {
-            return Err(CommandError::new(
-                code::FAILED,
+            return Err(CommandError::failed(
                 action,
                 "the node is down; its instances are replaced elsewhere",
             )
@@ -162,8 +149,7 @@ async fn follow(
             )));
         }
         if seen.node.state == NodeState::Active {
-            return Err(CommandError::new(
-                code::FAILED,
+            return Err(CommandError::failed(
                 action,
                 "another user canceled this with `pm node undrain`",
             ));
@@ -172,10 +158,10 @@ async fn follow(
             remaining = Some(seen.instances);
             changed = Instant::now();
             let text = format!("{} left on node {node}", instances(seen.instances));
-            connection.progress.line(&text);
+            connection.inform(&text);
         } else if changed.elapsed() > STALLED_AFTER {
             changed = Instant::now();
-            connection.progress.line(&format!(
+            connection.inform(&format!(
                 "no progress for {}s: check that another node can take the instances. `pm why APP` shows what an application is waiting for, and `pm node undrain {node}` cancels this",
                 STALLED_AFTER.as_secs()
             ));

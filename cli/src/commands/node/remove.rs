@@ -7,15 +7,11 @@ use serde_json::json;
 
 use super::{suggest_list, view};
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::output::{ago, table};
 
-pub(super) async fn run(
-    connection: &Connection,
-    node: NodeId,
-    loses_data: bool,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, node: NodeId, loses_data: bool) -> CommandResult {
     let action = format!("remove node {node}");
     let mut is_confirmed = loses_data;
     if !is_confirmed {
@@ -47,14 +43,14 @@ pub(super) async fn run(
     for application in applications.iter().flatten() {
         for service in &application.services {
             if let Some(reason) = &service.missing {
-                connection.progress.line(&format!(
+                connection.inform(&format!(
                     "`{}` of `{}` is missing: {reason}.",
                     service.name, application.name
                 ));
             }
         }
     }
-    connection.output.result(&json!({ "removed": node }), |_| {
+    connection.print(&json!({ "removed": node }), |_| {
         format!("Removed node {node}. Its certificate is refused from now on.")
     })
 }
@@ -79,13 +75,11 @@ fn only_copies(node: NodeId, data: &[StoredData]) -> String {
 }
 
 /// Readmits a removed node, with its data.
-pub(super) async fn readmit(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+pub(super) async fn readmit(connection: &Connection, node: NodeId) -> CommandResult {
     connection
         .change(&READMIT, node, &(), &format!("readmit node {node}"))
         .await?;
-    connection
-        .output
-        .result(&json!({ "readmitted": node }), |_| {
+    connection.print(&json!({ "readmitted": node }), |_| {
             format!(
                 "Node {node} belongs to the cluster again. Its agent notices within a minute, or when it is restarted."
             )

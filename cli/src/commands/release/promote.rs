@@ -8,7 +8,7 @@ use common::id::{ApplicationName, VersionNumber};
 
 use crate::commands::job::finish;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Arguments of `pm release promote`.
 #[derive(Debug, Args)]
@@ -33,10 +33,7 @@ fn percent(text: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("`{text}` is not a whole percentage (0% to 100%)"))
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &PromoteArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &PromoteArguments) -> CommandResult {
     let (name, version) = (&arguments.application, arguments.release);
     let id = connection.application(name).await?.id;
     let action = format!("promote release {version} of `{name}`");
@@ -51,7 +48,7 @@ pub(super) async fn run(
     };
     finish(connection, &started, &action, arguments.detach).await?;
     for line in connection.application(name).await?.routing {
-        connection.progress.line(&line);
+        connection.inform(&line);
     }
     Ok(())
 }

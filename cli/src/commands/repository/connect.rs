@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::fetch;
 use super::keys::{self, GeneratedKeys};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
 use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value;
@@ -67,10 +67,7 @@ struct ConnectOutput {
     public_key: Option<String>,
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &ConnectArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -> CommandResult {
     let name = &arguments.application;
     let action = format!("connect `{name}` to {}", arguments.address);
     let is_known = is_connected(connection, arguments).await?;
@@ -109,7 +106,7 @@ pub(super) async fn run(
         hook_secret,
         public_key,
     };
-    connection.output.result(&connected, |connected| {
+    connection.print(&connected, |connected| {
         next_steps(&request, connected, is_new)
     })?;
     if is_new {
@@ -122,7 +119,7 @@ pub(super) async fn run(
 async fn is_connected(
     connection: &Connection,
     arguments: &ConnectArguments,
-) -> Result<bool, CommandError> {
+) -> CommandResult<bool> {
     let (client, name) = (&connection.client, &arguments.application);
     let failed = || connection.failed(format!("find `{name}`"));
     let known = client.applications(Some(&connection.workspace), Some(name.as_str()));

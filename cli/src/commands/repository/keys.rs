@@ -8,7 +8,7 @@ use common::secret::Secret;
 
 use super::connect::ConnectArguments;
 use crate::commands::login::Secrets;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::projects::source::public_part;
 use crate::projects::temporary::TemporaryDirectory;
 
@@ -26,12 +26,9 @@ pub(super) struct GeneratedKeys {
 }
 
 /// Gets the credentials that an address needs.
-pub(super) fn make(
-    arguments: &ConnectArguments,
-    action: &str,
-) -> Result<GeneratedKeys, CommandError> {
+pub(super) fn make(arguments: &ConnectArguments, action: &str) -> CommandResult<GeneratedKeys> {
     let url = &arguments.address;
-    let usage_error = |reason: &str| Err(CommandError::new(code::USAGE, action, reason));
+    let usage_error = |reason: &str| Err(CommandError::usage(action, reason));
     let Some((host, port)) = ssh_host(url) else {
         if arguments.key.is_some() {
             return usage_error(
@@ -87,7 +84,7 @@ pub(super) fn make(
     let known_hosts = capture_stdout(&mut command, action)?;
     if known_hosts.is_empty() {
         let reason = format!("{host} has no host key, so the cluster could not verify it later");
-        return Err(CommandError::new(code::FAILED, action, reason));
+        return Err(CommandError::failed(action, reason));
     }
     Ok(GeneratedKeys {
         keys: Keys {
@@ -119,7 +116,7 @@ fn ssh_host(url: &str) -> Option<(&str, Option<&str>)> {
 }
 
 /// Runs a program of OpenSSH and returns its output.
-fn capture_stdout(command: &mut Command, action: &str) -> Result<String, CommandError> {
+fn capture_stdout(command: &mut Command, action: &str) -> CommandResult<String> {
     let output = command.output().map_err(|error| {
         let reason = format!("could not start a program of OpenSSH: {error}");
         CommandError::new(code::FILE, action, reason)
@@ -127,7 +124,7 @@ fn capture_stdout(command: &mut Command, action: &str) -> Result<String, Command
     })?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
-        return Err(CommandError::new(code::FAILED, action, stderr.trim()));
+        return Err(CommandError::failed(action, stderr.trim()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -8,7 +8,7 @@ use common::network::Network;
 use super::{apply, format_list, network};
 use crate::commands::login::Secrets;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::value;
 
 #[derive(Debug, Subcommand)]
@@ -49,7 +49,7 @@ pub(crate) enum AccessVerb {
     },
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> CommandResult {
     let (application, change) = match verb {
         AccessVerb::Show { application } => (application, None),
         AccessVerb::Password {

@@ -8,7 +8,7 @@ use common::id::ApplicationName;
 
 use super::{apply, format_list};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::{text_file, value};
 
 #[derive(Debug, Subcommand)]
@@ -43,7 +43,7 @@ pub(crate) enum ErrorPageVerb {
     },
 }
 
-pub(crate) async fn run(connection: &Connection, verb: &ErrorPageVerb) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &ErrorPageVerb) -> CommandResult {
     let change = |statuses: &[u16], page| {
         Some(RuleChange::ErrorPage {
             statuses: statuses.to_vec(),

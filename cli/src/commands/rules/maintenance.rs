@@ -11,7 +11,7 @@ use common::time::Span;
 
 use super::{apply, format_list, network};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::{text_file, value};
 
 #[derive(Debug, Subcommand)]
@@ -50,10 +50,7 @@ fn span(text: &str) -> Result<Span, String> {
         .ok_or_else(|| format!("`{text}` is not a length of time, such as 30s or 5m"))
 }
 
-pub(crate) async fn run(
-    connection: &Connection,
-    verb: &MaintenanceVerb,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, verb: &MaintenanceVerb) -> CommandResult {
     let (application, change) = match verb {
         MaintenanceVerb::On {
             application,

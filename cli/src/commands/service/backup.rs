@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::transfer::write_out;
 use super::{ServiceTarget, find};
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::value;
 
 /// Arguments of `pm service backup`.
@@ -69,10 +69,7 @@ fn hours(text: &str) -> Result<u32, String> {
 }
 
 /// Makes a backup now, changes the schedule, or handles an existing backup.
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &BackupArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) -> CommandResult {
     let target = &arguments.target;
     if arguments.all {
         return super::sets::back_up(connection, &target.application).await;
@@ -91,11 +88,9 @@ pub(super) async fn run(
     if let Some(number) = arguments.delete {
         let one = (application.id, service.name.clone(), number);
         connection.change(&DELETE_BACKUP, one, &(), &action).await?;
-        return connection
-            .output
-            .result(&json!({ "deleted": number }), |_| {
-                format!("Deleted backup {number} of `{}`.", service.name)
-            });
+        return connection.print(&json!({ "deleted": number }), |_| {
+            format!("Deleted backup {number} of `{}`.", service.name)
+        });
     }
     if let Some(number) = arguments.download {
         let one = (application.id, service.name, number);
@@ -133,9 +128,7 @@ pub(super) async fn run(
     )
     .await?;
     let created = service.backups.iter().max_by_key(|backup| backup.number);
-    connection
-        .output
-        .result(&created, |_| describe_newest(&service))
+    connection.print(&created, |_| describe_newest(&service))
 }
 
 /// The message about a backup that was just made.
@@ -161,12 +154,12 @@ async fn schedule(
     application: ApplicationId,
     service: ServiceName,
     plan: Option<BackupPlan>,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!("schedule the backups of `{service}`");
     let names = (application, service.clone());
     let request = PlanRequest { plan };
     connection.change(&PLAN, names, &request, &action).await?;
-    connection.output.result(&plan, |plan| match plan {
+    connection.print(&plan, |plan| match plan {
         Some(BackupPlan { hours, keep }) => {
             format!(
                 "`{service}` is backed up every {hours}h, and the last {keep} backups are kept."
@@ -182,7 +175,7 @@ pub(super) async fn make_temporary(
     application: ApplicationId,
     service: &ServiceName,
     occasion: BackupReason,
-) -> Result<u64, CommandError> {
+) -> CommandResult<u64> {
     let action = format!("back up `{service}`");
     wait_for_backup(connection, ServiceRef::new(application, service), &action).await?;
     let names = (application, service.clone());
@@ -202,7 +195,7 @@ pub(super) async fn make_temporary(
         .iter()
         .filter(|backup| backup.occasion == Some(occasion));
     let number = created.map(|backup| backup.number).max();
-    number.ok_or_else(|| CommandError::new(code::FAILED, action, "the backup was deleted"))
+    number.ok_or_else(|| CommandError::failed(action, "the backup was deleted"))
 }
 
 /// A service of an application.
@@ -226,7 +219,7 @@ pub(super) async fn wait_for_backup(
     connection: &Connection,
     names: ServiceRef<'_>,
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let is_idle = |service: &ServiceView| service.under_way != Some(OrderView::BackUp);
     wait_until(connection, names, action, is_idle)
         .await
@@ -238,11 +231,9 @@ pub(super) async fn show_job(
     connection: &Connection,
     job: Option<JobId>,
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let Some(job) = job else { return Ok(()) };
-    connection
-        .progress
-        .line(&format!("This is job {job}: `pm job abort {job}` ends it."));
+    connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
     match crate::connection::follow::follow(connection, job, action).await {
         Err(error) if error.code != code::JOB_FAILED => Err(error),
         Ok(_) | Err(_) => Ok(()),
@@ -255,7 +246,7 @@ pub(crate) async fn follow(
     names: ServiceRef<'_>,
     accepted: OrderAccepted,
     action: &str,
-) -> Result<ServiceView, CommandError> {
+) -> CommandResult<ServiceView> {
     let at = accepted.at.as_ref();
     let names = at.map_or(names, |at| ServiceRef::new(at.application, &at.service));
     let has_ended = |service: &ServiceView| {
@@ -268,7 +259,7 @@ pub(crate) async fn follow(
         .as_ref()
         .and_then(|ended| ended.failure.clone())
     {
-        Some(reason) => Err(CommandError::new(code::FAILED, action, reason)),
+        Some(reason) => Err(CommandError::failed(action, reason)),
         None => Ok(service),
     }
 }
@@ -281,7 +272,7 @@ pub(super) async fn wait_until(
     }: ServiceRef<'_>,
     action: &str,
     is_reached: impl Fn(&ServiceView) -> bool,
-) -> Result<ServiceView, CommandError> {
+) -> CommandResult<ServiceView> {
     let mut is_spinning = false;
     loop {
         let mut services = connection
@@ -290,8 +281,8 @@ pub(super) async fn wait_until(
             .services
             .into_iter();
         let service = services.find(|one| one.name == *service);
-        let service = service
-            .ok_or_else(|| CommandError::new(code::FAILED, action, "the service was deleted"))?;
+        let service =
+            service.ok_or_else(|| CommandError::failed(action, "the service was deleted"))?;
         if is_reached(&service) {
             connection.progress.clear();
             return Ok(service);

@@ -9,13 +9,12 @@ use common::api::services::{
 };
 use common::id::{ApplicationName, PluginName, ServiceName};
 use common::manifest::service::{FILESYSTEM, database};
-use serde_json::json;
 
 use super::backup::make_temporary;
 use super::{ServiceTarget, find};
 use crate::commands::job::finish;
 use crate::connection::{Connection, new_application};
-use crate::error::{CommandError, code};
+use crate::error::{CommandResult, code};
 use crate::terminal::confirm;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
 
@@ -70,10 +69,7 @@ pub(crate) struct DeleteArguments {
     no_backup: bool,
 }
 
-pub(super) async fn create(
-    connection: &Connection,
-    arguments: &CreateArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn create(connection: &Connection, arguments: &CreateArguments) -> CommandResult {
     let CreateArguments {
         application: name,
         service,
@@ -91,16 +87,13 @@ pub(super) async fn create(
     if let Some(started) = &added.job {
         return finish(connection, started, &action, false).await;
     }
-    connection.output.result(&added, |_| {
+    connection.print(&added, |_| {
         format!("Saved. `{service}` is created with the next deployment of `{name}`.")
     })
 }
 
 /// Lets an application use a service of another one.
-pub(super) async fn attach(
-    connection: &Connection,
-    arguments: &AttachArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn attach(connection: &Connection, arguments: &AttachArguments) -> CommandResult {
     let AttachArguments {
         application: name,
         service,
@@ -128,7 +121,7 @@ pub(super) async fn detach(
         application: name,
         service,
     }: &DetachArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let application = connection.application(name).await?;
     let action = format!("detach `{service}` from `{name}`");
     let names = (application.id, service.clone());
@@ -137,10 +130,7 @@ pub(super) async fn detach(
 }
 
 /// Only the last backup outlives the service, so the user has to type the service's name again.
-pub(super) async fn delete(
-    connection: &Connection,
-    arguments: &DeleteArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments) -> CommandResult {
     let DeleteArguments {
         application: name,
         service,
@@ -181,7 +171,7 @@ pub(super) async fn delete(
     };
     let names = (application.id, service.clone());
     connection.change(endpoint, names, &(), &action).await?;
-    connection.output.result(&json!({}), |_| {
+    connection.print(&serde_json::json!({}), |_| {
         let backup_hint = has_backup.then(|| {
             format!(" A final backup is kept for a week: add `{service}` again, and restore the backup that `pm service show {} {service}` then lists.", typed_application(&application))
         });
@@ -196,10 +186,7 @@ pub(crate) fn has_final_backup(service: &ServiceView) -> bool {
     has_data && service.of.is_none() && service.missing.is_none()
 }
 
-pub(super) async fn rotate(
-    connection: &Connection,
-    target: &ServiceTarget,
-) -> Result<(), CommandError> {
+pub(super) async fn rotate(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let name = &target.application;
     let action = format!("change the password of a service of `{name}`");
     let (application, service) = find(connection, target, &action).await?;

@@ -10,7 +10,7 @@ use super::backup::make_temporary;
 use super::choose;
 use super::restore::{BackupRef, RestoreTarget, Service, replace, run_restore};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 
 /// Arguments of `pm service clone`.
@@ -50,10 +50,7 @@ fn parse_qualified(text: &str) -> Result<QualifiedName, common::id::NameError> {
     })
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &CloneArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> CommandResult {
     let action = format!("clone a service of `{}`", arguments.from.application);
     let find = async |name: &QualifiedName| {
         let workspace = name.workspace.as_ref().unwrap_or(&connection.workspace);
@@ -65,8 +62,7 @@ pub(super) async fn run(
         [&source, &target].map(|(one, _): &Service| format!("{}/{}", one.workspace, one.name));
     let (from_service, to_service) = (&source.1, &target.1);
     if source.0.id == target.0.id {
-        return Err(CommandError::new(
-            code::USAGE,
+        return Err(CommandError::usage(
             action,
             format!("both names mean `{from}`"),
         ));
@@ -76,7 +72,7 @@ pub(super) async fn run(
             "`{}` of `{from}` and `{}` of `{to}` are not services of the same kind",
             from_service.name, to_service.name
         );
-        return Err(CommandError::new(code::FAILED, action, reason));
+        return Err(CommandError::failed(action, reason));
     }
     if !arguments.yes {
         let warning = format!(
@@ -117,11 +113,9 @@ pub(crate) async fn copy_data(
     source: &ApplicationView,
     services: &[&ServiceView],
     target: &ApplicationView,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     for ServiceView { name, .. } in services {
-        connection
-            .progress
-            .line(&format!("copying the data of `{name}`"));
+        connection.inform(&format!("copying the data of `{name}`"));
         let request = RestoreRequest {
             backup: Some(make_temporary(connection, source.id, name, BackupReason::Clone).await?),
             of: Some(Origin {

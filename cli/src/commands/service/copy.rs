@@ -10,7 +10,7 @@ use service_tools::ClientTask;
 use super::restore::{RestoreTarget, Service, run_restore};
 use super::{ServiceTarget, run_client, run_client_with};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::typed_application;
 
 /// Restores a backup as a copy.
@@ -19,7 +19,7 @@ pub(super) async fn create(
     (application, service): &Service,
     backup: u64,
     name: &ServiceName,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!(
         "restore a backup of `{}` as the copy `{name}`",
         service.name
@@ -40,7 +40,7 @@ pub(super) async fn create(
     )
     .await?;
     let typed = typed_application(application);
-    connection.output.result(&json!({ "backup": backup, "copy": name }), |_| {
+    connection.print(&json!({ "backup": backup, "copy": name }), |_| {
         format!(
             "Restored backup {backup} of `{}` as the copy `{name}`, which is kept for a week. The live data has not changed.\n\
              `pm service shell {typed} {name}` opens the copy, and `pm service restore {typed} --swap {name}` makes it live.",
@@ -55,7 +55,7 @@ pub(super) async fn find(
     target: &ServiceTarget,
     name: Option<&ServiceName>,
     action: &str,
-) -> Result<(Service, BackupView), CommandError> {
+) -> CommandResult<(Service, BackupView)> {
     let application = connection.application(&target.application).await?;
     let mut all = copies(&application);
     all.retain(|(service, ..)| {
@@ -79,14 +79,11 @@ pub(super) async fn find(
             names.join(", ")
         )
     };
-    Err(CommandError::new(code::FAILED, action, reason))
+    Err(CommandError::failed(action, reason))
 }
 
 /// Opens the shell of a service, or of a copy.
-pub(super) async fn shell(
-    connection: &Connection,
-    target: &ServiceTarget,
-) -> Result<(), CommandError> {
+pub(super) async fn shell(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let is_named = |name: &ServiceName| target.service.as_ref() == Some(name);
     let is_service = application

@@ -6,14 +6,11 @@ use serde_json::json;
 use super::find;
 use super::restore::RestoreArguments;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::suggestion::command_with_yes;
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &RestoreArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -> CommandResult {
     let target = &arguments.target;
     let action = format!("start `{}` without lost data", target.application);
     let (application, service) = find(connection, target, &action).await?;
@@ -35,7 +32,7 @@ pub(super) async fn run(
     connection
         .change(&RESTORE, names, &request, &action)
         .await?;
-    connection.output.result(&json!({ "empty": name }), |_| {
+    connection.print(&json!({ "empty": name }), |_| {
         format!("Starting `{}` with an empty `{name}`.", application.name)
     })
 }

@@ -16,17 +16,14 @@ use serde::Serialize;
 
 use super::{ServiceTarget, find, recover};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{ago, table, until};
 use crate::terminal::suggestion::{typed_application, with_workspace};
 
 /// How much each service has, where its server says so.
 type Sizes = BTreeMap<ServiceName, u64>;
 
-pub(super) async fn run(
-    connection: &Connection,
-    name: Option<&ApplicationName>,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>) -> CommandResult {
     let name = name.map(ApplicationName::as_str);
     let response = connection
         .client
@@ -46,7 +43,7 @@ pub(super) async fn run(
         .iter()
         .map(|application| sizes(connection, application));
     let sizes = join_all(sizes).await;
-    connection.output.result(&applications, |applications| {
+    connection.print(&applications, |applications| {
         if applications.is_empty() {
             return "There are no services; manifests ask for them under `services`.".to_owned();
         }
@@ -123,10 +120,7 @@ struct ServiceOutput {
     activity: Option<DatabaseActivity>,
 }
 
-pub(super) async fn show(
-    connection: &Connection,
-    target: &ServiceTarget,
-) -> Result<(), CommandError> {
+pub(super) async fn show(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let action = format!("show a service of `{}`", target.application);
     let (application, service) = find(connection, target, &action).await?;
     let bytes = sizes(connection, &application).await.remove(&service.name);
@@ -144,9 +138,7 @@ pub(super) async fn show(
         archive,
         activity,
     };
-    connection
-        .output
-        .result(&shown, |shown| describe(&application, shown))
+    connection.print(&shown, |shown| describe(&application, shown))
 }
 
 fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {

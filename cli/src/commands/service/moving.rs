@@ -7,7 +7,7 @@ use serde_json::json;
 use super::backup::{ServiceRef, follow, show_job};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::suggestion::command_with_yes;
 use crate::terminal::value::{self, NodeArgument};
@@ -26,10 +26,7 @@ pub(crate) struct MoveArguments {
 }
 
 /// Moves a service to another node, after confirmation.
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &MoveArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &MoveArguments) -> CommandResult {
     let MoveArguments { target, to, yes } = arguments;
     let to = connection.node(to).await?;
     let action = format!("move a service of `{}` to node {to}", target.application);
@@ -59,7 +56,7 @@ pub(super) async fn run(
         &action,
     )
     .await?;
-    connection.output.result(&json!({ "node": to }), |_| {
+    connection.print(&json!({ "node": to }), |_| {
         format!("Moved `{name}` to node {to}.")
     })
 }

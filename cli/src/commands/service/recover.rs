@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::backup::show_job;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, local};
 
 /// The word for the latest time that can be recovered.
@@ -27,9 +27,9 @@ pub(super) async fn run(
     connection: &Connection,
     (application, service): &(ApplicationView, ServiceView),
     typed: &str,
-) -> Result<u64, CommandError> {
+) -> CommandResult<u64> {
     let action = format!("recover a service of `{}`", application.name);
-    let failed = |reason: String| CommandError::new(code::FAILED, &action, reason);
+    let failed = |reason: String| CommandError::failed(&action, reason);
     let names = (application.id, service.name.clone());
     let fetch = async || connection.get(&ARCHIVE, names.clone(), &action).await;
     let archive = fetch().await?;
@@ -39,8 +39,7 @@ pub(super) async fn run(
     };
     let to = match typed {
         LATEST => archive.latest.unwrap_or(last.until),
-        _ => parse(typed, &Zoned::now())
-            .map_err(|reason| CommandError::new(code::USAGE, &action, reason))?,
+        _ => parse(typed, &Zoned::now()).map_err(|reason| CommandError::usage(&action, reason))?,
     };
     if !archive.windows.iter().any(|window| window.contains(to)) {
         let error = failed(format!("its archive does not contain {}", local(to)));

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::backup::{ServiceRef, follow, show_job, wait_for_backup};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::output::{ago, local};
 use crate::terminal::suggestion::{command_with_yes, typed_application};
@@ -62,10 +62,7 @@ pub(crate) struct RestoreArguments {
 /// A service with its application.
 pub(super) type Service = (ApplicationView, ServiceView);
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &RestoreArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -> CommandResult {
     let action = format!("restore a service of `{}`", arguments.target.application);
     let RestoreArguments {
         target,
@@ -135,7 +132,7 @@ async fn recover_lost(
     connection: &Connection,
     arguments: &RestoreArguments,
     (application, service): &Service,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let (name, action) = (
         &service.name,
         format!("restore a service of `{}`", application.name),
@@ -172,9 +169,7 @@ async fn recover_lost(
     );
     let result =
         json!({ "backup": backup, "replaced": replaced(&after), "at": source.map(|one| one.at) });
-    connection
-        .output
-        .result(&result, |_| describe_restore(application, &after))
+    connection.print(&result, |_| describe_restore(application, &after))
 }
 
 /// The source of the restore that has just ended. Clusters of protocol version 3 do not report it.
@@ -214,7 +209,7 @@ async fn choose_backup(
     connection: &Connection,
     arguments: &RestoreArguments,
     action: &str,
-) -> Result<(Service, BackupView), CommandError> {
+) -> CommandResult<(Service, BackupView)> {
     let target = &arguments.target;
     if let Some(name) = &arguments.swap {
         let name = name.as_ref().or(arguments.into.as_ref());
@@ -239,7 +234,7 @@ async fn choose_backup(
         None => {
             let (typed, name) = (typed_application(&service.0), &service.1.name);
             let next = format!("`pm service show {typed} {name}` lists them");
-            Err(CommandError::new(code::FAILED, action, "there is no such backup").next(next))
+            Err(CommandError::failed(action, "there is no such backup").next(next))
         }
     }
 }
@@ -260,7 +255,7 @@ pub(super) async fn replace(
         backup,
     }: BackupRef<'_>,
     message: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let name = &service.name;
     let action = format!("restore a service of `{}`", application.name);
     let origin = Origin {
@@ -286,7 +281,7 @@ pub(super) async fn replace(
     let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
     let result =
         json!({ "backup": backup, "replaced": replaced, "at": restored(&after).map(|one| one.at) });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         let typed = typed_application(application);
         let undo = replaced.map(|number| {
             format!(" The replaced data is kept for a week: `pm service restore {typed} {name} --backup {number}` restores it.")
@@ -311,7 +306,7 @@ pub(crate) async fn run_restore(
     }: RestoreTarget<'_>,
     request: &RestoreRequest,
     action: &str,
-) -> Result<ServiceView, CommandError> {
+) -> CommandResult<ServiceView> {
     wait_for_backup(connection, ServiceRef::new(application.id, service), action).await?;
     let names = (application.id, service.clone());
     let accepted = connection.change(&RESTORE, names, request, action).await?;
@@ -335,10 +330,7 @@ pub(crate) async fn run_restore(
 
 /// Restarts an application, because processes with an old file open would keep writing to that. From protocol version 4
 /// on, the cluster does this itself.
-async fn restart(
-    connection: &Connection,
-    application: &ApplicationView,
-) -> Result<(), CommandError> {
+async fn restart(connection: &Connection, application: &ApplicationView) -> CommandResult {
     let action = format!("restart `{}` after the restore", application.name);
     let started = connection
         .change(&RESTART, application.id, &(), &action)

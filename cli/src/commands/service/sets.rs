@@ -9,14 +9,11 @@ use futures_util::future::{join_all, try_join_all};
 use super::backup::{ServiceRef, describe_newest, follow, show_job, wait_for_backup};
 use super::restore::{RestoreArguments, describe_restore};
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
 
-pub(super) async fn back_up(
-    connection: &Connection,
-    name: &ApplicationName,
-) -> Result<(), CommandError> {
+pub(super) async fn back_up(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let application = connection.application(name).await?;
     let services = make_set(
         connection,
@@ -26,7 +23,7 @@ pub(super) async fn back_up(
         },
     )
     .await?;
-    connection.output.result(&services, |services| {
+    connection.print(&services, |services| {
         let lines: Vec<String> = services.iter().map(describe_newest).collect();
         let backups = services.iter().flat_map(|service| &service.backups);
         let set = backups
@@ -46,7 +43,7 @@ pub(crate) async fn make_set(
     connection: &Connection,
     application: &ApplicationView,
     request: SetRequest,
-) -> Result<Vec<ServiceView>, CommandError> {
+) -> CommandResult<Vec<ServiceView>> {
     let action = format!("back up the services of `{}`", application.name);
     wait_for_backups(connection, application, &action).await?;
     let accepted = connection
@@ -71,7 +68,7 @@ pub(super) async fn restore(
     connection: &Connection,
     arguments: &RestoreArguments,
     set: Option<u64>,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let application = connection
         .application(&arguments.target.application)
         .await?;
@@ -111,7 +108,7 @@ pub(super) async fn restore(
     )
     .await?;
     let services = finish(connection, &application, &accepted, "restore").await?;
-    connection.output.result(&services, |services| {
+    connection.print(&services, |services| {
         let lines: Vec<String> = services
             .iter()
             .map(|service| describe_restore(&application, service))
@@ -127,7 +124,7 @@ async fn wait_for_backups(
     connection: &Connection,
     application: &ApplicationView,
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     for service in &application.services {
         wait_for_backup(
             connection,
@@ -145,7 +142,7 @@ async fn finish(
     application: &ApplicationView,
     accepted: &SetAccepted,
     verb: &str,
-) -> Result<Vec<ServiceView>, CommandError> {
+) -> CommandResult<Vec<ServiceView>> {
     let outcomes = accepted.orders.iter().map(async |(service, order)| {
         let action = format!("{verb} `{service}` of `{}`", application.name);
         follow(

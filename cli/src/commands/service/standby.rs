@@ -14,7 +14,7 @@ use super::{ServiceTarget, find};
 use crate::configuration;
 use crate::configuration::flags::ConfigurationArguments;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Output;
 use crate::terminal::{confirm, value};
 
@@ -44,10 +44,7 @@ pub(crate) struct ForceArguments {
 }
 
 /// Adds a standby and waits until it is in sync, or removes it.
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &StandbyArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -> CommandResult {
     let StandbyArguments { target, off } = arguments;
     let action = format!(
         "{} a standby for `{}`",
@@ -80,18 +77,16 @@ pub(super) async fn run(
         .and_then(|one| one.trouble.clone())
     {
         let next = "the cluster keeps trying, and `pm service show` has the progress";
-        return Err(CommandError::new(code::FAILED, action, reason).next(next));
+        return Err(CommandError::failed(action, reason).next(next));
     }
-    connection
-        .output
-        .result(&json!({ "standby": standby }), |_| match &standby {
-            Some(standby) => format!("`{name}` has a standby: {}.", standby.summary),
-            None => format!("`{name}` has no standby now."),
-        })
+    connection.print(&json!({ "standby": standby }), |_| match &standby {
+        Some(standby) => format!("`{name}` has a standby: {}.", standby.summary),
+        None => format!("`{name}` has no standby now."),
+    })
 }
 
 /// Lets a primary on this machine serve without a lease, after confirmation.
-pub(crate) fn force(arguments: &ForceArguments, output: Output) -> Result<(), CommandError> {
+pub(crate) fn force(arguments: &ForceArguments, output: Output) -> CommandResult {
     const ACTION: &str = "force a primary to serve";
     let overrides = NodeSettings {
         data_dir: arguments.data_dir.clone(),
@@ -118,7 +113,7 @@ pub(crate) fn force(arguments: &ForceArguments, output: Output) -> Result<(), Co
                 all.iter().map(full_name).collect::<Vec<_>>().join(", ")
             )
         };
-        return Err(CommandError::new(code::FAILED, ACTION, reason));
+        return Err(CommandError::failed(ACTION, reason));
     };
     let name = full_name(primary);
     if !arguments.yes {

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::commands::login::Secrets;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{ago, table};
 
 /// Arguments of `pm cluster bucket`.
@@ -38,10 +38,7 @@ pub(crate) struct StoreArguments {
     here: bool,
 }
 
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &StoreArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &StoreArguments) -> CommandResult {
     let client = &connection.client;
     let action = "choose where backups are kept";
     let bucket = match (&arguments.bucket, &arguments.access_key) {
@@ -65,10 +62,10 @@ pub(crate) async fn run(
     let found = client.get(&UNKNOWN, (), &NoQuery {}).await;
     let UnknownBackups { unknown, failures } = found.unwrap_or_default();
     for failure in failures {
-        connection.progress.line(&failure);
+        connection.inform(&failure);
     }
     let stored = StoreOutput { view, unknown };
-    connection.output.result(&stored, describe)
+    connection.print(&stored, describe)
 }
 
 /// Describes where backups are kept, and lists unknown ones.

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use super::backup::make_temporary;
 use super::{ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::typed_application;
 
 /// The first bytes of gzip files.
@@ -62,7 +62,7 @@ pub(crate) struct ImportArguments {
 pub(super) async fn back_up_first(
     connection: &Connection,
     target: &ServiceTarget,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let Some((service, _)) = select_service(&application, target) else {
         return Ok(());
@@ -70,7 +70,7 @@ pub(super) async fn back_up_first(
     let (name, typed) = (&service.name, typed_application(&application));
     let backup = make_temporary(connection, application.id, name, BackupReason::Import).await;
     connection.progress.clear();
-    connection.progress.line(&match backup {
+    connection.inform(&match backup {
         Ok(number) => format!(
             "Made a backup first, which is kept for a week: `pm service restore {typed} {name} --backup {number}` undoes this import."
         ),
@@ -80,10 +80,7 @@ pub(super) async fn back_up_first(
 }
 
 /// Writes a service's data to standard output.
-pub(super) async fn export(
-    connection: &Connection,
-    target: &ServiceTarget,
-) -> Result<(), CommandError> {
+pub(super) async fn export(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let service = select_service(&application, target);
     if let Some((service, kind)) = service
@@ -106,28 +103,25 @@ pub(crate) async fn write_out(
     connection: &Connection,
     content: impl Stream<Item = Result<Bytes, pacemaker_client::Error>>,
     action: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let mut content = pin!(content);
     let mut output = io::stdout().lock();
     while let Some(chunk) = content.next().await {
         let chunk = chunk.map_err(connection.failed(action))?;
         output.write_all(&chunk).map_err(|error| {
             let reason = format!("could not write the data: {error}");
-            CommandError::new(code::FAILED, action, reason)
+            CommandError::failed(action, reason)
         })?;
     }
     Ok(())
 }
 
 /// Imports data from standard input into a service.
-pub(super) async fn import(
-    connection: &Connection,
-    target: &ServiceTarget,
-) -> Result<(), CommandError> {
+pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let done = || {
         let notice = format!("Imported into `{}`.", application.name);
-        connection.progress.line(&notice);
+        connection.inform(&notice);
     };
     let service = match select_service(&application, target) {
         Some((service, kind)) if exported_data(kind) == ExportedData::All => service,
@@ -158,7 +152,7 @@ async fn import_staged(
     target: &ServiceTarget,
     application: ApplicationId,
     service: ServiceName,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let client = &connection.client;
     let action = format!("import into `{service}` of `{}`", target.application);
     let key = idempotency_key()?;

@@ -18,7 +18,7 @@ use tokio_util::io::ReaderStream;
 
 use super::{ServiceTarget, find, request};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;
 use crate::terminal::value;
 
@@ -36,13 +36,10 @@ pub(crate) struct TunnelArguments {
 const FORWARDED_PORT: u16 = 15_000;
 
 /// Listens until the process is stopped.
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &TunnelArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &TunnelArguments) -> CommandResult {
     let TunnelArguments { target, port } = arguments;
     let action = format!("open a tunnel to a database of `{}`", target.application);
-    let failed = |reason: String| CommandError::new(code::FAILED, &action, reason);
+    let failed = |reason: String| CommandError::failed(&action, reason);
     let application = connection.application(&target.application).await?;
     let client = &connection.client;
     let url = url_of(client, application.id, target)
@@ -52,12 +49,8 @@ pub(super) async fn run(
         .await
         .map_err(failed)?;
     let url = with_address(&url, &tunnel.address.to_string());
-    connection
-        .output
-        .result(&serde_json::json!({ "url": url }), |_| url.clone())?;
-    connection
-        .progress
-        .line("The tunnel is open until you press Ctrl-C.");
+    connection.print(&serde_json::json!({ "url": url }), |_| url.clone())?;
+    connection.inform("The tunnel is open until you press Ctrl-C.");
     Err(failed(tunnel.serve(client, application.id).await))
 }
 
@@ -118,14 +111,14 @@ impl Tunnel {
 pub(crate) async fn explain_forwarding(
     connection: &Connection,
     arguments: &TunnelArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let action = format!(
         "open a tunnel to a database of `{}`",
         arguments.target.application
     );
     let (application, service) = find(connection, &arguments.target, &action).await?;
     let url = url_of(&connection.client, application.id, &arguments.target).await;
-    let url = url.map_err(|reason| CommandError::new(code::FAILED, action, reason))?;
+    let url = url.map_err(|reason| CommandError::failed(action, reason))?;
     let port = arguments.port.unwrap_or(FORWARDED_PORT);
     let url = with_address(&url, &format!("127.0.0.1:{port}"));
     let forward = format!(
@@ -133,7 +126,7 @@ pub(crate) async fn explain_forwarding(
         service.name, application.name, application.workspace
     );
     let result = serde_json::json!({ "url": url, "forward": forward });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         format!("Run `ssh` with the options `-N -L {forward}` instead of a command, and connect to:\n{url}")
     })
 }

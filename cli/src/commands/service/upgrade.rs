@@ -6,7 +6,7 @@ use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest, UpgradeVie
 use super::backup::{ServiceRef, follow};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::output::until;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
@@ -44,10 +44,7 @@ impl UpgradeArguments {
 }
 
 /// Upgrades the server of a service, after confirmation.
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &UpgradeArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -> CommandResult {
     let target = &arguments.target;
     let [verb, flag, warning] = arguments.describe();
     let action = format!("{verb} a service of `{}`", target.application);
@@ -68,7 +65,7 @@ pub(super) async fn run(
         connection
             .change(&DELETE_OLD_DATA, names, &(), &action)
             .await?;
-        return connection.output.result(&service.upgraded, |_| {
+        return connection.print(&service.upgraded, |_| {
             format!("Deleting the old data of `{name}`.")
         });
     }
@@ -86,16 +83,14 @@ pub(super) async fn run(
     )
     .await?;
     let (_, upgraded) = find(connection, target, &action).await?;
-    connection
-        .output
-        .result(&upgraded.upgraded, |upgraded| match upgraded {
-            Some(upgrade) => format!(
-                "`{name}` now runs {}. To go back, run `pm service upgrade {} {name} --undo`.",
-                describe(upgrade),
-                typed_application(&application)
-            ),
-            None => format!("Changed the major version of `{name}`."),
-        })
+    connection.print(&upgraded.upgraded, |upgraded| match upgraded {
+        Some(upgrade) => format!(
+            "`{name}` now runs {}. To go back, run `pm service upgrade {} {name} --undo`.",
+            describe(upgrade),
+            typed_application(&application)
+        ),
+        None => format!("Changed the major version of `{name}`."),
+    })
 }
 
 /// The present version, and how long the old data is kept.

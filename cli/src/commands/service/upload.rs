@@ -10,14 +10,14 @@ use futures_util::TryStreamExt as _;
 use super::restore::Service;
 use super::transfer::stream_of;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 
 /// Uploads a file, and returns the number of the backup that it has become.
 pub(super) async fn upload(
     connection: &Connection,
     (application, service): &Service,
     path: &Path,
-) -> Result<u64, CommandError> {
+) -> CommandResult<u64> {
     let action = format!("upload {}", path.display());
     let content = match path == Path::new(crate::terminal::value::STANDARD_STREAM) {
         true => stream_of(std::io::stdin()),
@@ -25,7 +25,7 @@ pub(super) async fn upload(
     };
     if path.is_dir() {
         let reason = "it is a directory: pack its files with `tar czf`";
-        return Err(CommandError::new(code::USAGE, action, reason));
+        return Err(CommandError::usage(action, reason));
     }
     connection.progress.spin(&format!("{action} …"));
     let names = (application.id, service.name.clone());
@@ -37,7 +37,7 @@ pub(super) async fn upload(
     connection.progress.clear();
     let uploaded: BackupUploaded = serde_json::from_slice(&response.concat()).map_err(|error| {
         let reason = format!("could not read the response: {error}");
-        CommandError::new(code::FAILED, action, reason)
+        CommandError::failed(action, reason)
     })?;
     Ok(uploaded.number)
 }

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::commands::run::RawMode;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 
 /// The time between two refreshes.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ impl Screen {
     }
 
     /// Shows the lines that fit on the screen.
-    pub(super) fn show(&mut self, text: &str) -> Result<(), CommandError> {
+    pub(super) fn show(&mut self, text: &str) -> CommandResult {
         let rows = rustix::termios::tcgetwinsize(io::stdout()).map_or(24, |size| size.ws_row);
         let lines = text.lines().take(usize::from(rows.max(2) - 1));
         // Overwrites the previous lines in place, to avoid flicker.

@@ -20,7 +20,7 @@ use super::{ACTION, POLL_INTERVAL, UpArguments};
 use crate::commands::cert::LETS_ENCRYPT;
 use crate::commands::cluster;
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 
 /// Networks that a public authority cannot reach.
 const PRIVATE_NETWORKS: [&str; 10] = [
@@ -52,7 +52,7 @@ pub(super) enum AuthorityName {
 pub(super) async fn hostname(
     server: &Server<'_>,
     arguments: &UpArguments,
-) -> Result<HostPattern, CommandError> {
+) -> CommandResult<HostPattern> {
     if let Some(domain) = &arguments.domain {
         return Ok(domain.clone());
     }
@@ -64,9 +64,7 @@ pub(super) async fn hostname(
         HostPattern::parse(&format!("{address}.{}", arguments.wildcard_dns)).ok()
     });
     let reason = format!("could not find the address of {server}");
-    name.ok_or_else(|| {
-        CommandError::new(code::FAILED, ACTION, reason).next("name a domain with --domain")
-    })
+    name.ok_or_else(|| CommandError::failed(ACTION, reason).next("name a domain with --domain"))
 }
 
 /// The address at which visitors probably reach a server.
@@ -95,7 +93,7 @@ pub(super) async fn configure(
     connection: &Connection,
     first: &Server<'_>,
     arguments: &UpArguments,
-) -> Result<String, CommandError> {
+) -> CommandResult<String> {
     let client = &connection.client;
     let mut current = client
         .cluster()
@@ -108,7 +106,7 @@ pub(super) async fn configure(
         let wanted = hostname(first, arguments).await?;
         if wanted.as_str() != current {
             cluster::hostname::set(connection, &wanted).await?;
-            connection.progress.line(&format!(
+            connection.inform(&format!(
                 "changed the hostname to {wanted}; names under {current} keep their routes"
             ));
             current = wanted.to_string();
@@ -130,7 +128,7 @@ async fn set_authority(
     connection: &Connection,
     first: &Server<'_>,
     arguments: &UpArguments,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let mut private = PRIVATE_NETWORKS
         .iter()
         .filter_map(|network| network.parse::<Network>().ok());
@@ -148,8 +146,7 @@ async fn set_authority(
         AuthorityName::Cluster => NewAuthority::Cluster {},
         AuthorityName::Letsencrypt => {
             connection
-                .progress
-                .line("requesting certificates from Let's Encrypt, under its terms of service");
+                .inform("requesting certificates from Let's Encrypt, under its terms of service");
             NewAuthority::Acme {
                 directory: LETS_ENCRYPT.to_owned(),
                 email: arguments.email.clone(),
@@ -165,12 +162,12 @@ async fn set_authority(
         .await
 }
 
-async fn certificates(connection: &Connection) -> Result<CertificatesView, CommandError> {
+async fn certificates(connection: &Connection) -> CommandResult<CertificatesView> {
     connection.get(&LIST, (), LIST.action).await
 }
 
 /// Waits for the console's certificate. Returns whether it has one, and a sentence about HTTPS.
-async fn https(connection: &Connection, name: &str) -> Result<(bool, String), CommandError> {
+async fn https(connection: &Connection, name: &str) -> CommandResult<(bool, String)> {
     let wildcard = name.replacen(API_LABEL, "*", 1);
     let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
     connection
@@ -257,7 +254,7 @@ pub(super) async fn report(
     connection: &Connection,
     first: &Server<'_>,
     hostname: &str,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let node = first.facts.node.as_ref();
     let ports = RouterPorts {
         http: node.map_or(80, |node| node.http_port),
@@ -285,7 +282,7 @@ pub(super) async fn report(
         "url": connection.url, "console": console, "hostname": hostname, "http": http, "https": https, "ssh": ssh,
         "nodes": nodes.len(),
     });
-    connection.output.result(&result, |_| {
+    connection.print(&result, |_| {
         let ssh = ssh.map(|command| format!("SSH      {command}, after `pm user key add`\n"));
         format!(
             "The cluster is up, with {} {}, and you are logged in.\n\n\

@@ -10,11 +10,11 @@ use super::server::Server;
 use crate::commands::machine::firewall::{Firewall, find_blocked};
 use crate::commands::machine::{NodeFacts, Step};
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
 /// Fails if this machine cannot reach a server's API.
-pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> Result<(), CommandError> {
+pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> CommandResult {
     let port = node.api_port;
     if find_blocked(vec![(server.host().to_owned(), port)])
         .await
@@ -33,10 +33,7 @@ pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> Result<(
 }
 
 /// Fails if a server that is about to join cannot reach the pacemakers.
-pub(super) fn check_pacemakers(
-    server: &Server<'_>,
-    pacemakers: &[Node],
-) -> Result<(), CommandError> {
+pub(super) fn check_pacemakers(server: &Server<'_>, pacemakers: &[Node]) -> CommandResult {
     let addresses = pacemakers.iter().filter_map(api_of).collect();
     let closed: Vec<(String, u16)> = server.run_step(&Step::Probe { addresses })?;
     let from = &server.facts.address;
@@ -56,7 +53,7 @@ pub(super) async fn check_between(
     connection: &Connection,
     servers: &[Server<'_>],
     lost: &BTreeSet<u64>,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let mut nodes = connection
         .client
         .nodes()

@@ -22,7 +22,7 @@ use crate::commands::cluster::backup;
 use crate::commands::login::Secrets;
 use crate::commands::machine::{NodeFacts, Step, find_pacemaker};
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
 use crate::terminal::output::ago;
 use crate::terminal::progress::Progress;
@@ -41,7 +41,7 @@ pub(super) struct Restore {
 
 impl Restore {
     /// Checks the whole file before any server is touched.
-    pub(super) fn open(path: &Path) -> Result<Self, CommandError> {
+    pub(super) fn open(path: &Path) -> CommandResult<Self> {
         let action = format!("read the backup {}", path.display());
         let backup = backup::read(path, &action)?;
         let passphrase = backup
@@ -73,7 +73,7 @@ impl Restore {
         servers: &[Server<'_>],
         arguments: &UpArguments,
         progress: &Progress,
-    ) -> Result<(), CommandError> {
+    ) -> CommandResult {
         let used = || {
             servers
                 .iter()
@@ -119,7 +119,7 @@ impl Restore {
     }
 
     /// Refuses if an old pacemaker responds. A private address may only be reachable from the server.
-    async fn check_old_cluster_down(&self, server: &Server<'_>) -> Result<(), CommandError> {
+    async fn check_old_cluster_down(&self, server: &Server<'_>) -> CommandResult {
         let mut nodes = self.backup.nodes();
         nodes.retain(|node| node.description.roles.contains(&Role::Pacemaker));
         let apis: Vec<String> = nodes.into_iter().map(|node| node.description.api).collect();
@@ -138,7 +138,7 @@ impl Restore {
     }
 
     /// Makes a server the first node.
-    pub(super) fn send_to(&self, server: &Server<'_>) -> Result<(), CommandError> {
+    pub(super) fn send_to(&self, server: &Server<'_>) -> CommandResult {
         let file = File::open(&self.path).map_err(|error| CommandError::file(ACTION, &error))?;
         let (backup_time, passphrase) = (self.backup.created_at(), self.passphrase.clone());
         server.run_step_with(
@@ -156,11 +156,9 @@ impl Restore {
         &self,
         connection: &Connection,
         servers: &[Server<'_>],
-    ) -> Result<bool, CommandError> {
+    ) -> CommandResult<bool> {
         for node in self.lost_nodes(connection).await? {
-            connection
-                .progress
-                .line(&format!("removing the lost node {node}"));
+            connection.inform(&format!("removing the lost node {node}"));
             let removed = connection
                 .client
                 .remove_node(node, true, &idempotency_key()?)
@@ -175,7 +173,7 @@ impl Restore {
     }
 
     /// The old nodes that are down. One that has found the new pacemakers stays, with its data.
-    async fn lost_nodes(&self, connection: &Connection) -> Result<Vec<NodeId>, CommandError> {
+    async fn lost_nodes(&self, connection: &Connection) -> CommandResult<Vec<NodeId>> {
         let deadline = Instant::now() + DOWN_TIMEOUT;
         loop {
             let mut old = connection

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::commands::machine::service::{PROGRAMS, UPLOADED};
 use crate::commands::machine::{MachineFacts, Step, StepError};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
 /// The environment on a server. The caller's variables must not configure its node.
@@ -56,7 +56,7 @@ pub(super) struct Server<'a> {
 }
 
 impl Uploader {
-    pub(super) fn new(ssh_config: Option<PathBuf>) -> Result<Self, CommandError> {
+    pub(super) fn new(ssh_config: Option<PathBuf>) -> CommandResult<Self> {
         let failed = |error| CommandError::file("prepare the upload of pm", &error);
         Ok(Self {
             digest: Digest::of(&std::fs::read(CURRENT_EXE).map_err(failed)?),
@@ -71,7 +71,7 @@ impl Uploader {
         &self,
         destination: Option<String>,
         progress: &Progress,
-    ) -> Result<Server<'_>, CommandError> {
+    ) -> CommandResult<Server<'_>> {
         let mut shell = Shell {
             uploader: self,
             destination,
@@ -94,7 +94,7 @@ impl Uploader {
         );
         if theirs != ours {
             let reason = format!("it runs {theirs}, but this pm is for {ours}");
-            return Err(CommandError::new(code::FAILED, action, reason)
+            return Err(CommandError::failed(action, reason)
                 .next("install pm there, and run it on the server itself"));
         }
         if value("user") != Some("0") {
@@ -121,7 +121,7 @@ impl Uploader {
         shell: &Shell<'_>,
         progress: &Progress,
         action: &str,
-    ) -> Result<PathBuf, CommandError> {
+    ) -> CommandResult<PathBuf> {
         let program =
             File::open(CURRENT_EXE).map_err(|error| CommandError::file(action, &error))?;
         let size = program.metadata().map_or(0, |file| file.len());
@@ -165,12 +165,7 @@ impl Shell<'_> {
     }
 
     /// Runs a script, and returns its output. Its errors, and those of `ssh` and `sudo`, go straight to the user.
-    fn run(
-        &self,
-        script: &str,
-        mut input: impl Read,
-        action: &str,
-    ) -> Result<String, CommandError> {
+    fn run(&self, script: &str, mut input: impl Read, action: &str) -> CommandResult<String> {
         let line = format!("{}{ENVIRONMENT} sh -c {}", self.sudo, quoted(script));
         let mut command = match &self.destination {
             Some(destination) => self.ssh(&[], destination),
@@ -201,7 +196,7 @@ impl Shell<'_> {
             (Some(0), _) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             (Some(SSH_FAILED), _) => Err(CommandError::new(code::UNREACHABLE, action, "ssh failed; its own message is above")
                 .next(format!("check that `ssh {self}` works, and run this command again"))),
-            _ => Err(CommandError::new(code::FAILED, action, "a command failed there; its own message is above").next(
+            _ => Err(CommandError::failed(action, "a command failed there; its own message is above").next(
                 "the user must be root, or allowed to use sudo without a password. If GLIBC is named, use a pm from `scripts/release`",
             )),
         }
@@ -212,15 +207,14 @@ impl Shell<'_> {
         program: &Path,
         step: &Step,
         payload: impl Read,
-    ) -> Result<T, CommandError> {
+    ) -> CommandResult<T> {
         let action = format!("run pm on {self}");
         let request = format!("{}\n", serde_json::json!(step));
         let script = format!("exec {} machine", quoted(&program.to_string_lossy()));
         let output = self.run(&script, request.as_bytes().chain(payload), &action)?;
         let response: Result<T, StepError> =
-            serde_json::from_str(output.lines().last().unwrap_or_default()).map_err(|_| {
-                CommandError::new(code::FAILED, action, "its response is incomplete")
-            })?;
+            serde_json::from_str(output.lines().last().unwrap_or_default())
+                .map_err(|_| CommandError::failed(action, "its response is incomplete"))?;
         response.map_err(
             |StepError {
                  code,
@@ -248,7 +242,7 @@ impl Drop for Shell<'_> {
 
 impl Server<'_> {
     /// Carries out a step there.
-    pub(super) fn run_step<T: DeserializeOwned>(&self, step: &Step) -> Result<T, CommandError> {
+    pub(super) fn run_step<T: DeserializeOwned>(&self, step: &Step) -> CommandResult<T> {
         self.run_step_with(step, io::empty())
     }
 
@@ -257,17 +251,17 @@ impl Server<'_> {
         &self,
         step: &Step,
         payload: impl Read,
-    ) -> Result<T, CommandError> {
+    ) -> CommandResult<T> {
         self.shell.run_step(&self.program, step, payload)
     }
 
     /// Updates the facts.
-    pub(super) fn inspect(&mut self) -> Result<(), CommandError> {
+    pub(super) fn inspect(&mut self) -> CommandResult {
         self.facts = self.run_step(&Step::Inspect)?;
         Ok(())
     }
 
-    pub(super) fn install(&mut self) -> Result<(), CommandError> {
+    pub(super) fn install(&mut self) -> CommandResult {
         self.program = self.run_step(&Step::Install)?;
         Ok(())
     }

@@ -20,16 +20,13 @@ use crate::commands::machine::Step;
 use crate::commands::machine::service::PREVIOUS;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 const ACTION: &str = "upgrade the cluster";
 /// How long the cluster must be healthy without interruption: longer than it takes to notice a silent node.
 const STABLE_PERIOD: Duration = Duration::from_secs(4);
 
-pub(crate) async fn run(
-    connection: &Connection,
-    arguments: &UpgradeArguments,
-) -> Result<(), CommandError> {
+pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -> CommandResult {
     let before = ClusterHealth::read(connection).await?;
     let expected = unfinished(connection)?.unwrap_or_else(|| before.instances());
     if let Some(reason) = before.regression_since(&expected) {
@@ -58,7 +55,7 @@ pub(crate) async fn run(
         servers.sort_by_key(|(node, _)| (Some(*node) == leader, before.is_pacemaker(*node), *node));
         let (node, server) = servers.remove(0);
         let version = server.facts.program.version.as_deref().unwrap_or("unknown");
-        connection.progress.line(&format!(
+        connection.inform(&format!(
             "{server}: upgrading node {node} from {version} to {VERSION}"
         ));
         let mut result = server.run_step(&Step::Upgrade);
@@ -73,7 +70,7 @@ pub(crate) async fn run(
     }
     record_progress(connection, None)?;
     let nodes: Vec<NodeId> = upgraded.iter().map(|(node, _)| *node).collect();
-    connection.output.result(&json!({ "version": VERSION, "upgraded": nodes }), |_| {
+    connection.print(&json!({ "version": VERSION, "upgraded": nodes }), |_| {
         if nodes.is_empty() {
             format!("Every machine already runs this pm ({VERSION}).")
         } else {
@@ -83,7 +80,7 @@ pub(crate) async fn run(
 }
 
 /// The instances that were healthy before an earlier attempt with this program. Those that it broke must still count.
-fn unfinished(connection: &Connection) -> Result<Option<HealthyInstances>, CommandError> {
+fn unfinished(connection: &Connection) -> CommandResult<Option<HealthyInstances>> {
     let upgrade = Logins::load()?
         .get(&connection.url)
         .and_then(|login| login.upgrade.clone());
@@ -93,10 +90,7 @@ fn unfinished(connection: &Connection) -> Result<Option<HealthyInstances>, Comma
 }
 
 /// Records in the login that an upgrade has begun, or that it is complete.
-fn record_progress(
-    connection: &Connection,
-    expected: Option<&HealthyInstances>,
-) -> Result<(), CommandError> {
+fn record_progress(connection: &Connection, expected: Option<&HealthyInstances>) -> CommandResult {
     let mut logins = Logins::load()?;
     if let Some(login) = logins.get_mut(&connection.url) {
         login.upgrade = expected.map(|instances| (VERSION.to_owned(), instances.clone()));
@@ -111,7 +105,7 @@ fn connect_all<'a>(
     uploader: &'a Uploader,
     health: &ClusterHealth,
     arguments: &UpgradeArguments,
-) -> Result<Vec<(NodeId, Server<'a>)>, CommandError> {
+) -> CommandResult<Vec<(NodeId, Server<'a>)>> {
     let connect = |destination| {
         let server = uploader.connect(destination, &connection.progress)?;
         let node = server
@@ -140,12 +134,10 @@ fn connect_all<'a>(
             let (reached, server) = connect(known.unwrap_or_else(|| default_destination(node)))
                 .map_err(|error| error.next(&advice))?;
             if reached != node.id {
-                return Err(CommandError::new(
-                    code::FAILED,
-                    ACTION,
-                    format!("{server} is node {reached}"),
-                )
-                .next(advice));
+                return Err(
+                    CommandError::failed(ACTION, format!("{server} is node {reached}"))
+                        .next(advice),
+                );
             }
             servers.push((reached, server));
         }
@@ -163,10 +155,7 @@ fn default_destination(node: &Node) -> Option<String> {
 }
 
 /// Refuses to install an older program by mistake.
-fn check_no_downgrade(
-    health: &ClusterHealth,
-    servers: &[(NodeId, Server<'_>)],
-) -> Result<(), CommandError> {
+fn check_no_downgrade(health: &ClusterHealth, servers: &[(NodeId, Server<'_>)]) -> CommandResult {
     let mut versions = servers
         .iter()
         .filter_map(|(_, server)| server.facts.program.version.as_deref());
@@ -182,7 +171,7 @@ fn check_no_downgrade(
         }
         None => return Ok(()),
     };
-    Err(CommandError::new(code::FAILED, ACTION, reason).next("install the newest pm here first"))
+    Err(CommandError::failed(ACTION, reason).next("install the newest pm here first"))
 }
 
 /// Compares versions by the time of their commits. One without a time is neither newer nor older.
@@ -202,7 +191,7 @@ async fn wait_until_healthy(
     connection: &Connection,
     before: &HealthyInstances,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let (started, mut stable_since) = (Instant::now(), Instant::now());
     while stable_since.elapsed() < STABLE_PERIOD {
         let regression = match ClusterHealth::read(connection).await {

@@ -14,7 +14,7 @@ use super::role::ROLES_HELP;
 use crate::commands::token::PREFIX;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::until;
 use crate::terminal::value::Time;
 
@@ -46,10 +46,7 @@ struct InviteOutput {
     person: UserView,
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &InviteArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) -> CommandResult {
     let name = &arguments.name;
     let action = format!("invite `{name}`");
     let application = connection.application_id(arguments.app.as_ref()).await?;
@@ -82,7 +79,7 @@ pub(super) async fn run(
         invitation,
         person: user,
     };
-    connection.output.result(&invited, |InviteOutput { invitation, person: user }| {
+    connection.print(&invited, |InviteOutput { invitation, person: user }| {
         let end = user.invited_until.map_or_else(String::new, until);
         let roles = match user.roles.is_empty() {
             true => format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE\n"),

@@ -8,7 +8,7 @@ use common::id::TokenId;
 use common::user::UserName;
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, table};
 use crate::terminal::{text_file, value};
 
@@ -32,7 +32,7 @@ pub(crate) enum KeyVerb {
     },
 }
 
-pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> CommandResult {
     let output = connection.output;
     match verb {
         KeyVerb::Add { file, user } => add(connection, file, user.clone()).await,
@@ -57,16 +57,12 @@ pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> Result<(), C
     }
 }
 
-async fn add(
-    connection: &Connection,
-    file: &Path,
-    user: Option<UserName>,
-) -> Result<(), CommandError> {
+async fn add(connection: &Connection, file: &Path, user: Option<UserName>) -> CommandResult {
     let action = format!("add the SSH key in {}", file.display());
     let public_key = text_file::read(file)?;
     // The cluster refuses it too, but it must not leave this machine.
     if public_key.contains("PRIVATE KEY") || public_key.contains("PuTTY-User-Key-File") {
-        let error = CommandError::new(code::USAGE, action, "this is a private key");
+        let error = CommandError::usage(action, "this is a private key");
         return Err(error.next("add the public one, whose file ends with `.pub`"));
     }
     let new = NewSshKey { public_key, user };
@@ -80,7 +76,7 @@ async fn add(
                 error
             }
         })?;
-    connection.output.result(&added, |key| {
+    connection.print(&added, |key| {
         format!("Added the key {} to `{}`.", key.fingerprint, key.user)
     })
 }

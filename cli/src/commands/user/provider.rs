@@ -4,7 +4,7 @@ use clap::Args;
 use common::api::users::{PROVIDER, ProviderView, SET_PROVIDER};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// Arguments of `pm user provider`.
 #[derive(Debug, Args)]
@@ -29,10 +29,7 @@ pub(crate) struct ProviderArguments {
     groups_claim: String,
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &ProviderArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &ProviderArguments) -> CommandResult {
     if let Some(issuer) = &arguments.issuer {
         let is_none = issuer.eq_ignore_ascii_case("none");
         let request = ProviderView {
@@ -46,7 +43,7 @@ pub(super) async fn run(
             .await?;
     }
     let provider = connection.get(&PROVIDER, (), PROVIDER.action).await?;
-    connection.output.result(&provider, |provider| match &provider.issuer {
+    connection.print(&provider, |provider| match &provider.issuer {
         None => "People log in with passwords only.".to_owned(),
         Some(issuer) => format!(
             "People log in at {issuer}, which knows the cluster as `{}` and their groups as `{}`.",

@@ -7,7 +7,7 @@ use common::rights::UserRole;
 use common::user::{UserName, UserNameError};
 
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// What each role may do.
 pub(super) const ROLES_HELP: &str = "\
@@ -67,10 +67,7 @@ fn role(text: &str) -> Result<RoleArgument, String> {
         .map_err(|error| format!("{error}; `none` removes a role"))
 }
 
-pub(super) async fn run(
-    connection: &Connection,
-    arguments: &RoleArguments,
-) -> Result<(), CommandError> {
+pub(super) async fn run(connection: &Connection, arguments: &RoleArguments) -> CommandResult {
     let (user, group, name) = match &arguments.whose {
         RoleSubject::User(name) => (Some(name.clone()), None, name.to_string()),
         RoleSubject::Group(name) => (None, Some(name.clone()), format!("group:{name}")),
@@ -84,7 +81,7 @@ pub(super) async fn run(
     };
     let action = format!("change the role of `{name}`");
     connection.change(&SET_ROLE, (), &request, &action).await?;
-    connection.output.result(&request, |request| {
+    connection.print(&request, |request| {
         let scope = match (&arguments.app, &arguments.within) {
             (Some(application), _) => format!("`{application}`"),
             (None, Some(workspace)) => format!("workspace `{workspace}`"),

@@ -9,7 +9,7 @@ use common::time::Span;
 use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 
 use crate::connection::Connection;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::value;
 
 /// The preset of `--like` for trying things out.
@@ -100,7 +100,7 @@ pub(super) async fn send(
     connection: &Connection,
     stub: &WorkspaceStub,
     change: &WorkspaceChange,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     connection
         .change(
             &CHANGE,
@@ -114,7 +114,7 @@ pub(super) async fn send(
 pub(super) async fn find(
     connection: &Connection,
     stub: &WorkspaceStub,
-) -> Result<Workspace, CommandError> {
+) -> CommandResult<Workspace> {
     let action = format!("find workspace `{stub}`");
     let all = connection
         .client
@@ -122,7 +122,7 @@ pub(super) async fn find(
         .await
         .map_err(connection.failed(&action))?;
     let missing = || {
-        CommandError::new(code::FAILED, &action, "there is no such workspace")
+        CommandError::failed(&action, "there is no such workspace")
             .next("`pm workspace list` lists them")
     };
     all.into_iter()
@@ -134,7 +134,7 @@ pub(super) async fn find(
 pub(super) async fn load_template(
     connection: &Connection,
     model: &WorkspaceStub,
-) -> Result<(WorkspaceLimits, WorkspaceChange), CommandError> {
+) -> CommandResult<(WorkspaceLimits, WorkspaceChange)> {
     if model.as_str() == FREE_PRESET {
         let policy = WorkspacePolicy {
             forbids_domains: true,

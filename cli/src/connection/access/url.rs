@@ -4,13 +4,13 @@ use agent::DEFAULT_API_PORT;
 use hyper::http::uri::Authority;
 
 use crate::connection::credentials::Logins;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult};
 
 /// The complete URL, or several with commas between them.
 ///
 /// An address without a scheme is looked up in the logins. If it is unknown, it means `pm dev` (http) on this machine,
 /// and a cluster (https) on any other.
-pub(crate) fn resolve_url(typed: &str, logins: &Logins) -> Result<String, CommandError> {
+pub(crate) fn resolve_url(typed: &str, logins: &Logins) -> CommandResult<String> {
     let parts = typed
         .split(',')
         .map(str::trim)
@@ -21,7 +21,7 @@ pub(crate) fn resolve_url(typed: &str, logins: &Logins) -> Result<String, Comman
         .map(|urls| urls.join(","))
         .ok_or_else(|| {
             let reason = format!("`{typed}` is not the URL of a cluster");
-            CommandError::new(code::FAILED, "reach a cluster", reason).next(
+            CommandError::failed("reach a cluster", reason).next(
                 "a URL looks like https://10.0.0.1:4250; that of `pm dev` is http://127.0.0.1:4250",
             )
         })

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use common::repository::Keys;
 
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::projects::temporary::TemporaryDirectory;
 
 /// The variables with the name and the password.
@@ -28,7 +28,7 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     /// Uses only these credentials for the repository at this address, because nobody can be asked.
-    pub(crate) fn from_keys(keys: &Keys, address: &str) -> Result<Self, CommandError> {
+    pub(crate) fn from_keys(keys: &Keys, address: &str) -> CommandResult<Self> {
         let mut variables: Vec<(&'static str, OsString)> = vec![
             ("GIT_TERMINAL_PROMPT", "0".into()),
             // Gives up if the server sends nothing for a minute.

@@ -6,7 +6,7 @@ use clap::Args;
 use common::repository::ProjectFolder;
 
 use super::Source;
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 /// The place of an application in a repository.
 #[derive(Clone, Debug, Default, Args)]
@@ -30,10 +30,7 @@ impl From<FolderArguments> for ProjectFolder {
 
 impl Source {
     /// Narrows the source to a folder. Returns the folder's manifest, if it names one.
-    pub(crate) fn enter(
-        &mut self,
-        folder: &ProjectFolder,
-    ) -> Result<Option<PathBuf>, CommandError> {
+    pub(crate) fn enter(&mut self, folder: &ProjectFolder) -> CommandResult<Option<PathBuf>> {
         let top = self.directory.clone();
         let missing = |what: &str, path: &str| {
             CommandError::new(

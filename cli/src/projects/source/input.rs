@@ -8,15 +8,15 @@ use common::id::ApplicationName;
 use common::size::ByteSize;
 
 use super::{Source, create_temp_dir, unpacked};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 
 const ACTION: &str = "read an archive from standard input";
 
 impl Source {
     /// Unpacks a zip file, or a tar archive with any compression that `tar` recognizes.
-    pub(crate) fn from_stdin(name: Option<&ApplicationName>) -> Result<Self, CommandError> {
+    pub(crate) fn from_stdin(name: Option<&ApplicationName>) -> CommandResult<Self> {
         let refuse = |reason: &str| {
-            CommandError::new(code::USAGE, ACTION, reason)
+            CommandError::usage(ACTION, reason)
                 .next("git archive HEAD | pm deploy - --name APP, or: git archive HEAD | ssh … deploy APP")
         };
         let failed = |error: io::Error| CommandError::file(ACTION, &error);

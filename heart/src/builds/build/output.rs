@@ -72,8 +72,7 @@ impl Forwarder {
 
     /// Forwards output until `finished`, then the rest. Returns the length of the job's log.
     pub(super) async fn run(mut self, finished: CancellationToken) -> u64 {
-        let mut ticker = tokio::time::interval(POLL_INTERVAL);
-        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticker = host::ticker(POLL_INTERVAL);
         while !finished.is_cancelled() {
             tokio::select! {
                 _ = ticker.tick() => {}

@@ -35,7 +35,7 @@ impl Shared {
         let directory = self.directories.instance(instance);
         let kept_logs = self.directories.kept_logs();
         let crash = self.crash;
-        tokio::task::spawn_blocking(move || {
+        host::blocking(move || {
             if let Err(error) = kept_logs.keep(application, instance, &directory.log()) {
                 // A full disk must not prevent the deletion of the directory.
                 tracing::warn!(%instance, %error, "could not keep the log of a removed instance");
@@ -46,6 +46,5 @@ impl Shared {
             Ok(())
         })
         .await
-        .map_err(io::Error::other)?
     }
 }

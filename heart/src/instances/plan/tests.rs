@@ -18,7 +18,7 @@ const ONE: InstanceId = InstanceId(1);
 
 const ALL_FREE: PortCheck = PortCheck {
     is_free: |_| true,
-    is_silent: |_| true,
+    has_no_listener: |_| true,
 };
 
 fn check(

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::Path;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 use std::{fs, io};
@@ -71,7 +70,7 @@ struct UnusedPackage {
 impl Packages {
     /// Records the application of each package in an assignment. Returns the packages of deleted applications.
     pub(crate) fn record_owners(&self, assignment: &Assignment) -> Vec<Digest> {
-        let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owners = self.owners.lock();
         let instances = assignment
             .instances
             .iter()
@@ -95,7 +94,7 @@ impl Packages {
     ///
     /// Blocks.
     pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, orphans: &[Digest]) -> io::Result<()> {
-        needed.clone_into(&mut self.needed.lock().unwrap_or_else(PoisonError::into_inner));
+        needed.clone_into(&mut self.needed.lock());
         let mut unused = self.unused(needed)?;
         unused.sort_by_key(|package| std::cmp::Reverse(package.used));
         let is_space_low = disk_fill(&self.directories.packages()).excess() > 0;
@@ -105,7 +104,7 @@ impl Packages {
             let is_surplus = index >= UNUSED_MAX || bytes > UNUSED_MAX_BYTES;
             if is_surplus || is_space_low || orphans.contains(&package.digest) {
                 self.remove(&package.digest)?;
-                let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut owners = self.owners.lock();
                 owners.remove(&package.digest);
             }
         }
@@ -116,11 +115,7 @@ impl Packages {
     ///
     /// Blocks.
     pub(super) fn evict_all(&self) -> io::Result<()> {
-        let needed = self
-            .needed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let needed = self.needed.lock().clone();
         for package in self.unused(&needed)? {
             self.remove(&package.digest)?;
         }
@@ -213,7 +208,7 @@ impl Packages {
 
     /// Renames the tree first, so that a killed heart leaves no incomplete tree under its final name.
     fn remove(&self, digest: &Digest) -> io::Result<()> {
-        let leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
+        let leases = self.leases.lock();
         if leases.contains_key(digest) {
             return Ok(());
         }
@@ -243,12 +238,7 @@ impl Packages {
         for entry in fs::read_dir(self.directories.partial_packages())? {
             let entry = entry?;
             let is_needed = partial_digest(&entry.file_name()).is_none_or(|digest| {
-                needed.contains(&digest)
-                    || self
-                        .leases
-                        .lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .contains_key(&digest)
+                needed.contains(&digest) || self.leases.lock().contains_key(&digest)
             });
             if !is_needed {
                 remove_if_present(&entry.path())?;

@@ -186,10 +186,7 @@ impl Partial {
     /// Opens an existing partial file and hashes it. A file that is too long is replaced.
     async fn open(path: PathBuf, size: u64) -> std::io::Result<Self> {
         let path_to_hash = path.clone();
-        let (hasher, length) =
-            tokio::task::spawn_blocking(move || hash_existing(&path_to_hash, size))
-                .await
-                .map_err(std::io::Error::other)??;
+        let (hasher, length) = host::blocking(move || hash_existing(&path_to_hash, size)).await?;
         let file = OpenOptions::new()
             .create(true)
             .append(true)

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use common::assignment::{AssignedInstance, Assignment, MissingProgram};
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use super::{KINDS, postgres};
 use crate::cluster::follow::Assignments;
@@ -28,8 +27,7 @@ pub(crate) fn watch_programs(
     let (sender, receiver) = watch::channel(Vec::new());
     tokio::spawn(async move {
         let mut known = KnownPrograms::new();
-        let mut clock = tokio::time::interval(INTERVAL);
-        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut clock = host::ticker(INTERVAL);
         loop {
             tokio::select! {
                 () = sender.closed() => return,

@@ -1,10 +1,8 @@
 //! A node's identity and its files: `ca.pem`, `node.key` and `node.pem`.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use common::id::NodeId;
 use common::node::Role;
@@ -35,16 +33,8 @@ pub struct NodeIdentity {
     pub authority: String,
 }
 
-/// Leaves out the key.
-impl fmt::Debug for NodeIdentity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeIdentity")
-            .field("cluster", &self.cluster)
-            .field("node", &self.node)
-            .field("roles", &self.roles)
-            .finish_non_exhaustive()
-    }
-}
+// Leaves out the key.
+common::debug_fields!(NodeIdentity, cluster, node, roles);
 
 impl NodeIdentity {
     /// Creates an identity; cluster, number and roles are taken from the certificate.

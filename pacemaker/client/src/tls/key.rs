@@ -1,7 +1,5 @@
 //! A node's key, and the request to sign it.
 
-use std::fmt;
-
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 use crate::tls::error::TlsError;
@@ -9,12 +7,8 @@ use crate::tls::error::TlsError;
 /// A private key (ECDSA P-256). It never leaves the machine, and is stored only in its file.
 pub struct NodeKey(KeyPair);
 
-/// Leaves out the key.
-impl fmt::Debug for NodeKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeKey").finish_non_exhaustive()
-    }
-}
+// Leaves out the key.
+common::debug_fields!(NodeKey);
 
 impl NodeKey {
     /// Creates a key.

@@ -1,9 +1,10 @@
 //! The connection pools: unencrypted, with a known authority, and with a node's certificate.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use reqwest::ClientBuilder;
 use rustls::ClientConfig;
 
@@ -83,10 +84,7 @@ impl Http {
             Self::Fixed(client) => return Ok(client.clone()),
             Self::Node(connections) => connections,
         };
-        let mut pool = connections
-            .pool
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut pool = connections.pool.lock();
         let generation = connections.tls.generation();
         if pool.0 != generation {
             *pool = (

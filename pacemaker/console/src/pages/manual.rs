@@ -2,7 +2,6 @@
 //!
 //! Its files have the same paths as in the repository, so their links work unchanged. Reading it needs no sign-in.
 
-use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
@@ -30,11 +29,7 @@ impl Manual {
     }
 }
 
-impl fmt::Debug for Manual {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Manual").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Manual);
 
 /// The list of all pages.
 const CONTENTS: &str = "/manual/docs/README.md";

@@ -12,7 +12,7 @@ use crate::limits::{
     INSTANCE_TYPES_MAX, INSTANCES_MAX, INSTANCES_PER_TYPE_MAX, VERSIONS_PER_APPLICATION_MAX,
 };
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
 impl State {
@@ -20,22 +20,16 @@ impl State {
     pub(crate) fn check_instances(&self, added: u32) -> Result<(), Rejection> {
         let added = usize::try_from(added).unwrap_or(usize::MAX);
         if self.instances.len().saturating_add(added) > INSTANCES_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!(
-                    "the cluster would have more than {INSTANCES_MAX} instances, which is the limit"
-                ),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "the cluster would have more than {INSTANCES_MAX} instances, which is the limit"
+            )));
         }
         Ok(())
     }
 
     pub(crate) fn find_application(&self, id: ApplicationId) -> Result<&Application, Rejection> {
         self.applications.get(&id).ok_or_else(|| {
-            reject(
-                RejectionCode::ApplicationNotFound,
-                format!("there is no application {id}"),
-            )
+            RejectionCode::ApplicationNotFound.with(format!("there is no application {id}"))
         })
     }
 
@@ -51,10 +45,9 @@ impl State {
             .saturating_sub(current)
             .saturating_add(wanted.max(current));
         if wanted > 0 && total > CRONS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("the cluster would have more than {CRONS_MAX} crons, which is the limit"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "the cluster would have more than {CRONS_MAX} crons, which is the limit"
+            )));
         }
         Ok(())
     }
@@ -76,17 +69,14 @@ pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
             "`{}` is being moved: wait, or abort its job, which `pm job list` shows",
             application.name
         );
-        return Err(reject(RejectionCode::Busy, reason));
+        return Err(RejectionCode::Busy.with(reason));
     }
     match application.job {
         None => Ok(()),
-        Some(job) => Err(reject(
-            RejectionCode::Busy,
-            format!(
-                "job {job} of application `{}` is still running: wait for it, or abort it",
-                application.name
-            ),
-        )),
+        Some(job) => Err(RejectionCode::Busy.with(format!(
+            "job {job} of application `{}` is still running: wait for it, or abort it",
+            application.name
+        ))),
     }
 }
 
@@ -124,13 +114,10 @@ pub(crate) fn version_state(
     version: &Version,
     problem: &str,
 ) -> Rejection {
-    reject(
-        RejectionCode::VersionState,
-        format!(
-            "release {} of `{}` {problem}",
-            version.number, application.name
-        ),
-    )
+    RejectionCode::VersionState.with(format!(
+        "release {} of `{}` {problem}",
+        version.number, application.name
+    ))
 }
 
 /// Refuses a version that exceeds a limit of the state.
@@ -140,10 +127,9 @@ pub(crate) fn version_state(
 pub fn check_spec(spec: &VersionSpec) -> Result<(), Rejection> {
     let count = spec.instance_types.len();
     if count == 0 || count > INSTANCE_TYPES_MAX {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!("a release has 1 to {INSTANCE_TYPES_MAX} instance types, not {count}"),
-        ));
+        return Err(RejectionCode::LimitExceeded.with(format!(
+            "a release has 1 to {INSTANCE_TYPES_MAX} instance types, not {count}"
+        )));
     }
     let hostnames = spec
         .instance_types
@@ -151,28 +137,23 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), Rejection> {
         .map(|instance_type| instance_type.hostnames.len())
         .fold(0_usize, usize::saturating_add);
     if hostnames > HOSTNAMES_PER_VERSION_MAX {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!("a release has at most {HOSTNAMES_PER_VERSION_MAX} hostnames, not {hostnames}"),
-        ));
+        return Err(RejectionCode::LimitExceeded.with(format!(
+            "a release has at most {HOSTNAMES_PER_VERSION_MAX} hostnames, not {hostnames}"
+        )));
     }
     let crons = crons_of(spec);
     if crons > CRONS_PER_VERSION_MAX {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!("a release has at most {CRONS_PER_VERSION_MAX} crons, not {crons}"),
-        ));
+        return Err(RejectionCode::LimitExceeded.with(format!(
+            "a release has at most {CRONS_PER_VERSION_MAX} crons, not {crons}"
+        )));
     }
     let mut names = BTreeSet::new();
     for instance_type in &spec.instance_types {
         if !names.insert(instance_type.name.as_str().to_ascii_lowercase()) {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!(
-                    "the release has two instance types named `{}`",
-                    instance_type.name
-                ),
-            ));
+            return Err(RejectionCode::Invalid.with(format!(
+                "the release has two instance types named `{}`",
+                instance_type.name
+            )));
         }
         check_quantity(&instance_type.name, instance_type.quantity)?;
     }
@@ -181,9 +162,7 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), Rejection> {
 
 pub(crate) fn check_quantity(name: &InstanceTypeName, quantity: u32) -> Result<(), Rejection> {
     if quantity > INSTANCES_PER_TYPE_MAX {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!(
+        return Err(RejectionCode::LimitExceeded.with(format!(
                 "`{name}` cannot have {quantity} instances: the limit for one type is {INSTANCES_PER_TYPE_MAX}"
             ),
         ));
@@ -200,12 +179,9 @@ pub(crate) fn check_cron_key(key: Option<&Secret>) -> Result<(), Rejection> {
     if key.is_none_or(is_valid) {
         return Ok(());
     }
-    Err(reject(
-        RejectionCode::Invalid,
-        format!(
-            "the key that signs requests of crons must have {CRON_KEY_DIGITS} hexadecimal digits"
-        ),
-    ))
+    Err(RejectionCode::Invalid.with(format!(
+        "the key that signs requests of crons must have {CRON_KEY_DIGITS} hexadecimal digits"
+    )))
 }
 
 pub(crate) fn crons_of(spec: &VersionSpec) -> usize {
@@ -240,9 +216,7 @@ pub(crate) fn check_version_limit(application: &Application) -> Result<(), Rejec
     if has_space {
         return Ok(());
     }
-    Err(reject(
-        RejectionCode::LimitExceeded,
-        format!(
+    Err(RejectionCode::LimitExceeded.with(format!(
             "application `{}` has {VERSIONS_PER_APPLICATION_MAX} releases that are current or have instances, which is the limit: stop and deregister some",
             application.name
         ),

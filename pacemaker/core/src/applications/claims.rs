@@ -15,7 +15,7 @@ use common::routing_table::API_LABEL;
 use common::rules::tcp;
 
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -31,19 +31,16 @@ pub(crate) fn check_claims(
     let mut claimed = BTreeSet::new();
     for name in state.names_of(application, version) {
         if name.len() > HOSTNAME_MAX_BYTES {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!(
+            return Err(RejectionCode::Invalid.with(format!(
                     "the hostname `{name}` would be longer than {HOSTNAME_MAX_BYTES} bytes: use shorter names"
                 ),
             ));
         }
         check_free(state, application, &name)?;
         if !claimed.insert(name.clone()) {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!("two instance types of the release claim the hostname `{name}`"),
-            ));
+            return Err(RejectionCode::Invalid.with(format!(
+                "two instance types of the release claim the hostname `{name}`"
+            )));
         }
     }
     for pattern in version
@@ -87,12 +84,12 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
             "the hostname `{name}` belongs to another application: choose another hostname, or remove it there first"
         ),
     };
-    Err(reject(RejectionCode::HostnameTaken, reason).because_of(owner))
+    Err(RejectionCode::HostnameTaken.with(reason).because_of(owner))
 }
 
 /// Refuses names that the cluster itself uses, or generates for other applications.
 fn check_unreserved(state: &State, application: &Application, name: &str) -> Result<(), Rejection> {
-    let refuse = |reason: String| Err(reject(RejectionCode::HostnameTaken, reason));
+    let refuse = |reason: String| Err(RejectionCode::HostnameTaken.with(reason));
     let has_rule = state.protocol >= ProtocolVersion::THIRD;
     for hostname in state.cluster_hostnames() {
         let api = format!("{API_LABEL}.{hostname}");
@@ -165,9 +162,7 @@ fn check_wildcard(
     if has_own_suffix(state, application, base) {
         return Ok(());
     }
-    Err(reject(
-        RejectionCode::HostnameTaken,
-        format!(
+    Err(RejectionCode::HostnameTaken.with(format!(
             "the wildcard `{pattern}` covers hostnames that the cluster generates under `{hostname}`: choose one outside it"
         ),
     ))
@@ -190,7 +185,9 @@ pub(super) fn check_parents(
             let reason = format!(
                 "`{name}` is covered by `*.{parent}`, which belongs to an application of another workspace: choose another hostname"
             );
-            return Err(reject(RejectionCode::HostnameTaken, reason).because_of(owner.id));
+            return Err(RejectionCode::HostnameTaken
+                .with(reason)
+                .because_of(owner.id));
         }
         rest = parent;
     }

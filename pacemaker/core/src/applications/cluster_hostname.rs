@@ -10,7 +10,7 @@ use crate::applications::claims::{conflicts_with_cluster, has_own_suffix};
 use crate::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use crate::limits::OLD_HOSTNAMES_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -39,7 +39,7 @@ impl LogCommand for SetHostname {
             let reason = format!(
                 "`{new}` cannot be the cluster's hostname: use one such as apps.example.com, with at most {CLUSTER_HOSTNAME_MAX_BYTES} bytes"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let previous = change.state.cluster_hostnames().filter(|one| *one != new);
         let previous: Vec<String> = previous.map(str::to_owned).collect();
@@ -47,7 +47,7 @@ impl LogCommand for SetHostname {
             let reason = format!(
                 "the cluster has {OLD_HOSTNAMES_MAX} former hostnames, which is the limit: remove one with `pm cluster hostname --forget`"
             );
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         check_chosen_names(change.state, new)?;
         let old = change.state.cluster().map(|(_, old)| old.to_owned());
@@ -87,7 +87,7 @@ impl LogCommand for ForgetHostname {
             let reason = format!(
                 "`{name}` is not a former hostname of the cluster: `pm cluster hostname` lists them"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         if let Some(cluster) = &mut change.state.cluster {
             cluster.former_hostnames.retain(|previous| previous != name);
@@ -113,7 +113,7 @@ fn check_chosen_names(state: &State, hostname: &str) -> Result<(), Rejection> {
                 "`{}` uses `{name}`, which would be reserved under `{hostname}`: choose another hostname",
                 application.name
             );
-            return Err(reject(RejectionCode::HostnameTaken, reason));
+            return Err(RejectionCode::HostnameTaken.with(reason));
         }
     }
     Ok(())

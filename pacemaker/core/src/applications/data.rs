@@ -11,7 +11,7 @@ use common::protocol::ProtocolVersion;
 use crate::nodes::suits;
 use crate::records::applications::{Application, Version};
 use crate::records::nodes::NodeRecord;
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -53,9 +53,7 @@ impl State {
         let node = writers.unwrap_or_default().first().copied().or(node);
         let node = node.or_else(|| self.node_for_files(&version.spec));
         let Some(record) = node.and_then(|node| self.nodes.get(&node)) else {
-            return Err(reject(
-                RejectionCode::NotOffered,
-                format!(
+            return Err(RejectionCode::NotOffered.with(format!(
                     "no node can run every instance type of `{}`, which its files (`paasmaker.service.filesystem`) require: change `placement` or `runtime`, or what the nodes have (`pm node show N`)",
                     application.name
                 ),
@@ -73,10 +71,7 @@ impl State {
         let types = version.spec.instance_types.iter();
         let mut stranded = types.filter(|spec| !self.has_feasible_node(spec, &[]));
         stranded.next().map_or(Ok(()), |spec| {
-            Err(reject(
-                RejectionCode::NotOffered,
-                self.describe_stranded(record, spec.name.as_str()),
-            ))
+            Err(RejectionCode::NotOffered.with(self.describe_stranded(record, spec.name.as_str())))
         })
     }
 

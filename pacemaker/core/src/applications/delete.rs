@@ -21,7 +21,7 @@ use crate::limits::DELETED_APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, VersionGoal, VersionTarget};
 use crate::records::jobs::FINAL_BACKUP_STEP;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -110,9 +110,7 @@ impl DeleteApplication {
 
 /// An application that only has settings, services or a repository disappears with the last of them.
 fn no_versions(application: &Application) -> Rejection {
-    reject(
-        RejectionCode::VersionState,
-        format!(
+    RejectionCode::VersionState.with(format!(
             "`{0}` was never deployed, and disappears with its settings, services and repository: `pm env unset {0} NAME`, `pm service delete {0} NAME`, `pm repository disconnect {0}`",
             application.name
         ),

@@ -28,7 +28,7 @@ use crate::limits::{APPLICATIONS_MAX, VERSIONS_PER_APPLICATION_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
@@ -154,22 +154,18 @@ impl LogCommand for Deploy {
             .map(|digest| find_package(state, digest))
             .transpose()?;
         if self.revision.as_ref().is_some_and(|one| !one.is_short()) {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
+            return Err(RejectionCode::LimitExceeded.with(
                 "each text that describes a commit can have at most 200 characters".to_owned(),
             ));
         }
         if self.origin.as_ref().is_some_and(|one| !one.is_short()) {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                "the origin of a source can have at most 500 bytes".to_owned(),
-            ));
+            return Err(RejectionCode::LimitExceeded
+                .with("the origin of a source can have at most 500 bytes".to_owned()));
         }
         if self.manifest.len() > MANIFEST_MAX_BYTES {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("a manifest can have at most {MANIFEST_MAX_BYTES} bytes"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "a manifest can have at most {MANIFEST_MAX_BYTES} bytes"
+            )));
         }
         check_spec(&self.spec)?;
         check_cron_key(self.cron_key.as_ref())?;
@@ -181,10 +177,9 @@ impl LogCommand for Deploy {
             application.check_names(&self.spec.services)?;
             check_version_limit(application)?;
         } else if state.applications.len() >= APPLICATIONS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "the cluster has {APPLICATIONS_MAX} applications, which is the limit"
+            )));
         }
         state.check_instances(instances_of(&self.spec))?;
         state.check_crons(existing, crons_of(&self.spec))?;

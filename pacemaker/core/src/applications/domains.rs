@@ -9,7 +9,7 @@ use super::claims::{check_name, check_parents};
 use crate::limits::HOSTNAMES_PER_VERSION_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -66,7 +66,7 @@ impl LogCommand for AddDomain {
         if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX {
             let reason =
                 format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         if let Some(application) = change.application(id) {
             application.domains.insert(name.clone(), instance_type);
@@ -112,7 +112,7 @@ impl LogCommand for RemoveDomain {
                     format!("`{owner}` has no domain `{name}`: `pm domain list {owner}` shows them")
                 }
             };
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         if let Some(application) = change.application(id) {
             application.domains.remove(name);
@@ -149,7 +149,7 @@ fn find<'change>(
 ) -> Result<&'change Application, Rejection> {
     change.state.applications.get(&id).ok_or_else(|| {
         let reason = format!("there is no application {id}");
-        reject(RejectionCode::ApplicationNotFound, reason)
+        RejectionCode::ApplicationNotFound.with(reason)
     })
 }
 
@@ -168,7 +168,7 @@ fn check_redirect(
     } else {
         return Ok(());
     };
-    Err(reject(RejectionCode::Invalid, reason))
+    Err(RejectionCode::Invalid.with(reason))
 }
 
 /// Refuses names that the cluster generates for the application itself.
@@ -193,7 +193,7 @@ fn check_chosen(
             "the cluster already routes `{name}` to `{}`",
             application.name
         );
-        return Err(reject(RejectionCode::Invalid, reason));
+        return Err(RejectionCode::Invalid.with(reason));
     }
     Ok(())
 }
@@ -252,7 +252,7 @@ fn serving_type(
             "the manifest of `{}` routes `{name}` to `{declared}`: change it there, and deploy",
             application.name
         );
-        return Err(reject(RejectionCode::Invalid, reason));
+        return Err(RejectionCode::Invalid.with(reason));
     }
     let chosen = match wanted.or(declared) {
         Some(wanted) => routed.iter().find(|name| **name == wanted).copied(),
@@ -268,6 +268,6 @@ fn serving_type(
                 names.join(", ")
             ),
         };
-        reject(RejectionCode::InstanceTypeNotFound, reason)
+        RejectionCode::InstanceTypeNotFound.with(reason)
     })
 }

@@ -19,7 +19,7 @@ use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
 use crate::records::instances::Exposure;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -86,7 +86,7 @@ impl KeepPaths {
                 let reason = format!(
                     "`{path}` was not added with `pm keep`: if it is in the manifest, remove it there (`pm init` writes one), and deploy"
                 );
-                return Err(reject(RejectionCode::Invalid, reason));
+                return Err(RejectionCode::Invalid.with(reason));
             }
         }
         if paths.len() > keep::PATHS_MAX {
@@ -115,7 +115,7 @@ impl KeepPaths {
 }
 
 fn refusal(error: &KeepError) -> Rejection {
-    reject(RejectionCode::Invalid, error.to_string())
+    RejectionCode::Invalid.with(error.to_string())
 }
 
 impl Version {
@@ -171,7 +171,7 @@ impl Application {
         let result = current.spec.clone().add_kept_paths(&version.spec.keep);
         result.map_err(|error| {
             let reason = format!("could not carry over the files of the current release: {error}");
-            reject(RejectionCode::Invalid, reason)
+            RejectionCode::Invalid.with(reason)
         })
     }
 }
@@ -210,7 +210,7 @@ impl State {
             application.name,
             self.describe_node(*other),
         );
-        Err(reject(RejectionCode::Invalid, reason))
+        Err(RejectionCode::Invalid.with(reason))
     }
 
     /// The nodes on which the current version runs, that of the oldest instance of the first type first.

@@ -16,7 +16,7 @@ use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::{describe_data, workspace_flag};
 use crate::records::applications::{Application, LostDirectory, Version};
 use crate::records::backups::Backup;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Rotation;
 use crate::state::State;
 use crate::transition::Transition;
@@ -51,11 +51,11 @@ impl LogCommand for StartEmpty {
         if change.state.is_restoring(known, service) {
             let reason =
                 format!("a backup of `{service}` is being restored: wait until it has finished");
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         if change.state.loss_of(known, service).is_none() {
             let reason = format!("`{service}` was not lost: it still has its data");
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         change.place_lost_data(*application, service)?;
         change.clear_loss(*application, service);
@@ -143,7 +143,7 @@ impl State {
     ) -> Result<(), Rejection> {
         self.loss_of(application, service).map_or(Ok(()), |reason| {
             let reason = format!("the data of `{service}` is missing: {reason}");
-            Err(reject(RejectionCode::DataLost, reason))
+            Err(RejectionCode::DataLost.with(reason))
         })
     }
 
@@ -181,7 +181,7 @@ impl State {
         unplaced.map_or(Ok(()), |Application { name, .. }| {
             let reason =
                 format!("no node can run `{name}`: `pm why {name}` says what each one lacks");
-            Err(reject(RejectionCode::NotOffered, reason))
+            Err(RejectionCode::NotOffered.with(reason))
         })
     }
 
@@ -197,7 +197,7 @@ impl State {
             let reason = format!(
                 "a backup of `{service}` of `{application}` is being restored: wait until it has finished"
             );
-            Err(reject(RejectionCode::Busy, reason))
+            Err(RejectionCode::Busy.with(reason))
         })
     }
 

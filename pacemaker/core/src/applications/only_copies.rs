@@ -10,7 +10,7 @@ use common::protocol::ProtocolVersion;
 
 use crate::nodes::{describe_data, workspace_flag};
 use crate::records::applications::Application;
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
 /// Services that a refusal lists. Nobody reads more.
@@ -79,7 +79,7 @@ impl State {
             self.describe_node(node),
             listed.join(", ")
         );
-        Err(reject(RejectionCode::OnlyCopy, reason))
+        Err(RejectionCode::OnlyCopy.with(reason))
     }
 
     /// The command that moves the data of an application to another node.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{PACKAGE_GRACE, PACKAGES_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, PackageRecord, Version};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
@@ -47,16 +47,15 @@ impl LogCommand for CommitPackage {
         );
         let packages = &mut change.state.packages;
         if let Some(known) = packages.get(digest).filter(|known| known.size != *size) {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!("package {digest} has {} bytes, not {size}", known.size),
-            ));
+            return Err(RejectionCode::Invalid.with(format!(
+                "package {digest} has {} bytes, not {size}",
+                known.size
+            )));
         }
         if packages.len() >= PACKAGES_MAX && !packages.contains_key(digest) {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("the store has {PACKAGES_MAX} packages, which is the limit"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "the store has {PACKAGES_MAX} packages, which is the limit"
+            )));
         }
         let record = packages
             .entry(digest.clone())
@@ -110,10 +109,9 @@ impl LogCommand for ForgetPackages {
 /// The refusal for a package that does not exist, or that the user may not use.
 #[must_use]
 pub fn no_package(digest: &Digest) -> Rejection {
-    reject(
-        RejectionCode::PackageNotFound,
-        format!("package {digest} is not in the store: upload it first"),
-    )
+    RejectionCode::PackageNotFound.with(format!(
+        "package {digest} is not in the store: upload it first"
+    ))
 }
 
 impl State {

@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository};
 use crate::state::State;
 use crate::text::truncate;
@@ -109,10 +109,8 @@ impl LogCommand for ConnectRepository {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let Some(workspace) = state.workspace_by_stub(&self.workspace) else {
-            return Err(reject(
-                RejectionCode::WorkspaceNotFound,
-                format!("there is no workspace `{}`", self.workspace),
-            ));
+            return Err(RejectionCode::WorkspaceNotFound
+                .with(format!("there is no workspace `{}`", self.workspace)));
         };
         if let Some(repository) = &self.repository {
             let texts = [
@@ -126,7 +124,7 @@ impl LogCommand for ConnectRepository {
                 let reason = format!(
                     "the URL, the branch and the paths can each have at most {REPOSITORY_TEXT_MAX_CHARACTERS} characters"
                 );
-                return Err(reject(RejectionCode::LimitExceeded, reason));
+                return Err(RejectionCode::LimitExceeded.with(reason));
             }
         }
         let workspace = workspace.id;
@@ -142,7 +140,7 @@ impl LogCommand for ConnectRepository {
                     let reason = format!(
                         "the cluster has {APPLICATIONS_MAX} applications, which is the limit"
                     );
-                    return Err(reject(RejectionCode::LimitExceeded, reason));
+                    return Err(RejectionCode::LimitExceeded.with(reason));
                 }
                 let mut application =
                     Application::new(&state.counters, workspace, self.application.clone());
@@ -190,12 +188,9 @@ impl LogCommand for WantFetch {
         };
         let is_new = !repository.wanted.contains_key(&self.pull_request);
         if is_new && repository.wanted.len() >= PREVIEWS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!(
-                    "{PREVIEWS_MAX} pull requests of `{name}` are already waiting: try again later"
-                ),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "{PREVIEWS_MAX} pull requests of `{name}` are already waiting: try again later"
+            )));
         }
         let wanted = PendingFetch {
             asked: requested,
@@ -251,10 +246,9 @@ impl LogCommand for RecordFetch {
 }
 
 fn no_repository(name: &ApplicationName) -> Rejection {
-    reject(
-        RejectionCode::Invalid,
-        format!("`{name}` has no repository: `pm repository connect {name} URL` adds one"),
-    )
+    RejectionCode::Invalid.with(format!(
+        "`{name}` has no repository: `pm repository connect {name} URL` adds one"
+    ))
 }
 
 impl Application {

@@ -17,7 +17,7 @@ use crate::jobs::switching_steps;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -46,13 +46,10 @@ impl LogCommand for Restart {
         let application = change.state.find_application(self.application)?;
         check_idle(application)?;
         let Some(version) = application.current_version() else {
-            return Err(reject(
-                RejectionCode::VersionState,
-                format!(
-                    "application `{}` has no current release to restart: promote one, or deploy",
-                    application.name
-                ),
-            ));
+            return Err(RejectionCode::VersionState.with(format!(
+                "application `{}` has no current release to restart: promote one, or deploy",
+                application.name
+            )));
         };
         let version = Version {
             change: None,

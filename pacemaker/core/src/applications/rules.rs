@@ -11,7 +11,7 @@ use crate::limits::{MAINTENANCE_HOLD_MAX, NAME_MAX_CHARACTERS, PASSWORDS_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::Application;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::rules::ApplicationRules;
 use crate::state::State;
 use crate::transition::Transition;
@@ -81,7 +81,7 @@ impl ApplicationRules {
                 self.access
                     .passwords
                     .remove(&user)
-                    .ok_or_else(|| reject(RejectionCode::Invalid, reason))?;
+                    .ok_or_else(|| RejectionCode::Invalid.with(reason))?;
             }
             RuleChange::Login { is_on } => self.access.login = is_on,
             RuleChange::MaintenanceOn {
@@ -163,7 +163,7 @@ impl ApplicationRules {
         } else {
             return Ok(());
         };
-        Err(reject(RejectionCode::Invalid, reason))
+        Err(RejectionCode::Invalid.with(reason))
     }
 }
 

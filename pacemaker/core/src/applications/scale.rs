@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::checks::check_quantity;
 use crate::cluster::VersionPlacement;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -62,13 +62,10 @@ impl LogCommand for Scale {
         let application = change.state.find_application(self.application)?;
         application.check_not_managed()?;
         let Some(version) = application.current_version() else {
-            return Err(reject(
-                RejectionCode::VersionState,
-                format!(
-                    "application `{}` has no current release to scale: promote one",
-                    application.name
-                ),
-            ));
+            return Err(RejectionCode::VersionState.with(format!(
+                "application `{}` has no current release to scale: promote one",
+                application.name
+            )));
         };
         let number = version.number;
         for (name, quantity) in &self.quantities {
@@ -78,14 +75,11 @@ impl LogCommand for Scale {
                     .keys()
                     .map(InstanceTypeName::as_str)
                     .collect();
-                return Err(reject(
-                    RejectionCode::InstanceTypeNotFound,
-                    format!(
-                        "release {number} of `{}` has no instance type `{name}`; it has {}",
-                        application.name,
-                        known.join(", ")
-                    ),
-                ));
+                return Err(RejectionCode::InstanceTypeNotFound.with(format!(
+                    "release {number} of `{}` has no instance type `{name}`; it has {}",
+                    application.name,
+                    known.join(", ")
+                )));
             }
             check_quantity(name, *quantity)?;
         }

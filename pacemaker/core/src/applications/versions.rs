@@ -12,7 +12,7 @@ use crate::cluster::VersionPlacement;
 use crate::jobs::{STARTING_STEPS, switching_steps, with_release, with_services};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -70,13 +70,10 @@ impl LogCommand for Rollback {
             previous => previous,
         };
         let Some(version) = version else {
-            return Err(reject(
-                RejectionCode::NothingToRollBack,
-                format!(
-                    "application `{}` has no earlier release to roll back to: deploy or promote one",
-                    application.name
-                ),
-            ));
+            return Err(RejectionCode::NothingToRollBack.with(format!(
+                "application `{}` has no earlier release to roll back to: deploy or promote one",
+                application.name
+            )));
         };
         let target = VersionTarget {
             application: self.application,
@@ -253,13 +250,10 @@ impl Transition<'_> {
     ) -> Result<(&Application, &Version), Rejection> {
         let application = self.state.find_application(target.application)?;
         let Some(version) = application.versions.get(&target.version) else {
-            return Err(reject(
-                RejectionCode::VersionNotFound,
-                format!(
-                    "application `{}` has no release {}",
-                    application.name, target.version
-                ),
-            ));
+            return Err(RejectionCode::VersionNotFound.with(format!(
+                "application `{}` has no release {}",
+                application.name, target.version
+            )));
         };
         check_idle(application)?;
         Ok((application, version))

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::certificates::{Account, Authority};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
@@ -100,8 +100,7 @@ impl LogCommand for RecordAccount {
 }
 
 fn stale() -> Rejection {
-    reject(
-        RejectionCode::Stale,
+    RejectionCode::Stale.with(
         "another authority signs certificates now, or the cluster already has an account there",
     )
 }

@@ -7,7 +7,7 @@ use super::due::is_within_week;
 use crate::limits::{CERTIFICATES_MAX, MESSAGE_MAX_BYTES};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::certificates::{CertificateFailure, KnownCertificate, Origin};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -78,7 +78,7 @@ impl LogCommand for KeepCertificate {
         let (index, now) = (change.index(), self.at);
         if new.names.is_empty() || new.until <= now {
             let reason = "the certificate has no hostname, or has expired";
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let first = change.state.names_signed_first(new);
         let certificates = &mut change.state.certificates;
@@ -93,7 +93,7 @@ impl LogCommand for KeepCertificate {
         if certificates.known.values().filter(|old| stays(old)).count() >= CERTIFICATES_MAX {
             let reason =
                 format!("the cluster has {CERTIFICATES_MAX} certificates, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         certificates.known.retain(|_, old| stays(old));
         for old in certificates.known.values_mut() {
@@ -137,7 +137,7 @@ impl LogCommand for RemoveCertificate {
                 "there is no certificate for `{}`: `pm domain cert list` shows them",
                 self.name
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         certificates.generation = index;
         Ok(Outcome::Done)

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::DNS_ZONES_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::certificates::DnsZone;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -41,11 +41,11 @@ impl LogCommand for SetDnsZone {
             let reason =
                 format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
             let removed = certificates.zones.remove(name).map(|_| Outcome::Done);
-            return removed.ok_or_else(|| reject(RejectionCode::Invalid, reason));
+            return removed.ok_or_else(|| RejectionCode::Invalid.with(reason));
         };
         if certificates.zones.len() >= DNS_ZONES_MAX && !certificates.zones.contains_key(name) {
             let reason = format!("the cluster has {DNS_ZONES_MAX} DNS zones, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         certificates.zones.insert(name.to_owned(), zone.clone());
         // Wildcards in the zone need not wait for the end of their pauses.

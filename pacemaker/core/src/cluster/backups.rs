@@ -10,7 +10,7 @@ use crate::limits::{CLUSTER_BACKUPS_KEPT, MESSAGE_MAX_BYTES};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::{ClusterBackup, ClusterBackups, LockedKey};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -43,7 +43,7 @@ impl LogCommand for OrderClusterBackup {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let refuse = |reason: &str| Err(reject(RejectionCode::Invalid, reason));
+        let refuse = |reason: &str| Err(RejectionCode::Invalid.with(reason));
         let order = change.index().0;
         if change.state.buckets.current.is_none() {
             return refuse(

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::{JoinTokenRecord, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -47,22 +47,17 @@ impl LogCommand for InitializeCluster {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let hostname = &self.hostname;
         if change.state.cluster.is_some() {
-            return Err(reject(
-                RejectionCode::ClusterState,
-                "the cluster is already initialized",
-            ));
+            return Err(RejectionCode::ClusterState.with("the cluster is already initialized"));
         }
         let is_hostname = HostPattern::parse(hostname).is_ok_and(|name| !name.is_wildcard());
         if !is_hostname {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!(
+            return Err(RejectionCode::Invalid.with(format!(
                     "`{hostname}` cannot be the cluster's hostname: use DNS labels in lower case, joined by dots"
                 ),
             ));
         }
         let stub = WorkspaceStub::parse(DEFAULT_WORKSPACE)
-            .map_err(|error| reject(RejectionCode::Invalid, error.to_string()))?;
+            .map_err(|error| RejectionCode::Invalid.with(error.to_string()))?;
         let join_tokens = change.first_join_tokens(&self.join_tokens)?;
         if let Some(founder) = &self.founder {
             check_description(founder)?;

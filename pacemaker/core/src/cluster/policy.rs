@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::check_tags;
 use crate::transition::Transition;
@@ -63,7 +63,7 @@ impl LogCommand for ChangeWorkspace {
             let reason = format!(
                 "the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         if workspace.policy.expiry != before.policy.expiry {
             change.withdraw_expiries(workspace.id);
@@ -113,7 +113,7 @@ fn check(
     } else {
         return Ok(());
     };
-    Err(reject(RejectionCode::Invalid, reason))
+    Err(RejectionCode::Invalid.with(reason))
 }
 
 impl State {
@@ -181,7 +181,7 @@ impl State {
                 workspace.stub,
                 self.typed(application.id)
             );
-            Err(reject(RejectionCode::Invalid, reason))
+            Err(RejectionCode::Invalid.with(reason))
         })
     }
 }

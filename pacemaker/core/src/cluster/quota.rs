@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -46,10 +46,8 @@ impl LogCommand for LimitWorkspace {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let mut workspaces = change.state.workspaces.values_mut();
         let Some(workspace) = workspaces.find(|one| one.stub == self.workspace) else {
-            return Err(reject(
-                RejectionCode::WorkspaceNotFound,
-                format!("there is no workspace `{}`", self.workspace),
-            ));
+            return Err(RejectionCode::WorkspaceNotFound
+                .with(format!("there is no workspace `{}`", self.workspace)));
         };
         workspace.limits = self.limits;
         Ok(Outcome::Done)
@@ -195,9 +193,7 @@ impl State {
             && requested.instances > before.instances
             && let Some(spec) = types.find(|spec| spec.limits.memory.is_none())
         {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!(
+            return Err(RejectionCode::LimitExceeded.with(format!(
                     "workspace `{}` limits memory, so `{}` of `{name}` needs a limit of its own: add `limits: {{ memory: … }}` to it",
                     workspace.stub, spec.name
                 ),
@@ -216,9 +212,7 @@ impl State {
             let Some(limit) = limit.filter(is_exceeded) else {
                 continue;
             };
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!(
+            return Err(RejectionCode::LimitExceeded.with(format!(
                     "workspace `{}` may have {limit} {resource}: `{name}` asks for {requested}, and its other applications have {others}. Ask for less, or ask an administrator to run `pm workspace limit`",
                     workspace.stub
                 ),

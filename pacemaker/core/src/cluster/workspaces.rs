@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::limits::WORKSPACES_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::{check_tags, check_text};
 use crate::transition::Transition;
@@ -46,19 +46,15 @@ impl LogCommand for CreateWorkspace {
             if existing.name == *name && existing.tags == *tags {
                 return Ok(Outcome::Workspace(existing.id));
             }
-            return Err(reject(
-                RejectionCode::WorkspaceExists,
-                format!(
-                    "the stub `{stub}` belongs to the workspace `{}`: choose another",
-                    existing.name
-                ),
-            ));
+            return Err(RejectionCode::WorkspaceExists.with(format!(
+                "the stub `{stub}` belongs to the workspace `{}`: choose another",
+                existing.name
+            )));
         }
         if change.state.workspaces.len() >= WORKSPACES_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("the cluster has {WORKSPACES_MAX} workspaces, which is the limit"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "the cluster has {WORKSPACES_MAX} workspaces, which is the limit"
+            )));
         }
         Ok(Outcome::Workspace(
             change.insert_workspace(name, stub, tags),
@@ -88,22 +84,18 @@ impl LogCommand for DeleteWorkspace {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let stub = &self.workspace;
         let Some(workspace) = change.state.workspace_by_stub(stub) else {
-            return Err(reject(
-                RejectionCode::WorkspaceNotFound,
-                format!("there is no workspace `{stub}`"),
-            ));
+            return Err(
+                RejectionCode::WorkspaceNotFound.with(format!("there is no workspace `{stub}`"))
+            );
         };
         let id = workspace.id;
         let applications = change.state.applications.values();
         let count = applications.filter(|one| one.workspace == id).count();
         if count > 0 {
-            return Err(reject(
-                RejectionCode::Busy,
-                format!(
-                    "workspace `{stub}` has {count} application{}: delete them first",
-                    if count == 1 { "" } else { "s" }
-                ),
-            ));
+            return Err(RejectionCode::Busy.with(format!(
+                "workspace `{stub}` has {count} application{}: delete them first",
+                if count == 1 { "" } else { "s" }
+            )));
         }
         change.state.workspaces.remove(&id);
         change.state.registries.remove(&id);
@@ -114,10 +106,9 @@ impl LogCommand for DeleteWorkspace {
 impl State {
     pub(crate) fn find_workspace(&self, stub: &WorkspaceStub) -> Result<&Workspace, Rejection> {
         self.workspace_by_stub(stub).ok_or_else(|| {
-            reject(
-                RejectionCode::WorkspaceNotFound,
-                format!("there is no workspace `{stub}`: `pm workspace create {stub}` creates it"),
-            )
+            RejectionCode::WorkspaceNotFound.with(format!(
+                "there is no workspace `{stub}`: `pm workspace create {stub}` creates it"
+            ))
         })
     }
 }

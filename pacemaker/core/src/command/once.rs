@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Author;
 use crate::state::State;
 use crate::transition::Transition;
@@ -49,10 +49,7 @@ impl LogCommand for Once {
 
     /// Refuses a key within a key. [`State::apply`] applies the command of the outer one.
     fn apply(&self, _change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        Err(reject(
-            RejectionCode::Invalid,
-            "a command can have only one idempotency key",
-        ))
+        Err(RejectionCode::Invalid.with("a command can have only one idempotency key"))
     }
 }
 
@@ -77,10 +74,7 @@ impl Command {
             keep.at = Timestamp::default();
         }
         let bytes = serde_json::to_vec(&command).map_err(|error| {
-            reject(
-                RejectionCode::Invalid,
-                format!("the request cannot be written as JSON ({error})"),
-            )
+            RejectionCode::Invalid.with(format!("the request cannot be written as JSON ({error})"))
         })?;
         Ok(Digest::of(&bytes))
     }

@@ -8,7 +8,7 @@ use super::calls::cron_spec;
 use crate::limits::ADDED_CRONS_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -49,13 +49,12 @@ impl LogCommand for AddCron {
         };
         if cron_spec(application, version, &key).is_some() {
             let reason = format!("the cron `{key}` already exists: choose another name");
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         if application.added_crons.len() >= ADDED_CRONS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("at most {ADDED_CRONS_MAX} crons can be added: move some to the manifest"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "at most {ADDED_CRONS_MAX} crons can be added: move some to the manifest"
+            )));
         }
         let count = application.crons.len().saturating_add(1);
         change.state.check_crons(Some(application), count)?;
@@ -89,7 +88,7 @@ impl AddCron {
                 let names = names.join("`, `");
                 format!("only these instance types can run the cron: `{names}`")
             };
-            reject(RejectionCode::InstanceTypeNotFound, reason)
+            RejectionCode::InstanceTypeNotFound.with(reason)
         })
     }
 }
@@ -135,13 +134,9 @@ impl RemoveCron {
         let mut matching = added.keys().filter(|key| key.name.as_str() == self.cron);
         match (matching.next(), matching.next()) {
             (Some(key), None) => Ok(key.clone()),
-            (Some(one), Some(other)) => Err(reject(
-                RejectionCode::Invalid,
-                format!("several instance types have this cron: use `{one}` or `{other}`"),
+            (Some(one), Some(other)) => Err(RejectionCode::Invalid.with(format!("several instance types have this cron: use `{one}` or `{other}`"),
             )),
-            (None, _) => Err(reject(
-                RejectionCode::CronNotFound,
-                format!(
+            (None, _) => Err(RejectionCode::CronNotFound.with(format!(
                     "no cron `{}` was added to `{}`. To remove a cron of the manifest, delete it there and deploy",
                     self.cron, application.name
                 ),
@@ -154,7 +149,7 @@ fn current(application: &Application) -> Result<&Version, Rejection> {
     application.current_version().ok_or_else(|| {
         let name = &application.name;
         let reason = format!("`{name}` has no current release: deploy or promote one first");
-        reject(RejectionCode::VersionState, reason)
+        RejectionCode::VersionState.with(reason)
     })
 }
 

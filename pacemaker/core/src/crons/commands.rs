@@ -8,7 +8,7 @@ use crate::limits::{CRON_LIVE_MAX, CRON_LIVE_PER_CRON};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::crons::{CronRecord, RunPhase};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -45,9 +45,7 @@ impl LogCommand for StartCronRun {
         let now = change.now();
         let (application, record) = find(change.state, *id, cron)?;
         let Some(version) = application.current else {
-            return Err(reject(
-                RejectionCode::VersionState,
-                format!(
+            return Err(RejectionCode::VersionState.with(format!(
                     "application `{}` has no current release, so `{cron}` cannot run: promote a release",
                     application.name
                 ),
@@ -62,16 +60,13 @@ impl LogCommand for StartCronRun {
             } else {
                 "it is already running, and its manifest says `overlap: forbid`"
             };
-            return Err(reject(
-                RejectionCode::Busy,
-                format!("`{cron}` cannot run now: {reason}. Wait until it has finished"),
-            ));
+            return Err(RejectionCode::Busy.with(format!(
+                "`{cron}` cannot run now: {reason}. Wait until it has finished"
+            )));
         }
         let live = change.state.cron_index.live;
         if record.live.len() >= CRON_LIVE_PER_CRON || live >= CRON_LIVE_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!(
+            return Err(RejectionCode::LimitExceeded.with(format!(
                     "too many runs of `{cron}`, or of all crons, are active: wait until some have finished"
                 ),
             ));
@@ -193,11 +188,8 @@ fn unknown(application: &Application, cron: &CronKey) -> Rejection {
     } else {
         known.join(", ")
     };
-    reject(
-        RejectionCode::CronNotFound,
-        format!(
-            "the current release of `{}` has no cron `{cron}`; it has {known}",
-            application.name
-        ),
-    )
+    RejectionCode::CronNotFound.with(format!(
+        "the current release of `{}` has no cron `{cron}`; it has {known}",
+        application.name
+    ))
 }

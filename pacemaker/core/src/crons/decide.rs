@@ -15,7 +15,7 @@ use crate::limits::{
 };
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::crons::{CronDecision, CronGrant, CronResult, RunPhase, SkipReason};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -45,10 +45,9 @@ impl LogCommand for DecideCrons {
     /// The outcome says which runs begin an attempt.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if self.decisions.len() > CRON_DECISIONS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("a command can have at most {CRON_DECISIONS_MAX} decisions about crons"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "a command can have at most {CRON_DECISIONS_MAX} decisions about crons"
+            )));
         }
         let decisions = self.decisions.iter();
         let mut grants: Vec<Option<CronGrant>> = decisions

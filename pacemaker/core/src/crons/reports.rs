@@ -7,7 +7,7 @@ use super::runs::AttemptEnd;
 use crate::limits::CRON_REPORTS_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::crons::{CronReport, CronResult, RunPhase};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -33,10 +33,9 @@ impl LogCommand for ReportCronRuns {
     /// Applies the reports one by one. The outcome lists the runs with a stale report.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if self.reports.len() > CRON_REPORTS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("a command can have at most {CRON_REPORTS_MAX} reports of crons"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "a command can have at most {CRON_REPORTS_MAX} reports of crons"
+            )));
         }
         let mut stale = Vec::new();
         for report in &self.reports {

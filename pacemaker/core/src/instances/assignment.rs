@@ -11,8 +11,7 @@ use common::job::StepName;
 use common::replication::{SLOT_VARIABLE, STANDBY_SLOT};
 
 use crate::limits::BUILD_TIMEOUT;
-use crate::records::applications::TypeRef;
-use crate::records::applications::{Application, Version};
+use crate::records::applications::{Application, TypeRef, Version};
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
 use crate::state::State;

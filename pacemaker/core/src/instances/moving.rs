@@ -9,7 +9,7 @@ use super::desired_state::is_met;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::instances::{Exposure, Instance};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -54,7 +54,7 @@ impl State {
         let MoveInstance { instance: id, to } = wanted;
         let refuse = |reason: &str| {
             let text = format!("instance {id} cannot move to node {to}: {reason}");
-            reject(RejectionCode::Invalid, text)
+            RejectionCode::Invalid.with(text)
         };
         let found = || {
             let instance = self.instances.get(&id).filter(|one| one.assigned)?;

@@ -12,7 +12,7 @@ use common::secret::Hidden;
 use super::assignment::PlacedInstance;
 use crate::nodes::suits;
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
 /// The purpose of a service's client, which decides where it runs.
@@ -151,13 +151,10 @@ impl State {
         let Some(spec) = spec else {
             let types = version.quantities.keys().map(InstanceTypeName::as_str);
             let types: Vec<&str> = types.collect();
-            return Err(reject(
-                RejectionCode::InstanceTypeNotFound,
-                format!(
-                    "`{name}` has no such instance type; it has {}",
-                    types.join(", ")
-                ),
-            ));
+            return Err(RejectionCode::InstanceTypeNotFound.with(format!(
+                "`{name}` has no such instance type; it has {}",
+                types.join(", ")
+            )));
         };
         let nodes = self.nodes.values().filter(|node| {
             !tried.contains(&node.node.id)
@@ -188,13 +185,10 @@ impl State {
             )
         });
         let Some((node, mut assigned)) = node.zip(assigned) else {
-            return Err(reject(
-                RejectionCode::NotOffered,
-                format!(
-                    "no node can run `{}` of `{name}` now: `pm why {name}` explains why",
-                    spec.name
-                ),
-            ));
+            return Err(RejectionCode::NotOffered.with(format!(
+                "no node can run `{}` of `{name}` now: `pm why {name}` explains why",
+                spec.name
+            )));
         };
         // It gets no requests, and does not count as an instance of its type.
         assigned.standalone = true;
@@ -233,10 +227,9 @@ impl State {
         };
         found().ok_or_else(|| {
             let name = &application.name;
-            reject(
-                RejectionCode::VersionState,
-                format!("`{name}` has no running instance {target}: `pm status {name}` lists them"),
-            )
+            RejectionCode::VersionState.with(format!(
+                "`{name}` has no running instance {target}: `pm status {name}` lists them"
+            ))
         })
     }
 }
@@ -263,7 +256,7 @@ fn runnable_version(application: &Application) -> Result<&Version, Rejection> {
             "application `{}` has no current release, so no command can run in it: deploy a release",
             application.name
         );
-        reject(RejectionCode::VersionState, reason)
+        RejectionCode::VersionState.with(reason)
     })
 }
 

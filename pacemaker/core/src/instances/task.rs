@@ -13,7 +13,7 @@ use common::instance::InstanceGoal;
 use common::node::Role;
 use common::time::Span;
 
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
 /// The runtime of `pm`.
@@ -49,7 +49,7 @@ impl State {
         let plugin = PluginName::parse(RUNTIME);
         let (Some(node), Ok(instance_type), Ok(plugin)) = (chosen, instance_type, plugin) else {
             let reason = "no live heart can do this: `pm node list` shows the nodes";
-            return Err(reject(RejectionCode::NotOffered, reason));
+            return Err(RejectionCode::NotOffered.with(reason));
         };
         let assigned = AssignedInstance {
             id,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::jobs::FINAL_BACKUP_STEP;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
@@ -35,17 +35,11 @@ impl LogCommand for AbortJob {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.job;
         let Some(record) = change.state.jobs.get(&id) else {
-            return Err(reject(
-                RejectionCode::JobNotFound,
-                format!("there is no job {id}"),
-            ));
+            return Err(RejectionCode::JobNotFound.with(format!("there is no job {id}")));
         };
         let job = &record.job;
         if job.state.is_final() {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!("job {id} has already ended"),
-            ));
+            return Err(RejectionCode::Invalid.with(format!("job {id} has already ended")));
         }
         if let Some(data_job) = change.state.data_jobs.get(&id).cloned() {
             return change.abort_data_job(id, &data_job);
@@ -55,7 +49,7 @@ impl LogCommand for AbortJob {
             return Ok(Outcome::Done);
         }
         let application = change.state.find_application(job.application)?;
-        let refuse = |reason: String| Err(reject(RejectionCode::VersionState, reason));
+        let refuse = |reason: String| Err(RejectionCode::VersionState.with(reason));
         match job.kind {
             JobKind::Deploy
             | JobKind::Promote

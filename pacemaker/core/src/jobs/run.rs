@@ -21,10 +21,9 @@ use crate::action::Action;
 use crate::limits::{NAME_MAX_CHARACTERS, RUNS_PER_APPLICATION_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::plan_builder::PlanBuilder;
-use crate::records::applications::TypeRef;
-use crate::records::applications::{Application, Version, VersionTarget};
+use crate::records::applications::{Application, TypeRef, Version, VersionTarget};
 use crate::records::jobs::{JobRecord, Run};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::Sealed;
 use crate::state::State;
 use crate::text::truncate;
@@ -74,13 +73,11 @@ impl LogCommand for StartRun {
                 "the files of `{}` are being replaced or moved: try again in a moment",
                 application.name
             );
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         if application.runs.len() >= RUNS_PER_APPLICATION_MAX {
             let name = &application.name;
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!(
+            return Err(RejectionCode::LimitExceeded.with(format!(
                     "{RUNS_PER_APPLICATION_MAX} commands are already running in `{name}`, which is the limit: wait for one to finish, or end one with `pm job abort`"
                 ),
             ));
@@ -94,10 +91,8 @@ impl LogCommand for StartRun {
                     || change.state.protocol >= ProtocolVersion::FOURTH && node.takes_commands()
             });
         if !exists {
-            return Err(reject(
-                RejectionCode::NotOffered,
-                "the chosen release or node has just been removed: run the command again",
-            ));
+            return Err(RejectionCode::NotOffered
+                .with("the chosen release or node has just been removed: run the command again"));
         }
         let outcome = change.add_job(JobKind::Run, self.target, &[StepName::Run]);
         if let Outcome::Job { job, .. } = outcome {

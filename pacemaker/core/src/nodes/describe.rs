@@ -10,7 +10,7 @@ use super::silence::refresh;
 use crate::limits::{NODE_DESCRIPTION_MAX_BYTES, NODES_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::nodes::NodeRecord;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::{check_tags, check_text};
 use crate::transition::Transition;
@@ -68,10 +68,9 @@ impl LogCommand for DescribeNode {
             return Err(unknown(*id));
         };
         if node.node.description.key != description.key {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!("node {id} joined with another key, and a node cannot change its key"),
-            ));
+            return Err(RejectionCode::Invalid.with(format!(
+                "node {id} joined with another key, and a node cannot change its key"
+            )));
         }
         change.update_node(*id, description)
     }
@@ -156,7 +155,7 @@ impl Transition<'_> {
             return Ok(());
         }
         let reason = format!("the cluster has {NODES_MAX} nodes, which is the limit");
-        Err(reject(RejectionCode::LimitExceeded, reason))
+        Err(RejectionCode::LimitExceeded.with(reason))
     }
 
     pub(super) fn add_node_record(&mut self, record: NodeRecord) {
@@ -193,9 +192,7 @@ pub(crate) fn check_description(description: &NodeDescription) -> Result<(), Rej
     check_tags("a node", &description.tags)?;
     let size = serde_json::to_vec(description).map_or(usize::MAX, |bytes| bytes.len());
     if size > NODE_DESCRIPTION_MAX_BYTES {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!(
+        return Err(RejectionCode::LimitExceeded.with(format!(
                 "a node's description has {size} bytes of JSON, and the limit is {NODE_DESCRIPTION_MAX_BYTES}"
             ),
         ));
@@ -215,9 +212,7 @@ pub(crate) fn check_granted(
         let names: Vec<&str> = roles.iter().copied().map(describe_role).collect();
         names.join(", ")
     };
-    Err(reject(
-        RejectionCode::TokenRefused,
-        format!(
+    Err(RejectionCode::TokenRefused.with(format!(
             "the join token grants the roles {}, not {}: start the agent with fewer roles, or create a token for these",
             describe(granted),
             describe(roles)
@@ -234,8 +229,5 @@ fn describe_role(role: Role) -> &'static str {
 }
 
 pub(crate) fn unknown(id: NodeId) -> Rejection {
-    reject(
-        RejectionCode::NodeNotFound,
-        format!("there is no node {id}: `pm node list` lists them"),
-    )
+    RejectionCode::NodeNotFound.with(format!("there is no node {id}: `pm node list` lists them"))
 }

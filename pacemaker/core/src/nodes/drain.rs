@@ -13,7 +13,7 @@ use super::silence::refresh;
 use crate::limits::REMOVED_NODES_KEPT;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::jobs::JobRecord;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -136,7 +136,7 @@ impl State {
             return Err(unknown(id));
         };
         let name = &node.node.description.name;
-        let busy = |reason: String| Err(reject(RejectionCode::Busy, reason));
+        let busy = |reason: String| Err(RejectionCode::Busy.with(reason));
         let instances = || {
             node.instances
                 .iter()

@@ -20,7 +20,7 @@ use super::describe::{check_description, check_granted};
 use crate::limits::{JOIN_TOKEN_KEPT, JOIN_TOKENS_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::nodes::JoinGrant;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -65,10 +65,7 @@ impl LogCommand for CreateJoinToken {
         let expires = ttl.map_or(self.expires, |ttl| now.after(ttl));
         check_token(hash, roles, expires, now)?;
         if expires <= now {
-            return Err(reject(
-                RejectionCode::Invalid,
-                "a join token must be valid for some time",
-            ));
+            return Err(RejectionCode::Invalid.with("a join token must be valid for some time"));
         }
         let Some(cluster) = &mut change.state.cluster else {
             return Ok(Outcome::Done);
@@ -84,10 +81,8 @@ impl LogCommand for CreateJoinToken {
             // The request was repeated because its response was lost. The lifetime has already begun.
             Some(known) if ttl.is_some() && known.roles == *roles => return Ok(Outcome::Done),
             Some(_) => {
-                return Err(reject(
-                    RejectionCode::Invalid,
-                    "this join token already exists: use another secret",
-                ));
+                return Err(RejectionCode::Invalid
+                    .with("this join token already exists: use another secret"));
             }
             None => {}
         }
@@ -203,31 +198,23 @@ fn check_token(
     now: Timestamp,
 ) -> Result<(), Rejection> {
     if hash.parse::<Digest>().is_err() {
-        return Err(reject(
-            RejectionCode::Invalid,
-            "a join token is identified by the SHA-256 of its secret, which has 64 hexadecimal digits",
+        return Err(RejectionCode::Invalid.with("a join token is identified by the SHA-256 of its secret, which has 64 hexadecimal digits",
         ));
     }
     if roles.is_empty() {
-        return Err(reject(
-            RejectionCode::Invalid,
-            "a join token must grant at least one role",
-        ));
+        return Err(RejectionCode::Invalid.with("a join token must grant at least one role"));
     }
     if expires > now.after(JOIN_TOKEN_TTL_MAX) {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            "a join token can be valid for at most a week",
-        ));
+        return Err(
+            RejectionCode::LimitExceeded.with("a join token can be valid for at most a week")
+        );
     }
     Ok(())
 }
 
 fn check_count(count: usize) -> Result<(), Rejection> {
     if count > JOIN_TOKENS_MAX {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!(
+        return Err(RejectionCode::LimitExceeded.with(format!(
                 "the cluster has {JOIN_TOKENS_MAX} join tokens, which is the limit: wait until some expire"
             ),
         ));
@@ -236,17 +223,14 @@ fn check_count(count: usize) -> Result<(), Rejection> {
 }
 
 fn refused(reason: &str) -> Rejection {
-    reject(
-        RejectionCode::TokenRefused,
-        format!("the join token {reason}: create a new one with `pm cluster token`"),
-    )
+    RejectionCode::TokenRefused.with(format!(
+        "the join token {reason}: create a new one with `pm cluster token`"
+    ))
 }
 
 /// Keys are visible to users, so a key alone proves nothing.
 fn key_is_taken(node: NodeId) -> Rejection {
-    reject(
-        RejectionCode::Invalid,
-        format!(
+    RejectionCode::Invalid.with(format!(
             "node {node} has this machine's key: start the agent with the complete data directory of that node, or with a new one to join as another node"
         ),
     )

@@ -13,7 +13,7 @@ use common::node::{NodeDescription, NodeState, Role};
 use common::protocol::ProtocolVersion;
 
 use crate::records::nodes::NodeRecord;
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
 impl State {
@@ -192,7 +192,7 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
         "no node can {action}: a node needs {}. Restart its agent after that",
         ability.needs()
     );
-    Err(reject(RejectionCode::NotOffered, reason))
+    Err(RejectionCode::NotOffered.with(reason))
 }
 
 /// True if the node has this version of this runtime.
@@ -238,19 +238,17 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
                     "the machine with the data of `{0}` was removed: `pm why {0}` explains what to do",
                     spec.application
                 );
-                return Err(reject(RejectionCode::NotOffered, reason));
+                return Err(RejectionCode::NotOffered.with(reason));
             };
             let message = state.describe_stranded(node, instance_type.name.as_str());
-            return Err(reject(RejectionCode::NotOffered, message));
+            return Err(RejectionCode::NotOffered.with(message));
         }
         let runtime = &instance_type.runtime;
         let subject = format!("instance type `{}`", instance_type.name);
         if state.instance_nodes(Some(runtime)).next().is_none() {
             return Err(not_offered(state, &subject, runtime));
         }
-        return Err(reject(
-            RejectionCode::NotOffered,
-            format!(
+        return Err(RejectionCode::NotOffered.with(format!(
                 "no node that offers {} version {} has {}, which {subject} requires under `placement`: change that, or what the nodes have (`pm node show N`)",
                 runtime.plugin,
                 runtime.version,
@@ -274,10 +272,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
         }
         _ => no_heart(state),
     };
-    Err(reject(
-        RejectionCode::NotOffered,
-        format!("no node can run the prepare commands: {reason}"),
-    ))
+    Err(RejectionCode::NotOffered.with(format!("no node can run the prepare commands: {reason}")))
 }
 
 /// The tags and the zone that a node must have.
@@ -334,12 +329,9 @@ fn not_offered(state: &State, subject: &str, runtime: &RuntimeSpec) -> Rejection
             format!("nodes offer {}", names.join(", "))
         }
     };
-    reject(
-        RejectionCode::NotOffered,
-        format!(
-            "no node offers {plugin} version {version}, which {subject} requires; {list}{advice}"
-        ),
-    )
+    RejectionCode::NotOffered.with(format!(
+        "no node offers {plugin} version {version}, which {subject} requires; {list}{advice}"
+    ))
 }
 
 /// Every runtime that an active heart offers, with its versions.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::nodes::NodeRecord;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -41,11 +41,11 @@ impl LogCommand for ReadmitNode {
             let reason = format!(
                 "node {id} cannot come back, because it was not removed with the only copy of some data: let its machine join with a new data directory (`pm cluster token`)"
             );
-            return Err(reject(RejectionCode::NodeNotFound, reason));
+            return Err(RejectionCode::NodeNotFound.with(reason));
         };
         if let Some(other) = change.state.node_by_key(&record.node.description.key) {
             let reason = format!("the machine of node {id} has joined again as node {other}");
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         change.state.check_not_restoring(id)?;
         change.check_node_limit()?;

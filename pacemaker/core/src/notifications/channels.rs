@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{CHANNELS_MAX, CHANNELS_PER_AUTHOR_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::notifications::{Channel, Heartbeat, MailServer, Notifications, Subscription};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::text::check_text;
@@ -35,7 +35,7 @@ impl LogCommand for AddChannel {
         check_text("the receiver of a channel", &self.0.receiver)?;
         if self.0.kind == ChannelKind::Email && state.notifications.mail_server.is_none() {
             let reason = "the cluster has no mail server: an administrator sets one with `pm notify mail-server`";
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         if state.channel_of(&self.0).is_some() {
             return Ok(Outcome::Done);
@@ -48,7 +48,7 @@ impl LogCommand for AddChannel {
             let reason = format!(
                 "a cluster has at most {CHANNELS_MAX} channels, and {CHANNELS_PER_AUTHOR_MAX} from one user: remove some"
             );
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         let channel = Channel {
             subscription: self.0.clone(),

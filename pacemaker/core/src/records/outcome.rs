@@ -137,16 +137,18 @@ pub enum RejectionCode {
     Invalid,
 }
 
-/// Creates a refusal.
-pub(crate) fn reject(code: RejectionCode, message: impl Into<String>) -> Rejection {
-    Rejection {
-        code,
-        message: message.into(),
-        other: None,
+impl RejectionCode {
+    /// A rejection with this code.
+    pub(crate) fn with(self, message: impl Into<String>) -> Rejection {
+        Rejection {
+            code: self,
+            message: message.into(),
+            other: None,
+        }
     }
 }
 
 /// Refuses an action because the state has changed since it was planned.
 pub(crate) fn stale(message: impl Into<String>) -> Rejection {
-    reject(RejectionCode::Stale, message)
+    RejectionCode::Stale.with(message)
 }

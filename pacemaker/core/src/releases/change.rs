@@ -13,7 +13,7 @@ use crate::jobs::{switching_steps, with_release};
 use crate::limits::{APPLICATIONS_MAX, MESSAGE_MAX_BYTES};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::Value;
 use crate::state::State;
 use crate::text::truncate;
@@ -45,10 +45,8 @@ impl LogCommand for ChangeSettings {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let Some(workspace) = state.workspace_by_stub(&self.workspace) else {
-            return Err(reject(
-                RejectionCode::WorkspaceNotFound,
-                format!("there is no workspace `{}`", self.workspace),
-            ));
+            return Err(RejectionCode::WorkspaceNotFound
+                .with(format!("there is no workspace `{}`", self.workspace)));
         };
         let workspace = workspace.id;
         let known = state.application_by_name(workspace, &self.application);
@@ -57,10 +55,9 @@ impl LogCommand for ChangeSettings {
         check(&settings)?;
         let Some(application) = known else {
             if state.applications.len() >= APPLICATIONS_MAX {
-                return Err(reject(
-                    RejectionCode::LimitExceeded,
-                    format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit"),
-                ));
+                return Err(RejectionCode::LimitExceeded.with(format!(
+                    "the cluster has {APPLICATIONS_MAX} applications, which is the limit"
+                )));
             }
             let mut application =
                 Application::new(&state.counters, workspace, self.application.clone());
@@ -111,13 +108,10 @@ impl ChangeSettings {
             if let Some(name) = missing {
                 let known = version.quantities.keys().map(InstanceTypeName::as_str);
                 let known: Vec<&str> = known.collect();
-                return Err(reject(
-                    RejectionCode::InstanceTypeNotFound,
-                    format!(
-                        "there is no instance type `{name}`; the application has {}",
-                        known.join(", ")
-                    ),
-                ));
+                return Err(RejectionCode::InstanceTypeNotFound.with(format!(
+                    "there is no instance type `{name}`; the application has {}",
+                    known.join(", ")
+                )));
             }
         }
         Ok(())

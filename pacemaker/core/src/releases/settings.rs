@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::InstanceTypeName;
 use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES};
 
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::{Sealed, Value};
 
 impl Value {
@@ -49,9 +49,7 @@ pub(super) fn check(settings: &Settings<Value>) -> Result<(), Rejection> {
     });
     let bytes = bytes.fold(0, usize::saturating_add);
     if count > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!(
+        return Err(RejectionCode::LimitExceeded.with(format!(
                 "an application can have at most {SETTINGS_MAX} settings, with {VALUES_MAX_BYTES} bytes in total"
             ),
         ));

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{BackupLocation, BackupOrder, UnknownObject};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -42,13 +42,13 @@ impl LogCommand for AdoptBackup {
                 "a backup of `{}` is being made or restored: wait until it has finished",
                 self.service
             );
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         if let BackupLocation::Bucket { key, .. } = &self.object.place
             && change.state.known_objects().contains(key)
         {
             let reason = format!("`{key}` already belongs to a backup");
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let order = BackupOrder {
             adopts: Some(self.object.clone()),

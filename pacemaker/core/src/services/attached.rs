@@ -13,7 +13,7 @@ use crate::applications::check_idle;
 use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
@@ -53,7 +53,7 @@ impl LogCommand for AddService {
         let state = &*change.state;
         let Some(workspace) = state.workspace_by_stub(&self.workspace) else {
             let reason = format!("there is no workspace `{}`", self.workspace);
-            return Err(reject(RejectionCode::WorkspaceNotFound, reason));
+            return Err(RejectionCode::WorkspaceNotFound.with(reason));
         };
         let workspace = workspace.id;
         let known = state.application_by_name(workspace, &self.application);
@@ -81,7 +81,7 @@ impl LogCommand for AddService {
         if state.applications.len() >= APPLICATIONS_MAX {
             let reason =
                 format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         let mut application =
             Application::new(&state.counters, workspace, self.application.clone());
@@ -164,7 +164,7 @@ impl AttachService {
                 "`{}` already has a service `{name}`: choose another name for this one (with `pm service attach`, `--named` is its name in the application that it belongs to)",
                 application.name
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         version.spec.services.push(service.clone());
         // An empty database needs its tables, so release commands run again.
@@ -198,7 +198,7 @@ impl AttachService {
                 "could not detach `{name}` from `{}`: {reason}",
                 application.name
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         version.spec.services.retain(|one| one.name != *name);
         Ok((version, format!("without the service `{name}`")))
@@ -217,7 +217,7 @@ impl Application {
             let (name, plugin) = (&service.name, &service.plugin);
             if self.going.iter().any(|one| one.name == *name) {
                 let reason = format!("`{name}` is still being deleted: try again in a moment");
-                return Err(reject(RejectionCode::Busy, reason));
+                return Err(RejectionCode::Busy.with(reason));
             }
             let mut before = self.services.iter();
             let other =
@@ -227,7 +227,7 @@ impl Application {
                     "`{name}` was a `{}`, whose data is kept: choose another name, or delete that first (`pm service delete {} {name}`)",
                     before.plugin, self.name
                 );
-                return Err(reject(RejectionCode::Invalid, reason));
+                return Err(RejectionCode::Invalid.with(reason));
             }
         }
         Ok(())
@@ -292,7 +292,7 @@ impl State {
         check_service(other, &origin.service)?;
         let refuse = |reason: &str| {
             let reason = format!("`{}` of `{}` {reason}", origin.service, other.name);
-            Err(reject(RejectionCode::Invalid, reason))
+            Err(RejectionCode::Invalid.with(reason))
         };
         if other.id == application.id {
             return refuse("already belongs to this application");
@@ -370,7 +370,7 @@ impl State {
             "another application uses `{}` of `{}`: detach it there first (`pm service detach`), and note that the previous release runs for a while longer",
             origin.service, application.name
         );
-        Err(reject(RejectionCode::Busy, reason).because_of(other.id))
+        Err(RejectionCode::Busy.with(reason).because_of(other.id))
     }
 }
 
@@ -380,7 +380,7 @@ fn check_name(name: &ServiceName) -> Result<(), Rejection> {
         "." | ".." => {
             let reason =
                 format!("a service cannot be called `{name}`: choose a name that contains letters");
-            Err(reject(RejectionCode::Invalid, reason))
+            Err(RejectionCode::Invalid.with(reason))
         }
         _ => Ok(()),
     }

@@ -14,7 +14,7 @@ use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -52,7 +52,7 @@ impl LogCommand for PlanBackups {
             let reason = format!(
                 "a schedule needs at least an hour between backups, and must keep 1 to {BACKUPS_MAX} of them"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let protocol = change.state.protocol;
         if let Some(backups) = change.backups(self.application, &self.service) {
@@ -259,7 +259,7 @@ impl State {
             _ => return Ok(()),
         };
         let reason = format!("`{service}`, a `{}`, has no backups: {reason}", spec.plugin);
-        Err(reject(RejectionCode::Invalid, reason))
+        Err(RejectionCode::Invalid.with(reason))
     }
 
     /// Returns a backup, or the latest if no number is given.
@@ -284,7 +284,7 @@ impl State {
             };
             let which = number.map_or_else(String::new, |number| format!(" {number}"));
             let reason = format!("`{service}` has no backup{which}; {available}");
-            reject(RejectionCode::Invalid, reason)
+            RejectionCode::Invalid.with(reason)
         })
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::backups::DueBackup;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{BackupOrder, LastSet, OrderStage};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -79,7 +79,7 @@ impl LogCommand for BackUpSet {
                 "`{}` has no database or directory that can be backed up now",
                 application.name
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         change.order_set(
             id,
@@ -134,7 +134,7 @@ impl LogCommand for RestoreSet {
                 "there is no such set, or one of its backups is missing: `pm service backup {} --all` makes one",
                 state.typed(id)
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         };
         for (service, order) in &orders {
             state.check_not_moving(application, service)?;

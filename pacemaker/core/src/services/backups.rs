@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, BackupOrder};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
@@ -151,7 +151,7 @@ impl Application {
         let reason = format!(
             "`{service}` is busy: {action}. Try again when it has finished, or abort its job, which `pm job list` shows"
         );
-        Err(reject(RejectionCode::Busy, reason))
+        Err(RejectionCode::Busy.with(reason))
     }
 }
 
@@ -236,7 +236,7 @@ impl State {
             }
             BackupLocation::Pacemakers if self.package(&content.digest).is_none() => {
                 let reason = format!("package {} is not in the store", content.digest);
-                Err(reject(RejectionCode::PackageNotFound, reason))
+                Err(RejectionCode::PackageNotFound.with(reason))
             }
             BackupLocation::Pacemakers
             | BackupLocation::Bucket { .. }
@@ -255,7 +255,7 @@ impl State {
             .silent_machine(application, service)
             .filter(|_| self.protocol >= ProtocolVersion::FOURTH);
         if let Some(reason) = silent {
-            return Err(reject(RejectionCode::NotOffered, reason));
+            return Err(RejectionCode::NotOffered.with(reason));
         }
         self.check_new_node(application, service)
     }
@@ -272,7 +272,7 @@ impl State {
         let reason = format!(
             "`{service}` is being moved to another machine or upgraded: wait until it has finished"
         );
-        Err(reject(RejectionCode::Busy, reason))
+        Err(RejectionCode::Busy.with(reason))
     }
 
     /// The kind of an application's service with this name.
@@ -304,7 +304,7 @@ impl State {
                 "`{service}` of `{}` and `{}` of `{}` are not services of the same kind",
                 application.name, of.service, other.name
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         self.stored_backup(of.application, &of.service, number)
     }
@@ -324,7 +324,7 @@ impl State {
             "backup {} is next to the live data, and can only be restored in its place",
             backup.number
         );
-        Err(reject(RejectionCode::Invalid, reason))
+        Err(RejectionCode::Invalid.with(reason))
     }
 }
 
@@ -349,5 +349,5 @@ pub(super) fn check_service(
         "`{}` has no service `{service}`; it has {available}",
         application.name
     );
-    Err(reject(RejectionCode::Invalid, reason))
+    Err(RejectionCode::Invalid.with(reason))
 }

@@ -12,7 +12,7 @@ use crate::instances::has_no_process;
 use crate::limits::DELETED_APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Rotation;
 use crate::state::State;
 use crate::transition::Transition;
@@ -87,7 +87,7 @@ impl DeleteService {
                 "release {} of `{}` uses `{}`: deploy a release without it first, or use `pm service detach`. The previous release runs for a while longer",
                 version.number, application.name, self.service
             );
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         Ok(application)
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::COPIES_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::BackupOrder;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -88,6 +88,6 @@ impl CopyBackup {
         } else {
             return Ok(());
         };
-        Err(reject(RejectionCode::Invalid, reason))
+        Err(RejectionCode::Invalid.with(reason))
     }
 }

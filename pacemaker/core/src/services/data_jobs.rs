@@ -15,7 +15,7 @@ use crate::log_command::LogCommand as _;
 use crate::records::applications::VersionTarget;
 use crate::records::backups::BackupOrder;
 use crate::records::jobs::{DataJob, JobRecord};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
@@ -225,7 +225,7 @@ impl Transition<'_> {
             let reason = format!(
                 "job {id} is already putting the new data in place: `pm why job:{id}` says what it is waiting for"
             );
-            return Err(reject(RejectionCode::VersionState, reason));
+            return Err(RejectionCode::VersionState.with(reason));
         }
         let (
             reason,

@@ -25,7 +25,7 @@ use crate::nodes::suits;
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupOrder};
 use crate::records::instances::{Exposure, Instance};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Move;
 use crate::state::State;
 use crate::text::truncate;
@@ -74,12 +74,12 @@ impl LogCommand for MoveFiles {
         check_busy(owner)?;
         owner.check_standby_gone()?;
         state.check_not_lost(application, &self.service)?;
-        let refuse = |reason: String| Err(reject(RejectionCode::Invalid, reason));
+        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
         let mut orders = owner.backups.values();
         if owner.upgrade.is_some() || orders.any(|backups| backups.wanted.is_some()) {
             let name = &owner.name;
             let reason = format!("`{name}` is being backed up, restored, moved or upgraded");
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         let Some((from, version)) = owner.data_node.zip(owner.current_version()) else {
             return refuse(format!(
@@ -89,7 +89,7 @@ impl LogCommand for MoveFiles {
         };
         let node = state.nodes.get(&self.node).ok_or_else(|| {
             let reason = format!("there is no node {}", self.node);
-            reject(RejectionCode::NodeNotFound, reason)
+            RejectionCode::NodeNotFound.with(reason)
         })?;
         let name = state.describe_node(self.node);
         if from == self.node {
@@ -100,7 +100,7 @@ impl LogCommand for MoveFiles {
                 "its machine does not respond: start {} again, or remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)",
                 state.describe_node(from)
             );
-            return Err(reject(RejectionCode::NotOffered, reason));
+            return Err(RejectionCode::NotOffered.with(reason));
         }
         let suits_all = version.spec.instance_types.iter().all(|spec| {
             let mut spec = spec.clone();
@@ -112,7 +112,7 @@ impl LogCommand for MoveFiles {
                 "{name} cannot run `{}`: `pm node show {}` shows its state and what it has",
                 owner.name, self.node
             );
-            return Err(reject(RejectionCode::NotOffered, reason));
+            return Err(RejectionCode::NotOffered.with(reason));
         }
         state.check_can_follow(application, owner)?;
         let (has_standby, owner, service) =
@@ -157,7 +157,7 @@ impl State {
         found.map(|one| (owner, &one.name)).ok_or_else(|| {
             let reason =
                 format!("`{name}` is not on a machine of the cluster, but on a separate server");
-            reject(RejectionCode::Invalid, reason)
+            RejectionCode::Invalid.with(reason)
         })
     }
 
@@ -200,7 +200,7 @@ impl State {
             });
         self.move_command(application).filter(|_| is_stuck).map_or(Ok(()), |command| {
 let reason = format!("`{}` cannot get the new address while its files are on a node that is being drained: run {command} first", application.name);
-Err(reject(RejectionCode::Busy, reason))
+Err(RejectionCode::Busy.with(reason))
 })
     }
 
@@ -271,7 +271,7 @@ Err(reject(RejectionCode::Busy, reason))
             self.describe_node(node.node.id),
             offered.join(", "),
         );
-        Err(reject(RejectionCode::NotOffered, reason))
+        Err(RejectionCode::NotOffered.with(reason))
     }
 
     /// True if nothing of an application is running.

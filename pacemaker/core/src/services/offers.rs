@@ -14,7 +14,7 @@ use crate::limits::OFFERS_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::jobs::FINAL_BACKUP_STEP;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::{Offer, Offers};
 use crate::state::State;
 use crate::text::check_text;
@@ -64,9 +64,7 @@ impl LogCommand for ChangeOffer {
         let Some(offer) = &self.offer else {
             if let Some(user) = users.first() {
                 let count = users.len();
-                return Err(reject(
-                    RejectionCode::Busy,
-                    format!(
+                return Err(RejectionCode::Busy.with(format!(
                         "{count} application{} from this offer, including `{user}`: delete these services first",
                         if count == 1 {
                             " has a service"
@@ -81,7 +79,7 @@ impl LogCommand for ChangeOffer {
         };
         if serverless().any(|free| free == name.as_str()) {
             let reason = format!("`{name}` needs no offer: choose another name");
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let plugin = offer.plugin.as_str();
         if service::kind(plugin).is_none() && offer.storage.is_none() {
@@ -90,14 +88,14 @@ impl LogCommand for ChangeOffer {
             let reason = format!(
                 "`{plugin}` is not a kind of service that can be offered: choose one of {known}"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let before = change.state.offers.get(name);
         if before.is_some_and(|before| before.plugin != offer.plugin) && !users.is_empty() {
             let reason = format!(
                 "applications already use `{name}` with another plugin: create an offer with another name"
             );
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         offer.check_storage(before.filter(|_| !users.is_empty() && !self.is_moved))?;
         let elsewhere = before.filter(|before| {
@@ -109,7 +107,7 @@ impl LogCommand for ChangeOffer {
                 "applications have their data at {}:{}. Offer the other server under another name, or move the data there first and add --moved",
                 before.hostname, before.port
             );
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         if plugin != PROGRAM && offer.storage.is_none() {
             check_text("a hostname", &offer.hostname)?;
@@ -117,7 +115,7 @@ impl LogCommand for ChangeOffer {
         }
         if before.is_none() && change.state.offers.len() >= OFFERS_MAX {
             let reason = format!("the cluster has {OFFERS_MAX} offers, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         change.keep_on_server(name, offer);
         change.state.offers.insert(name.clone(), offer.clone());
@@ -226,9 +224,7 @@ impl State {
                 names.join(", ")
             ),
         };
-        Err(reject(
-            RejectionCode::NotOffered,
-            format!(
+        Err(RejectionCode::NotOffered.with(format!(
                 "service `{}` requires `{plugin}`, which is not offered in workspace `{workspace}`: {next}",
                 service.name
             ),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::upgrades::UPGRADES;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -48,7 +48,7 @@ impl LogCommand for DeleteOldData {
         let server = change.state.upgradable(self.application, &self.service)?;
         if server.last_upgrade().is_none() {
             let reason = format!("`{}` has no data from before an upgrade", self.service);
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let id = server.id;
         if let Some(server) = change.application(id) {

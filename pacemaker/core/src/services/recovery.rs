@@ -21,7 +21,7 @@ use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::archives::Archive;
 use crate::records::backups::{Backup, Backups};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -63,7 +63,7 @@ impl LogCommand for OrderRecovery {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (service, to, now) = (&self.service, self.to, change.now());
         let view = change.state.archive_view(self.application, service, now)?;
-        let refuse = |reason: String| Err(reject(RejectionCode::Invalid, reason));
+        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
         if let Some(reason) = view.unavailable {
             return refuse(reason);
         }
@@ -85,7 +85,7 @@ impl LogCommand for OrderRecovery {
                     "`{service}` is being recovered to {}: try again when that has finished",
                     pending.to
                 );
-                return Err(reject(RejectionCode::Busy, reason));
+                return Err(RejectionCode::Busy.with(reason));
             }
             None => {}
         }

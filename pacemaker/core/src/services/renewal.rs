@@ -22,7 +22,7 @@ use crate::jobs::{switching_steps, with_release};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::has_ability;
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -129,7 +129,7 @@ impl State {
         let mut services = version.spec.services.iter();
         let refuse = |reason: &str| {
             let reason = format!("the password of `{service}` cannot be changed: {reason}");
-            Err(reject(RejectionCode::Invalid, reason))
+            Err(RejectionCode::Invalid.with(reason))
         };
         let Some(spec) = services.find(|one| one.name == *service) else {
             return refuse("the current release does not use it");
@@ -290,6 +290,6 @@ pub(super) fn current(application: &Application) -> Result<&Version, Rejection> 
     check_idle(application)?;
     application.current_version().ok_or_else(|| {
         let reason = format!("`{}` has no current release: deploy one", application.name);
-        reject(RejectionCode::VersionState, reason)
+        RejectionCode::VersionState.with(reason)
     })
 }

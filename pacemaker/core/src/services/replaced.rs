@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::backups::DueBackup;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::backups::{BackupLocation, BackupOrder};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -54,7 +54,7 @@ impl LogCommand for DeleteBackup {
             .and_then(|wanted| wanted.restore.as_ref());
         if restored.is_some_and(|restored| restored.number == self.number) {
             let reason = format!("backup {} of `{service}` is being restored", self.number);
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         backups.kept.retain(|stored| stored.number != self.number);
         // The alarm about a backup that failed its test ends with that backup.

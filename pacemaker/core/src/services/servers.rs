@@ -34,7 +34,7 @@ use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::Application;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::{Offer, ServiceReference};
 use crate::records::settings::{Sealed, Value};
 use crate::state::State;
@@ -128,18 +128,18 @@ impl LogCommand for MakeServer {
         }
         let Some(server) = server(self.plugin.as_str()) else {
             let reason = format!("the cluster cannot run a server for `{}`", self.plugin);
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         };
         if known.is_none() && state.applications.len() >= APPLICATIONS_MAX {
             let reason =
                 format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         let name = match known {
             Some(known) => known.name.clone(),
             None => state.name_for_server(owner, &self.service)?,
         };
-        let invalid = |error: NameError| reject(RejectionCode::Invalid, error.to_string());
+        let invalid = |error: NameError| RejectionCode::Invalid.with(error.to_string());
         let spec = spec(server, name.clone()).map_err(invalid)?;
         check_offered(state, &spec)?;
         state.check_instances(1)?;
@@ -329,7 +329,7 @@ impl State {
         let workspace = self.workspaces.get(&workspace);
         workspace.map(|one| one.stub.clone()).ok_or_else(|| {
             let reason = "the workspace of the application does not exist";
-            reject(RejectionCode::WorkspaceNotFound, reason)
+            RejectionCode::WorkspaceNotFound.with(reason)
         })
     }
 
@@ -369,7 +369,7 @@ impl State {
                     "could not name the server of `{service}`: `{label}.{}` is taken or too long",
                     owner.name
                 );
-                reject(RejectionCode::Invalid, reason)
+                RejectionCode::Invalid.with(reason)
             })
     }
 }
@@ -380,9 +380,7 @@ impl Application {
         let Some(serves) = &self.serves else {
             return Ok(());
         };
-        Err(reject(
-            RejectionCode::Invalid,
-            format!(
+        Err(RejectionCode::Invalid.with(format!(
                 "`{}` is the managed server of the service `{}`, and can only change together with it: `pm service list` shows its application",
                 self.name, serves.service
             ),

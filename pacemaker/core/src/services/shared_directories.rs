@@ -10,7 +10,7 @@ use common::shared_directory::{SharedDirectory, SharedStorage};
 
 use super::Source;
 use crate::records::applications::{Application, Version};
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::services::Offer;
 use crate::state::State;
 use crate::text::check_text;
@@ -23,7 +23,7 @@ impl Offer {
             return Ok(());
         };
         check_text("a path", mount_point)?;
-        let refuse = |reason: String| Err(reject(RejectionCode::Invalid, reason));
+        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
         if self.plugin.as_str() != FILESYSTEM || !self.hostname.is_empty() {
             return refuse(format!(
                 "a path needs the plugin `{FILESYSTEM}`, and no host"
@@ -40,7 +40,7 @@ impl Offer {
                     "applications have their files in {}. Offer the other path under another name, or move the files there first and add --moved",
                     before.mount_point
                 );
-                Err(reject(RejectionCode::Busy, reason))
+                Err(RejectionCode::Busy.with(reason))
             }
             Some(_) | None => Ok(()),
         }
@@ -98,6 +98,6 @@ impl State {
             "there is nothing to move: `{name}` is on shared storage, which every node mounts at {}. To move instances off a node, use `pm node drain`",
             directory.mount_point.display()
         );
-        Err(reject(RejectionCode::Invalid, reason))
+        Err(RejectionCode::Invalid.with(reason))
     }
 }

@@ -26,7 +26,7 @@ use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Exposure;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::replication::{Replication, StandbyPhase};
 use crate::state::State;
 use crate::text::truncate;
@@ -108,7 +108,7 @@ impl LogCommand for SetStandby {
             let reason = format!(
                 "`{service}` cannot have a standby, because it is not a PostgreSQL that the cluster runs"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         };
         change.want_standby(server.id, self.is_wanted);
         Ok(Outcome::Done)
@@ -223,7 +223,7 @@ impl Application {
             "the standby of `{}` is still being removed: wait, or if its machine is lost, run `pm node remove`",
             self.name
         );
-        Err(reject(RejectionCode::Busy, reason))
+        Err(RejectionCode::Busy.with(reason))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
 use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeStep};
 use crate::state::State;
@@ -89,12 +89,12 @@ impl LogCommand for UpgradeServer {
             let reason = format!(
                 "`{service}` has no data to go back to: it is only kept for a week after an upgrade"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         let node = server.data_node;
         let Some(node) = node.filter(|node| !change.state.is_silent(*node)) else {
             let reason = format!("the machine of `{}` does not respond", server.name);
-            return Err(reject(RejectionCode::NotOffered, reason));
+            return Err(RejectionCode::NotOffered.with(reason));
         };
         let id = server.id;
         if let Some(server) = change.application(id)
@@ -152,7 +152,7 @@ impl LogCommand for RecordUpgrade {
             (_, UpgradeOutcome::Failed(reason)) => Some(reason.clone()),
             _ if change.state.has_order(&serves) => {
                 let reason = "another operation on the data is in progress";
-                return Err(reject(RejectionCode::Busy, reason));
+                return Err(RejectionCode::Busy.with(reason));
             }
             (_, UpgradeOutcome::Possible(versions)) => {
                 upgrade.versions = *versions;
@@ -301,21 +301,21 @@ impl State {
             let reason = format!(
                 "`{service}` has no managed server of its own; an offered server is upgraded by its administrator"
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         };
         if kind.reads_older {
             let reason = format!(
                 "{} reads the data of older versions, so there is nothing to convert: make a backup and install the new `{}`, which is used from the server's next start on",
                 kind.title, kind.package
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         if managed.wanted_standby().is_some() {
             let reason = format!(
                 "a standby cannot follow an upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
                 owner.name
             );
-            return Err(reject(RejectionCode::Invalid, reason));
+            return Err(RejectionCode::Invalid.with(reason));
         }
         self.check_not_lost(owner, service)?;
         check_busy(managed)?;
@@ -324,7 +324,7 @@ impl State {
         if managed.upgrade.is_some() || orders.any(|one| one.wanted.is_some()) {
             let reason =
                 format!("`{service}` is being upgraded or moved: wait until it has finished");
-            return Err(reject(RejectionCode::Busy, reason));
+            return Err(RejectionCode::Busy.with(reason));
         }
         Ok(managed)
     }

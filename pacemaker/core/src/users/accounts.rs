@@ -13,7 +13,7 @@ use super::rights::Rights;
 use super::tokens::ADMINISTRATOR;
 use crate::limits::{GRANTS_MAX, GROUPS_MAX, USERS_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{Grant, Invitation, Provider, Scope, User, Users};
 use crate::state::State;
 use crate::text::check_text;
@@ -204,7 +204,7 @@ impl LogCommand for SetRole {
                 grants.retain(|grant| grant.scope != scope);
             }
             None => {
-                return Err(reject(RejectionCode::Invalid, "there is no role to remove"));
+                return Err(RejectionCode::Invalid.with("there is no role to remove"));
             }
         }
         match &self.of {
@@ -222,10 +222,9 @@ impl LogCommand for SetRole {
             Grantee::Group(name) => {
                 let groups = &mut state.people.groups;
                 if groups.len() >= GROUPS_MAX && !groups.contains_key(name) {
-                    return Err(reject(
-                        RejectionCode::LimitExceeded,
-                        format!("{GROUPS_MAX} groups have roles, which is the limit"),
-                    ));
+                    return Err(RejectionCode::LimitExceeded.with(format!(
+                        "{GROUPS_MAX} groups have roles, which is the limit"
+                    )));
                 }
                 groups.insert(name.clone(), grants);
             }
@@ -293,10 +292,9 @@ impl User {
 
 /// The refusal for a user that does not exist.
 pub(super) fn no_user(name: &UserName) -> Rejection {
-    reject(
-        RejectionCode::PersonNotFound,
-        format!("there is no user `{name}`: `pm user list` lists them"),
-    )
+    RejectionCode::PersonNotFound.with(format!(
+        "there is no user `{name}`: `pm user list` lists them"
+    ))
 }
 
 impl State {
@@ -327,18 +325,15 @@ impl State {
         let mut tokens = self.tokens.values();
         let is_taken = tokens.any(|token| token.name.eq_ignore_ascii_case(name.as_str()));
         if is_taken || name.as_str() == ADMINISTRATOR {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!(
+            return Err(RejectionCode::Invalid.with(format!(
                     "a token is already called `{name}`, so the audit log would be ambiguous: revoke it first, or choose another name"
                 ),
             ));
         }
         if self.people.persons.len() >= USERS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("the cluster has {USERS_MAX} users, which is the limit: remove some"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "the cluster has {USERS_MAX} users, which is the limit: remove some"
+            )));
         }
         Ok(())
     }
@@ -347,9 +342,7 @@ impl State {
     fn add_grant(&self, grants: &mut Vec<Grant>, grant: Grant) -> Result<(), Rejection> {
         grants.retain(|one| one.scope != grant.scope && self.has_scope(one.scope));
         if grants.len() >= GRANTS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!(
+            return Err(RejectionCode::LimitExceeded.with(format!(
                     "a user or a group can have at most {GRANTS_MAX} roles: give one for a whole workspace instead"
                 ),
             ));

@@ -4,7 +4,7 @@ use common::id::TokenId;
 use common::user::UserName;
 
 use crate::records::cluster::TokenRole;
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::users::Grant;
 use crate::state::State;
 
@@ -57,9 +57,7 @@ impl State {
         {
             return Ok(());
         }
-        Err(reject(
-            RejectionCode::Busy,
-            "this would remove the last administrator: first create a token with the role `admin` that does not expire, or give \
+        Err(RejectionCode::Busy.with("this would remove the last administrator: first create a token with the role `admin` that does not expire, or give \
              the role to a user with a password",
         ))
     }

@@ -7,7 +7,7 @@ use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::users::{SecondFactor, User};
 use crate::state::State;
 use crate::transition::Transition;
@@ -68,10 +68,8 @@ impl User {
         };
         let unused = code.filter(|code| code.key == factor.key && code.step > factor.step);
         let code = unused.ok_or_else(|| {
-            reject(
-                RejectionCode::LoginRefused,
-                "the code is missing or was already used: log in again with the next one",
-            )
+            RejectionCode::LoginRefused
+                .with("the code is missing or was already used: log in again with the next one")
         })?;
         factor.step = code.step;
         Ok(())

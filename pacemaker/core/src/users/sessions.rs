@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::second_factor::SECOND_FACTOR;
 use crate::limits::SESSIONS_PER_USER_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{SecondFactor, Session, User};
 use crate::state::State;
 use crate::transition::Transition;
@@ -232,7 +232,7 @@ impl LogCommand for LogOut {
 }
 
 fn refused(reason: impl Into<String>) -> Rejection {
-    reject(RejectionCode::LoginRefused, reason)
+    RejectionCode::LoginRefused.with(reason)
 }
 
 fn without_roles(name: &UserName, groups: &BTreeSet<String>) -> Rejection {

@@ -15,7 +15,7 @@ use super::accounts::no_user;
 use super::rights::Rights;
 use crate::limits::SSH_KEYS_PER_USER_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{Scope, SshKey};
 use crate::state::State;
 use crate::text::check_text;
@@ -59,7 +59,7 @@ impl LogCommand for AddSshKey {
             Some(key) if key.person == self.person => return Ok(Outcome::Done),
             Some(_) => {
                 let reason = "another user has this key: create one of your own with `ssh-keygen`";
-                return Err(reject(RejectionCode::Invalid, reason));
+                return Err(RejectionCode::Invalid.with(reason));
             }
             None => {}
         }
@@ -71,7 +71,7 @@ impl LogCommand for AddSshKey {
                 "`{}` has {SSH_KEYS_PER_USER_MAX} SSH keys, which is the limit: remove some",
                 self.person
             );
-            return Err(reject(RejectionCode::LimitExceeded, reason));
+            return Err(RejectionCode::LimitExceeded.with(reason));
         }
         let key = SshKey {
             id,

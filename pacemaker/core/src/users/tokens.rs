@@ -11,7 +11,7 @@ use super::administrators::Administrator;
 use crate::limits::{TOKENS_MAX, TOKENS_PER_USER_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::cluster::TokenRole;
-use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{AccessToken, Grant, Scope};
 use crate::state::State;
 use crate::text::check_text;
@@ -67,17 +67,16 @@ impl LogCommand for CreateToken {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         check_text("a token's name", &self.name)?;
         if self.name == ADMINISTRATOR || self.name.starts_with("node ") {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!("the name `{}` is reserved: choose another one", self.name),
-            ));
+            return Err(RejectionCode::Invalid.with(format!(
+                "the name `{}` is reserved: choose another one",
+                self.name
+            )));
         }
         let hash = self.hash.as_str();
         if change.state.holder(hash).is_some() || change.state.token_role(hash).is_some() {
-            return Err(reject(
-                RejectionCode::Invalid,
-                "a token already has this secret: use another secret",
-            ));
+            return Err(
+                RejectionCode::Invalid.with("a token already has this secret: use another secret")
+            );
         }
         if change
             .state
@@ -85,19 +84,14 @@ impl LogCommand for CreateToken {
             .values()
             .any(|token| token.name == self.name)
         {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!(
-                    "a token is already called `{}`: revoke it first, or choose another name",
-                    self.name
-                ),
-            ));
+            return Err(RejectionCode::Invalid.with(format!(
+                "a token is already called `{}`: revoke it first, or choose another name",
+                self.name
+            )));
         }
         let parsed: Result<UserName, _> = self.name.parse();
         if parsed.is_ok_and(|name| change.state.people.persons.contains_key(&name)) {
-            return Err(reject(
-                RejectionCode::Invalid,
-                format!(
+            return Err(RejectionCode::Invalid.with(format!(
                     "a user is already called `{}`, so the audit log would be ambiguous: choose another name",
                     self.name
                 ),
@@ -107,10 +101,9 @@ impl LogCommand for CreateToken {
             check_user_token(change.state, owner, &self.name)?;
         }
         if change.state.tokens.len() >= TOKENS_MAX {
-            return Err(reject(
-                RejectionCode::LimitExceeded,
-                format!("the cluster has {TOKENS_MAX} tokens, which is the limit: revoke some"),
-            ));
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "the cluster has {TOKENS_MAX} tokens, which is the limit: revoke some"
+            )));
         }
         let token = AccessToken {
             id: TokenId(change.index().0),
@@ -131,26 +124,22 @@ impl LogCommand for CreateToken {
 /// Checks the name and number of a user's own tokens.
 fn check_user_token(state: &State, owner: &UserName, name: &str) -> Result<(), Rejection> {
     if !state.people.persons.contains_key(owner) {
-        return Err(reject(
-            RejectionCode::PersonNotFound,
-            format!("the user `{owner}` has just been removed"),
-        ));
+        return Err(
+            RejectionCode::PersonNotFound.with(format!("the user `{owner}` has just been removed"))
+        );
     }
     if name.contains('@') {
-        return Err(reject(
-            RejectionCode::Invalid,
-            "a token's name cannot contain `@`, because it would look like a user",
-        ));
+        return Err(RejectionCode::Invalid
+            .with("a token's name cannot contain `@`, because it would look like a user"));
     }
     let tokens = state.tokens.values();
     let count = tokens
         .filter(|token| token.owner.as_ref() == Some(owner))
         .count();
     if count >= TOKENS_PER_USER_MAX {
-        return Err(reject(
-            RejectionCode::LimitExceeded,
-            format!("`{owner}` has {TOKENS_PER_USER_MAX} tokens, which is the limit: revoke some"),
-        ));
+        return Err(RejectionCode::LimitExceeded.with(format!(
+            "`{owner}` has {TOKENS_PER_USER_MAX} tokens, which is the limit: revoke some"
+        )));
     }
     Ok(())
 }
@@ -186,13 +175,10 @@ impl LogCommand for RevokeToken {
             id => state.tokens.values().any(|token| token.id == id),
         };
         if !exists {
-            return Err(reject(
-                RejectionCode::TokenNotFound,
-                format!(
-                    "there is no token {}: `pm user token list` lists them",
-                    self.token
-                ),
-            ));
+            return Err(RejectionCode::TokenNotFound.with(format!(
+                "there is no token {}: `pm user token list` lists them",
+                self.token
+            )));
         }
         state.check_administrators_without(&match self.token {
             FIRST => Administrator::First,

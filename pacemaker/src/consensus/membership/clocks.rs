@@ -5,7 +5,6 @@
 //! clock was ahead.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use common::api::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClusterStatus};
@@ -14,6 +13,7 @@ use common::node::Node;
 use common::time::{Span, Timestamp};
 use pacemaker_client::Comparison;
 use pacemaker_client::tls::wall_clock;
+use parking_lot::Mutex;
 
 use super::Members;
 use crate::consensus::peer::{PeerResponse, Request};
@@ -35,7 +35,7 @@ impl Clocks {
     /// Records by how many milliseconds a node's clock is ahead.
     pub(crate) fn record(&self, node: NodeId, ahead_ms: i64) {
         let now = Instant::now();
-        let mut skewed = self.skewed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut skewed = self.skewed.lock();
         skewed.retain(|_, (_, output)| now.duration_since(*output) < RETENTION);
         if is_skewed(ahead_ms) {
             skewed.insert(node, (ahead_ms, now));
@@ -46,7 +46,7 @@ impl Clocks {
 
     /// The nodes whose clocks differ, and by how many milliseconds they are ahead.
     pub(super) fn skewed(&self) -> BTreeMap<NodeId, i64> {
-        let skewed = self.skewed.lock().unwrap_or_else(PoisonError::into_inner);
+        let skewed = self.skewed.lock();
         skewed
             .iter()
             .filter(|(_, (_, output))| output.elapsed() < RETENTION)

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use common::id::NodeId;
 use tokio::sync::Notify;
-use tokio::time::MissedTickBehavior;
 
 use super::Members;
 use crate::consensus::peer::{Group, MemberStatus};
@@ -59,8 +58,7 @@ impl Members {
     }
 
     async fn check_links(&self, handed_over: &Notify) {
-        let mut ticker = tokio::time::interval(CHECK_INTERVAL);
-        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = host::ticker(CHECK_INTERVAL);
         // Each finding must be made twice, because a member that was stalled has not heard from any other.
         let (mut had_successor, mut was_cut_off) = (false, false);
         loop {

@@ -5,10 +5,10 @@
 //! not look like a bad cable.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use common::api::disks::{CHECK, DiskCheck, SLOW_WRITE};
 use common::id::NodeId;
@@ -62,11 +62,7 @@ pub(crate) struct MachineChecker {
     last: Mutex<Option<(Instant, Arc<MachineChecks>)>>,
 }
 
-impl fmt::Debug for MachineChecker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MachineChecker").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(MachineChecker);
 
 impl MachineChecker {
     pub(crate) fn new(requests: NodeRequests) -> Self {

@@ -1,7 +1,6 @@
 //! The status of the cluster, as its pacemakers report it.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,13 +35,7 @@ pub(crate) struct StatusSource {
     pub(crate) machines: Arc<MachineChecker>,
 }
 
-impl fmt::Debug for StatusSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StatusSource")
-            .field("data_dir", &self.data_dir)
-            .finish_non_exhaustive()
-    }
-}
+common::debug_fields!(StatusSource, data_dir);
 
 /// How long the members may take to report their status, while a person waits.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);

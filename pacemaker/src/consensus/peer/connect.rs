@@ -1,8 +1,8 @@
 //! The handshake: both sides identify themselves before the first frame.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use bytes::Bytes;
 use common::id::NodeId;
@@ -73,14 +73,8 @@ pub(crate) struct Credentials {
     pub(crate) replica: Arc<Replica>,
 }
 
-/// Leaves out the token.
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials")
-            .field("member", &self.member)
-            .finish_non_exhaustive()
-    }
-}
+// Leaves out the token.
+common::debug_fields!(Credentials, member);
 
 impl Credentials {
     /// The cluster that this pacemaker belongs to, if it knows.

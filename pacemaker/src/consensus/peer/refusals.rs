@@ -3,8 +3,9 @@
 //! A peer that was refused tries again for as long as it runs. One line a minute is enough to notice it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Time between two log lines about the same refusal.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -20,8 +21,7 @@ pub(crate) struct Refusals {
 impl Refusals {
     /// True if this refusal should be logged now.
     pub(crate) fn should_log(&self, member: u64, code: &'static str, now: Instant) -> bool {
-        // A panic elsewhere leaves the map intact.
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         let is_recent = |at: &Instant| now.saturating_duration_since(*at) < LOG_INTERVAL;
         if logged.get(&(member, code)).is_some_and(is_recent) {
             return false;

@@ -77,7 +77,7 @@ pub(super) enum DnsEditor {
 impl DnsEditor {
     /// The editor for a hostname or wildcard, or why there is none.
     pub(super) fn of(name: &str, context: &ClusterContext) -> Result<Self, String> {
-        let zone = context.replica.read(|state| {
+        let zone = context.read(|state| {
             let (name, zone) = state.dns_zone_of(name)?;
             Some(Zone::open(name, zone, &context.sealer))
         });

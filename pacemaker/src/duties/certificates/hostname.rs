@@ -71,7 +71,7 @@ impl CertificateIssuer {
     /// again.
     pub(super) async fn ensure_certificate(&self, name: &str) -> bool {
         let now = wall_clock();
-        let (authority, due) = self.context.replica.read(|state| {
+        let (authority, due) = self.context.read(|state| {
             let authority = state.certificates().authority.clone();
             (authority, state.due_certificate(name, now))
         });
@@ -105,12 +105,12 @@ impl CertificateIssuer {
     }
 
     fn limited_until(&self, authority: &Authority, now: Timestamp) -> Option<Timestamp> {
-        self.limits().limited_until(&authority.name(), now)
+        self.limits.lock().limited_until(&authority.name(), now)
     }
 
     /// Postpones a hostname together with all others. What the authority said about it before is kept.
     async fn postpone(&self, name: &str, until: Timestamp) {
-        let last_reason = self.context.replica.read(|state| {
+        let last_reason = self.context.read(|state| {
             let failure = state.certificates().failures.get(name);
             failure.map(|failure| failure.why.clone())
         });
@@ -150,7 +150,7 @@ impl CertificateIssuer {
 
     /// Looks a hostname up; also returns the routers' addresses.
     async fn resolve(&self, name: &str, port: u16) -> (LookupResult, Vec<IpAddr>) {
-        let (cluster, routers) = self.context.replica.read(|state| {
+        let (cluster, routers) = self.context.read(|state| {
             let cluster = state.cluster().map(|(id, _)| id.to_owned());
             (cluster.unwrap_or_default(), state.router_addresses())
         });
@@ -165,7 +165,7 @@ impl CertificateIssuer {
         reason: String,
         paused_until: Option<Timestamp>,
     ) {
-        let is_known = self.context.replica.read(|state| {
+        let is_known = self.context.read(|state| {
             let failure = state.certificates().failures.get(name);
             failure.is_some_and(|failure| failure.why == reason)
         });
@@ -201,7 +201,7 @@ impl CertificateIssuer {
             Err(refused) => Err(refused),
         };
         let Err(IssueFailure { cause, reason }) = stored else {
-            self.limits().clear();
+            self.limits.lock().clear();
             return;
         };
         tracing::warn!(
@@ -213,12 +213,12 @@ impl CertificateIssuer {
         let is_refusal = matches!(reason, Reason::Refusal);
         let delay = match reason {
             Reason::Refusal => {
-                self.limits().clear();
+                self.limits.lock().clear();
                 let ends = due.ends.filter(|ends| now < *ends);
                 delay_after(due.failures, ends.map(|ends| ends.since(now)))
             }
             Reason::Limit(delay) => {
-                self.limits().record_refusal(
+                self.limits.lock().record_refusal(
                     &authority.name(),
                     name,
                     now.after(delay.min(limits::DELAY)),
@@ -252,7 +252,7 @@ impl CertificateIssuer {
         let stored = self.propose(command).await;
         stored.map_err(|rejection| IssueFailure::from(rejection.message))?;
         let now = wall_clock();
-        let is_due_again = self.context.replica.read(|state| {
+        let is_due_again = self.context.read(|state| {
             state.certificates().authority.as_ref() == Some(authority)
                 && state.due_certificate(name, now).is_some()
         });
@@ -295,7 +295,6 @@ impl CertificateIssuer {
         let (http, credentials) = self.access(acme)?;
         let current = self
             .context
-            .replica
             .read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
         let dns = name
             .starts_with("*.")
@@ -319,7 +318,7 @@ impl CertificateIssuer {
 
     /// The names for the cluster's own authority, which also signs for the versions behind a generated hostname.
     fn own_names(&self, name: &str) -> BTreeSet<String> {
-        let hostname = self.context.replica.read(|state| {
+        let hostname = self.context.read(|state| {
             let hostname = state.cluster().map(|(_, hostname)| hostname.to_owned());
             hostname.unwrap_or_default()
         });

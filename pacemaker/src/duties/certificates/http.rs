@@ -2,7 +2,7 @@
 //! has set.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use http::header::RETRY_AFTER;
 use http::{Request, Response};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use pacemaker_client::tls::wall_clock;
+use parking_lot::Mutex;
 use reqwest::{Body, Certificate, Client};
 
 /// The longest wait for one answer.
@@ -43,10 +44,7 @@ impl Http {
 
     /// The pause that the authority asked for with its last response.
     pub(super) fn retry_after(&self) -> Option<Span> {
-        *self
-            .retry_after
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        *self.retry_after.lock()
     }
 }
 
@@ -68,7 +66,7 @@ impl HttpClient for Http {
                 .headers()
                 .get(RETRY_AFTER)
                 .filter(|_| !answer.status().is_success());
-            *retry_after.lock().unwrap_or_else(PoisonError::into_inner) =
+            *retry_after.lock() =
                 header.and_then(|header| parse_retry_after(header.to_str().ok()?, wall_clock()));
             Ok(answer.into())
         })

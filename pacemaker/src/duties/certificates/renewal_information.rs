@@ -47,7 +47,7 @@ impl Duty for RenewalInformation {
     }
 
     async fn attempt(&self, name: &mut String) -> AttemptOutcome {
-        let found = self.0.context.replica.read(|state| {
+        let found = self.0.context.read(|state| {
             let certificates = state.certificates();
             certificates
                 .authority

@@ -262,10 +262,7 @@ impl Caller {
 
     /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
     async fn wake(&self, target: CronTarget) -> Option<Duration> {
-        let sleep = self
-            .context
-            .replica
-            .read(|state| state.sleep_of(target.instance))?;
+        let sleep = self.context.read(|state| state.sleep_of(target.instance))?;
         let waker = Waker::new(self.one_offs.nodes.clone(), &self.one_offs.node_token);
         waker.wake(target.instance, target.address, &sleep).await;
         Some(renewal(sleep.after).duration())

@@ -1,10 +1,11 @@
 //! Chooses the instance for a call: the one with the fewest current calls, and each in its turn.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use common::id::{InstanceId, RunId};
 use pacemaker_core::crons::CronTarget;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The number of this pacemaker's current calls for each instance; clones share their state.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +43,7 @@ impl Balancer {
     }
 
     fn calls(&self) -> MutexGuard<'_, BTreeMap<InstanceId, u32>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

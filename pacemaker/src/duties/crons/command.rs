@@ -4,8 +4,8 @@
 //! As with requests, nothing starts once the pacemaker may have been deposed, or later than the record allows. The
 //! heart waits for the first frame, and this is checked right before that is sent.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::{fmt, io};
+use std::io;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use common::api::runs::{HeartRun, RunEnd};
@@ -16,6 +16,7 @@ use common::launch;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_core::crons::CronCall;
 use pacemaker_core::records::crons::CronResult;
+use parking_lot::Mutex;
 use reqwest::{Body, Response};
 use tokio_util::sync::CancellationToken;
 
@@ -32,18 +33,12 @@ struct StartPermission {
     granted: OnceLock<bool>,
 }
 
-impl fmt::Debug for StartPermission {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("StartPermission")
-            .field(&self.granted)
-            .finish()
-    }
-}
+common::debug_fields!(StartPermission, granted);
 
 impl StartPermission {
     fn acquire(&self) -> bool {
         *self.granted.get_or_init(|| {
-            let mut check = self.may_send.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut check = self.may_send.lock();
             let check = check.take();
             !self.send_by.is_past() && check.is_some_and(|may_send| may_send())
         })

@@ -93,7 +93,7 @@ impl ImageUpdates {
         if body.contains("\"pull\"") && !body.contains("\"push\"") {
             return;
         }
-        let all: Vec<_> = self.context.replica.read(|state| {
+        let all: Vec<_> = self.context.read(|state| {
             state
                 .applications()
                 .values()
@@ -136,7 +136,7 @@ impl ImageUpdates {
     }
 
     async fn update(&self, id: ApplicationId) -> Result<(), String> {
-        let read = || self.context.replica.read(|state| redeployment(state, id));
+        let read = || self.context.read(|state| redeployment(state, id));
         let Some((before, names)) = read() else {
             return Ok(());
         };
@@ -145,7 +145,7 @@ impl ImageUpdates {
             super::resolve(&self.context, &before.workspace, names, &mut deploy.spec).await;
         resolved.map_err(|error| error.to_string())?;
         // An image that failed, or was rolled back, is not deployed again.
-        let is_new = self.context.replica.read(|state| {
+        let is_new = self.context.read(|state| {
             let mut versions = state
                 .applications()
                 .get(&id)

@@ -62,7 +62,7 @@ impl Repositories {
             tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
         }));
         created.await?;
-        let settings = self.context.replica.read(|state| {
+        let settings = self.context.read(|state| {
             let is_new = matches!(
                 state.deployment_scope(stub, name),
                 Some(Scope::Workspace(_))
@@ -96,7 +96,7 @@ impl Repositories {
 
     /// True for a workspace that was made for pull requests of this application.
     pub(super) fn owns_preview(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
-        self.context.replica.read(|state| {
+        self.context.read(|state| {
             let mut workspaces = state.workspaces().into_iter();
             workspaces.any(|one| {
                 one.stub == *stub && one.tags.get(PREVIEW_OF) == Some(&due.application.0.into())
@@ -106,7 +106,7 @@ impl Repositories {
 
     /// Deletes a workspace with everything in it, one step at a time.
     pub(super) async fn remove_workspace(&self, stub: &WorkspaceStub) -> Result<(), RetryReason> {
-        let found = self.context.replica.read(|state| {
+        let found = self.context.read(|state| {
             let mut workspaces = state.workspaces().into_iter();
             let workspace = workspaces.find(|one| one.stub == *stub)?.id;
             let mut applications = state.applications().values();

@@ -4,11 +4,11 @@
 //! wrong secrets are counted, across all callers: a caller with the right secret is never locked out, and nothing is
 //! stored about anyone.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use http::header::RETRY_AFTER;
+use parking_lot::Mutex;
 
 use crate::http::error::{ApiResult, Failure};
 
@@ -48,10 +48,7 @@ impl Attempts {
     }
 
     fn take_at(&self, now: Instant) -> bool {
-        let mut refilled_at = self
-            .refilled_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut refilled_at = self.refilled_at.lock();
         let from = (*refilled_at).max(now);
         if from.saturating_duration_since(now) >= REFILL_INTERVAL * BURST {
             return false;

@@ -11,12 +11,12 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use common::user::UserName;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
+use parking_lot::Mutex;
 
 use crate::http::error::{ApiResult, Failure};
 
@@ -69,7 +69,7 @@ impl LoginThrottle {
     /// Takes back an attempt that turned out to be right.
     pub(crate) fn refund(&self, user: &UserName, address: Option<IpAddr>) {
         let [user, address, both] = subjects(user, address);
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         counts.remove(&both);
         for subject in [user, address] {
             refund_one(&mut counts, &subject);
@@ -84,7 +84,7 @@ impl LoginThrottle {
 
     /// Takes back such an attempt.
     pub(crate) fn refund_address(&self, address: Option<IpAddr>) {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         refund_one(&mut counts, &Subject::Address(address.map(network)));
     }
 
@@ -95,12 +95,12 @@ impl LoginThrottle {
 
     /// Forgets the wrong codes of a user.
     pub(crate) fn reset_codes(&self, user: &UserName) {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         counts.remove(&Subject::Codes(user.clone()));
     }
 
     fn take_one(&self, subject: Subject, free: u32, now: Instant) -> Option<Duration> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let wait = wait_time(&counts, &subject, free, now);
         if wait.is_none() {
             count(&mut counts, [subject], now);
@@ -109,7 +109,7 @@ impl LoginThrottle {
     }
 
     fn take_at(&self, user: &UserName, address: Option<IpAddr>, now: Instant) -> Option<Duration> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let [user, address, both] = subjects(user, address);
         let is_attacked = counts.get(&user).is_some_and(|failures| {
             failures.is_recent(&user, now) && failures.count >= ATTACK_THRESHOLD
@@ -301,7 +301,7 @@ mod tests {
             now += Duration::from_millis(1);
             throttle.take_at(&name(&format!("p{number}")), address, now);
         }
-        let count = throttle.0.lock().unwrap().len();
+        let count = throttle.0.lock().len();
         assert!(
             (ENTRIES_MAX / 2..ENTRIES_MAX + 3).contains(&count),
             "{count}"

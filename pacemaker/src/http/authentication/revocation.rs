@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
-use tokio::time::MissedTickBehavior;
 
 use crate::consensus::replica::Replica;
 use crate::http::authentication::{Caller, caller, user};
@@ -54,8 +53,7 @@ pub(crate) async fn until_revoked(
 
 /// Resolves when the caller's rights have ended.
 async fn revocation(replica: Arc<Replica>, caller: Caller) -> Failure {
-    let mut interval = tokio::time::interval(POLL_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = host::ticker(POLL_INTERVAL);
     loop {
         interval.tick().await;
         match &caller {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 
 use common::id::TokenId;
 use common::rights::UserRole;
@@ -14,6 +13,7 @@ use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::records::users::{Author, Scope};
 use pacemaker_core::users::Holder;
+use parking_lot::Mutex;
 
 use crate::http::error::Failure;
 
@@ -134,7 +134,7 @@ impl TokenUses {
         if user.holder.last_used.is_some_and(is_recent) {
             return None;
         }
-        let mut recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorded = self.0.lock();
         recorded.retain(|_, recorded| is_recent(*recorded));
         let Entry::Vacant(entry) = recorded.entry(token) else {
             return None;

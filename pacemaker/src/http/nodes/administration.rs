@@ -10,7 +10,6 @@ use common::assignment::REPORT_INTERVAL;
 use common::id::NodeId;
 use common::node::NodeState;
 use common::time::{Span, Timestamp};
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{
     Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode,
@@ -41,7 +40,7 @@ pub(super) fn endpoints() -> Vec<Route> {
 
 async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
     let id = call.path;
-    let found = api.replica.read(|state| {
+    let found = api.read(|state| {
         Some((
             state.node(id)?.clone(),
             state.instances_on(id),
@@ -102,16 +101,15 @@ async fn shutdown(
     call.caller.check_acts_for(node)?;
     // A pacemaker that is cut off would report the same instances forever, and delay the shutdown.
     api.proposer.barrier().await?;
-    let (was_draining, has_others) = api
-        .replica
-        .read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
+    let (was_draining, has_others) =
+        api.read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
     if has_others && !was_draining {
         let command = Command::DrainForShutdown(DrainForShutdown { node });
         api.propose(call.key.once(command)).await?;
     }
     Ok(ShutdownProgress {
         is_draining: was_draining || has_others,
-        moving: api.replica.read(|state| state.movable_instances_on(node)) as u64,
+        moving: api.read(|state| state.movable_instances_on(node)) as u64,
     })
 }
 
@@ -123,13 +121,10 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
     let command = Command::RemoveNode(RemoveNode { node, loses_data });
     let command = call.key.once(command);
     let now = api.replica.now();
-    let removal_check = api
-        .replica
-        .read(|state| state.check_removal(node, now).is_ok());
+    let removal_check = api.read(|state| state.check_removal(node, now).is_ok());
     if !removal_check && let Some(silent_for) = silent_and_not_down(&api, node).await {
-        let ttl = api.replica.read(State::settings).node_ttl;
-        return Err(Failure::new(
-            StatusCode::CONFLICT,
+        let ttl = api.read(State::settings).node_ttl;
+        return Err(Failure::conflict(
             "busy",
             "The node is silent.",
             format!(
@@ -139,8 +134,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
         ));
     }
     if is_member(&api, node) && api.proposer.can_reach(node.0) {
-        return Err(Failure::new(
-            StatusCode::CONFLICT,
+        return Err(Failure::conflict(
             "node_in_group",
             "The node is a running pacemaker.",
             format!(
@@ -150,7 +144,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
     }
     if removal_check && !loses_data {
         // The log checks this too, but only once every pacemaker has been upgraded.
-        api.replica.read(|state| state.check_only_copies(node))?;
+        api.read(|state| state.check_only_copies(node))?;
     }
     // The log refuses to remove a node that is still in use, which would then have left the group for nothing.
     if removal_check && is_member(&api, node) {
@@ -175,7 +169,7 @@ async fn readmit(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
 /// How long a node has been silent, if it is not considered down yet. A dead node cannot be drained, so the caller is
 /// told to wait instead.
 async fn silent_and_not_down(api: &Api, node: NodeId) -> Option<Span> {
-    let state = api.replica.read(|state| Some(state.node(node)?.state))?;
+    let state = api.read(|state| Some(state.node(node)?.state))?;
     if state == NodeState::Down {
         return None;
     }

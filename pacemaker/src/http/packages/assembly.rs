@@ -32,7 +32,7 @@ const READ_BYTES: usize = 128 * 1024;
 
 /// Lists the parts of an application's newest source.
 pub(super) async fn source(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<SourceView> {
-    let newest = api.replica.read(|state| {
+    let newest = api.read(|state| {
         let versions = &state.applications().get(&call.path)?.versions;
         Some(versions.values().next_back()?.source.digest.clone())
     });
@@ -69,7 +69,7 @@ pub(super) async fn assemble(
     if total > PACKAGE_MAX_BYTES {
         return Err(invalid("the package would be too large"));
     }
-    let is_own = api.replica.read(|state| {
+    let is_own = api.read(|state| {
         let application = state.applications().get(&application);
         let mut versions = application
             .into_iter()

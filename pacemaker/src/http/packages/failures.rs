@@ -53,9 +53,7 @@ pub(super) fn push_failed(error: &PushError, package: &PackageReference) -> Fail
 pub(super) fn refusal(error: ReceiveError, total: u64) -> Failure {
     let offset = HeaderName::from_static(UPLOAD_OFFSET);
     match error {
-        ReceiveError::Offset(length) => Failure::new(
-            StatusCode::CONFLICT,
-            "offset_mismatch",
+        ReceiveError::Offset(length) => Failure::conflict("offset_mismatch",
             "The upload does not continue at this offset.",
             format!("{length} of {total} bytes have arrived; continue from there."),
         )
@@ -64,9 +62,7 @@ pub(super) fn refusal(error: ReceiveError, total: u64) -> Failure {
             "upload_too_long",
             format!("The upload is longer than the announced {announced} bytes, and was deleted."),
         ),
-        ReceiveError::Mismatch { found } => Failure::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
-            "digest_mismatch",
+        ReceiveError::Mismatch { found } => Failure::unprocessable("digest_mismatch",
             "The upload does not match its digest.",
             format!("The upload has the SHA-256 {found}, which is not that of the package, and was deleted. Upload it again from the start."),
         ),

@@ -97,7 +97,7 @@ impl Client {
                     return;
                 }
                 Some(Written::Elsewhere(_) | Written::Unknown) | None => {
-                    target = self.random_machine()
+                    target = self.random_machine();
                 }
             }
             if self.is_done.load(Ordering::Relaxed) && tries > 400 {

@@ -1,7 +1,6 @@
 //! A machine: a disk, snapshots, and sometimes a process that runs the real store and Raft on them.
 
 use std::error::Error as _;
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -75,11 +74,7 @@ pub(crate) struct Running {
     clock: Arc<Mutex<Clock>>,
 }
 
-impl fmt::Debug for Running {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Running").finish_non_exhaustive()
-    }
-}
+common::debug_fields!(Running);
 
 impl Machine {
     /// A new machine that is connected, but has no process.

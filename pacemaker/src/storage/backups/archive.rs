@@ -175,7 +175,7 @@ impl Archiver {
     async fn waiting_megabytes(&self, (application, service): &ServiceKey) -> u64 {
         let reports = self.runner.leader.local_reports().await.ok();
         let find = |state: &State| state.node_of_data(*application, service);
-        let node = self.runner.context.replica.read(find);
+        let node = self.runner.context.read(find);
         let load =
             node.and_then(|(node, _)| Some(reports.as_ref()?.hearts.get(&node)?.report.load));
         let (min, max) = WAITING_MEGABYTES;

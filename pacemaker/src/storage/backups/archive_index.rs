@@ -29,7 +29,7 @@ impl BackupRunner {
             io::Error::other(format!("`{object}` in the bucket is damaged: delete it"))
         })?;
         let mut chains: Vec<Chain> = serde_json::from_str(&text)?;
-        self.context.replica.read(|state| {
+        self.context.read(|state| {
             chains.retain(|chain| {
                 chain
                     .files
@@ -75,7 +75,7 @@ impl BackupRunner {
 
     /// The bucket and the name. A new service with the same name has another server, and so another index.
     fn index_object(&self, (application, service): &ServiceKey) -> Option<(u32, String)> {
-        self.context.replica.read(|state| {
+        self.context.read(|state| {
             let server = state
                 .applications()
                 .get(application)?

@@ -171,7 +171,7 @@ impl BackupRunner {
                 .is_none()
                 .then(|| state.archived_bytes())
         };
-        let Some(used) = self.context.replica.read(on_pacemakers) else {
+        let Some(used) = self.context.read(on_pacemakers) else {
             return Ok(());
         };
         let store = self.packages.store.clone();
@@ -186,7 +186,7 @@ impl BackupRunner {
     pub(super) fn archive(&self, (application, service): &ServiceKey) -> Archive {
         let archive =
             |state: &State| Some(state.backups_of(*application, service)?.archive.clone());
-        self.context.replica.read(archive).unwrap_or_default()
+        self.context.read(archive).unwrap_or_default()
     }
 
     pub(super) async fn wal_reader(

@@ -30,7 +30,7 @@ impl BackupRunner {
         let is_directory = |state: &State| state.is_directory(due.application, &due.service);
         let purpose = match due.order.moves {
             Some(moves) if task == [RECEIVE] => ClientPurpose::FilesOn(moves.to),
-            _ if self.context.replica.read(is_directory) => ClientPurpose::Files,
+            _ if self.context.read(is_directory) => ClientPurpose::Files,
             _ => ClientPurpose::Database,
         };
         let (task, flags) = task.split_at(1);

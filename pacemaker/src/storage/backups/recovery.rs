@@ -92,7 +92,7 @@ impl BackupRunner {
             )
         })?;
         let plan = |state: &State| plan(state, order, &chain, failures);
-        let (others, task) = self.context.replica.read(plan)?;
+        let (others, task) = self.context.read(plan)?;
         let source = InputFailure::default();
         let input = source
             .watch(self.read_files(chain.files))

@@ -44,7 +44,7 @@ impl BackupRunner {
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let keeps_replaced = self.has_protocol(ProtocolVersion::THIRD);
         let is_lost = |state: &State| state.is_lost(due.application, &due.service);
-        if !transfer.is_directory() && !self.is_loaded(due) && self.context.replica.read(is_lost) {
+        if !transfer.is_directory() && !self.is_loaded(due) && self.context.read(is_lost) {
             transfer.create().await?;
         }
         if let Some(backup) = backup.filter(|_| !keeps_replaced && transfer.has_client()) {
@@ -176,7 +176,7 @@ impl BackupRunner {
 
     /// True if an earlier attempt has loaded all data.
     fn is_loaded(&self, due: &DueBackup) -> bool {
-        self.context.replica.read(|state| {
+        self.context.read(|state| {
             state
                 .pending_order(due.application, &due.service, due.order.order)
                 .is_some_and(|order| order.stage.is_some())
@@ -229,7 +229,7 @@ impl BackupRunner {
     ) -> Option<(Load, String)> {
         let reports = self.leader.local_reports().await.ok()?;
         let find = |state: &State| state.node_of_data(application, service);
-        let (node, name) = self.context.replica.read(find)?;
+        let (node, name) = self.context.read(find)?;
         let load = reports.hearts.get(&node)?.report.load;
         (load.memory_total > 0).then_some((load, name))
     }

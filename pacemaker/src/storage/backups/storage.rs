@@ -32,7 +32,7 @@ impl BackupRunner {
             content,
             location,
         };
-        let current = self.context.replica.read(|state| {
+        let current = self.context.read(|state| {
             let buckets = state.buckets();
             let number = buckets.current?;
             // These names help people who look for a backup in the bucket after the cluster is lost.
@@ -121,7 +121,6 @@ impl BackupRunner {
         let usage = |state: &State| state.nightly_usage(due.application, &due.service);
         let usage = self
             .context
-            .replica
             .read(usage)
             .filter(|_| due.order.is_scheduled_backup())?;
         let store = self.packages.store.clone();
@@ -138,7 +137,7 @@ impl BackupRunner {
             return;
         };
         let surplus = |state: &State| state.surplus_backups(usage.total.saturating_sub(budget));
-        for backup in self.context.replica.read(surplus) {
+        for backup in self.context.read(surplus) {
             let (application, service, number) =
                 (backup.application, &backup.service, backup.number);
             tracing::warn!(%application, %service, number, "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_SPACE}");
@@ -209,7 +208,7 @@ pub(crate) async fn read(
 
 fn open(context: &ClusterContext, bucket: u32) -> io::Result<Store> {
     let known = |state: &State| state.buckets().known.get(&bucket).cloned();
-    let bucket = context.replica.read(known);
+    let bucket = context.read(known);
     let bucket =
         bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
     Store::open(&bucket, &context.sealer, TOTAL_TIMEOUT)

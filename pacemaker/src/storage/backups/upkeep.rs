@@ -83,7 +83,7 @@ impl Duty for Discards {
                 .backups_of(application, service)
                 .is_some_and(|one| one.discarded.contains(&due.order.order))
         };
-        if !self.0.context.replica.read(is_due) {
+        if !self.0.context.read(is_due) {
             return AttemptOutcome::Done;
         }
         if let Err(error) = with_permit(&self.0.permits.backups, self.0.delete_replaced(due)).await
@@ -128,7 +128,7 @@ impl BackupRunner {
 
     /// Deletes the objects of deleted backups, as recorded in the state. Other objects in a bucket stay.
     pub(crate) async fn sweep(self) {
-        let abandoned = self.context.replica.read(State::abandoned_objects);
+        let abandoned = self.context.read(State::abandoned_objects);
         for (number, keys) in abandoned {
             if let Err(error) = self.delete(number, keys).await {
                 tracing::warn!(bucket = number, %error, "could not delete old backups from a bucket; trying again in an hour");

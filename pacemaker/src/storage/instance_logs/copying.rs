@@ -13,12 +13,12 @@ use common::id::{InstanceId, NodeId};
 use common::node::{Node, NodeState, Role};
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, stream};
-use host::{error_chain, remove_if_present};
+use host::{blocking, error_chain, remove_if_present};
 use logs::{Chunk, StoredLog};
 use pacemaker_client::tls::wall_clock;
 use pacemaker_client::{LogChunk, LogPosition};
 use reqwest::{RequestBuilder, Response, StatusCode};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::InstanceLogs;
@@ -55,8 +55,7 @@ fn copier(heart: NodeId, pacemakers: impl Iterator<Item = u64>) -> Option<u64> {
 impl InstanceLogs {
     /// Copies new output until `stop`.
     pub(crate) async fn copy(self, proposer: Proposer, stop: CancellationToken) {
-        let mut interval = tokio::time::interval(COPY_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(COPY_INTERVAL);
         let mut progress = BTreeMap::new();
         let mut pruned_at = Instant::now();
         let rounds = async {
@@ -203,14 +202,6 @@ async fn send(request: RequestBuilder) -> io::Result<Option<Response>> {
         Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
         response => response.map(Some).map_err(io::Error::other),
     }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(io::Error::other)?
 }
 
 #[cfg(test)]

@@ -15,11 +15,10 @@ use crate::config::ROUTER_SECRET_HEADER;
 use crate::connections::activity::Activity;
 use crate::connections::client::Client;
 use crate::http::bypass::BodyFraming;
-use crate::http::headers;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
-use crate::http::target;
 use crate::http::upload::{RequestBody, Upload};
+use crate::http::{headers, target};
 use crate::rules::paths;
 
 /// A request that may have to be sent again.

@@ -12,7 +12,7 @@ use futures_util::{StreamExt as _, stream};
 use super::{ACTION, BackupArguments};
 use crate::commands::service::make_set;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 use crate::terminal::output::{ago, local};
 use crate::terminal::suggestion::typed_application;
 
@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(3_600);
 pub(super) async fn prepare(
     connection: &Connection,
     arguments: &BackupArguments,
-) -> Result<Vec<String>, CommandError> {
+) -> CommandResult<Vec<String>> {
     // This refuses users who may not back up the cluster.
     super::view(connection).await?;
     let (before, progress) = (applications(connection).await?, &connection.progress);
@@ -115,7 +115,7 @@ fn describe_omission(
 }
 
 /// All applications, without the managed servers.
-async fn applications(connection: &Connection) -> Result<Vec<ApplicationView>, CommandError> {
+async fn applications(connection: &Connection) -> CommandResult<Vec<ApplicationView>> {
     let mut all = connection
         .client
         .applications(None, None)

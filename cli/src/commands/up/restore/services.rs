@@ -15,7 +15,7 @@ use crate::commands::service::backup::ServiceRef;
 use crate::commands::service::restore::RestoreTarget;
 use crate::commands::service::{describe_restore, follow_order, order_restore};
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::suggestion::typed_application;
 
 /// How the name of an object begins that belongs to an archive, and is no backup by itself.
@@ -35,7 +35,7 @@ struct LostService<'a> {
 pub(super) async fn restore_missing(
     connection: &Connection,
     backup_time: Timestamp,
-) -> Result<bool, CommandError> {
+) -> CommandResult<bool> {
     let client = &connection.client;
     let found = tokio::try_join!(
         client.applications(None, None),
@@ -44,7 +44,7 @@ pub(super) async fn restore_missing(
     let (applications, mut newer) = found.map_err(connection.failed(ACTION))?;
     newer.unknown.retain(|backup| backup.at > backup_time);
     for failure in &newer.failures {
-        connection.progress.line(&format!("notice: {failure}"));
+        connection.inform(&format!("notice: {failure}"));
     }
     let lost = applications.iter().flat_map(|application| {
         let services = application
@@ -60,7 +60,7 @@ pub(super) async fn restore_missing(
     let restores = stream::iter(lost).map(async |lost| {
         let restored = lost.restore(&newer.unknown).await?;
         let (typed, name) = (typed_application(lost.application), &lost.service.name);
-        connection.progress.line(&match &restored {
+        connection.inform(&match &restored {
             Some(service) => describe_restore(lost.application, service),
             None => format!(
                 "could not restore `{name}`: `pm service show {typed} {name}` says what you can do"
@@ -74,10 +74,7 @@ pub(super) async fn restore_missing(
 
 impl LostService<'_> {
     /// Adopts the newest of the `unknown` backups, and lets the cluster choose. If that fails, tries each backup.
-    async fn restore(
-        &self,
-        unknown: &[UnknownBackup],
-    ) -> Result<Option<ServiceView>, CommandError> {
+    async fn restore(&self, unknown: &[UnknownBackup]) -> CommandResult<Option<ServiceView>> {
         let (connection, application, name) =
             (self.connection, self.application, &self.service.name);
         let action = format!("restore `{name}` of `{}`", application.name);
@@ -119,11 +116,7 @@ impl LostService<'_> {
         Ok(None)
     }
 
-    async fn adopt(
-        &self,
-        backup: &UnknownBackup,
-        action: &str,
-    ) -> Result<ServiceView, CommandError> {
+    async fn adopt(&self, backup: &UnknownBackup, action: &str) -> CommandResult<ServiceView> {
         let request = AdoptRequest {
             application: self.application.id,
             service: self.service.name.clone(),
@@ -145,13 +138,10 @@ impl LostService<'_> {
     }
 
     /// Prints a failure, so that the next source can be tried. Only Ctrl-C ends the whole restore.
-    fn report(
-        &self,
-        outcome: Result<ServiceView, CommandError>,
-    ) -> Result<Option<ServiceView>, CommandError> {
+    fn report(&self, outcome: CommandResult<ServiceView>) -> CommandResult<Option<ServiceView>> {
         match outcome {
             Err(error) if error.code != "interrupted" => {
-                self.connection.progress.line(&format!(
+                self.connection.inform(&format!(
                     "notice: could not {}: {}",
                     error.action, error.reason
                 ));

@@ -12,7 +12,7 @@ use common::node::{Node, NodeState};
 
 use super::ACTION;
 use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::error::CommandResult;
 
 /// The most entries of the log that a pacemaker may lack and still count as caught up.
 const LAG_MAX: u64 = 100;
@@ -28,7 +28,7 @@ pub(super) struct ClusterHealth {
 }
 
 impl ClusterHealth {
-    pub(super) async fn read(connection: &Connection) -> Result<Self, CommandError> {
+    pub(super) async fn read(connection: &Connection) -> CommandResult<Self> {
         let client = &connection.client;
         let read = tokio::try_join!(
             client.cluster_status(),

@@ -12,12 +12,12 @@ const ONE: InstanceId = InstanceId(1);
 
 const ALL_FREE: PortCheck = PortCheck {
     is_free: |_| true,
-    is_silent: |_| true,
+    has_no_listener: |_| true,
 };
 
 const NONE_FREE: PortCheck = PortCheck {
     is_free: |_| false,
-    is_silent: |_| false,
+    has_no_listener: |_| false,
 };
 
 /// A node with one instance that is laid out.

@@ -4,7 +4,6 @@
 //! other, and a part of a key is masked too.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::ops::Range;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
@@ -27,12 +26,8 @@ pub(crate) struct Masks {
     longest: usize,
 }
 
-/// Does not show the secrets.
-impl fmt::Debug for Masks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Masks")
-    }
-}
+// Does not show the secrets.
+common::debug_fields!(Masks);
 
 impl Masks {
     /// The masks for these secrets; none if there are none. This takes a while for long ones.

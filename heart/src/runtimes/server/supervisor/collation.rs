@@ -6,10 +6,10 @@ use std::io;
 use std::process::Command;
 
 use common::manifest::service::ADMINISTRATOR;
+use host::blocking;
 use tokio_postgres::Client;
 
 use super::member::{Member, log};
-use super::standby::blocking;
 use crate::runtimes::server::conversion::{REINDEX, SESSION};
 use crate::runtimes::server::postgres::{major_of_data, program_for};
 use crate::runtimes::server::{input, run};

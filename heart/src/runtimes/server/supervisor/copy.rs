@@ -7,6 +7,7 @@ use std::process::Stdio;
 
 use common::replication::{Lineage, Partner, ServerStage};
 use common::size::ByteSize;
+use host::blocking;
 use host::{free_bytes, sync_directory};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -15,7 +16,6 @@ use tokio::process::Command;
 use super::disk::FREE_MIN_BYTES;
 use super::member::{Member, log, standby_signal};
 use super::process::connection_to;
-use super::standby::blocking;
 use crate::machine::clock::BootTime;
 use crate::runtimes::server::PASSWORD;
 use crate::runtimes::server::postgres::{LIVE, newest, remove_partial_copies};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::replication::ServerDuty;
+use host::blocking;
 use host::free_bytes;
 use tokio::time::timeout;
 
 use super::member::{Member, sleep};
-use super::standby::blocking;
 
 /// The free space below which a disk counts as full: three segments of the log.
 pub(super) const FREE_MIN_BYTES: u64 = 48 << 20;

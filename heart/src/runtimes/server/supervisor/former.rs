@@ -7,10 +7,10 @@ use std::process::{Command, Stdio};
 
 use common::replication::Lineage;
 use common::wal_archive::position;
+use host::blocking;
 use host::{remove_if_present, sync_directory};
 
 use super::member::{FORCED, Member, log, standby_signal};
-use super::standby::blocking;
 use crate::runtimes::server::postgres::{LIVE, major_of_data, program_for};
 
 /// The line of the control file that identifies a database and all its copies.

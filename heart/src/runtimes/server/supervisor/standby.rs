@@ -1,8 +1,8 @@
 //! The work of a server that is not the primary: follows the primary, or deletes its own data.
 
 use std::convert::Infallible;
+use std::fs;
 use std::time::Duration;
-use std::{fs, io};
 
 use common::replication::{Lineage, Partner, ServerStage, SupervisorRequest};
 use common::wal_archive::SLOT;
@@ -180,11 +180,4 @@ async fn keep_recent_log(member: &Member) -> Infallible {
         let applied = round.await.map(|row| earlier = row.get(0));
         sleep(applied.map_or(RETRY_DELAY, |()| WAL_RETENTION)).await;
     }
-}
-
-/// Runs work that may block for long on another thread.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
 }

@@ -13,7 +13,7 @@ use common::time::{Span, Timestamp};
 use super::{ReplicationStep, StepReplication};
 use crate::records::applications::Application;
 use crate::records::nodes::NodeRecord;
-use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::replication::{Replication, StandbyPhase};
 use crate::state::State;
 
@@ -176,10 +176,7 @@ impl State {
             .as_ref()
             .is_some_and(|one| one.destination.is_some())
         {
-            return Err(reject(
-                RejectionCode::Busy,
-                format!("`{}` is being moved", server.name),
-            ));
+            return Err(RejectionCode::Busy.with(format!("`{}` is being moved", server.name)));
         }
         let icu = |node: Option<NodeId>| self.nodes.get(&node?).and_then(icu_of);
         if icu(Some(node)).is_none() || icu(Some(node)) != icu(server.data_node) {
@@ -187,7 +184,7 @@ impl State {
                 "{} has another version of ICU or of `pm`, so it cannot be a standby: remove the standby to move the database there",
                 self.describe_node(node)
             );
-            return Err(reject(RejectionCode::NotOffered, reason));
+            return Err(RejectionCode::NotOffered.with(reason));
         }
         Ok(())
     }

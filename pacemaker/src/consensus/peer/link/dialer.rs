@@ -10,7 +10,7 @@ use common::protocol::ProtocolVersion;
 use host::{Backoff, error_chain};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Connection, Event, Lane, Shared, State};
@@ -221,8 +221,7 @@ impl Dialer {
     /// Returns when the peer has been silent for too long. Large messages may take long, so on their link, only TCP
     /// notices a silent peer.
     async fn watch(&self, received: &AtomicU64) {
-        let mut interval = tokio::time::interval(PING_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(PING_INTERVAL);
         let mut last = (0, Instant::now());
         loop {
             interval.tick().await;
