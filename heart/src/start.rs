@@ -123,29 +123,27 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     config.check().map_err(Error::Config)?;
     // Ends all tasks of this heart, even if one of them panics.
     let stopping = shutdown.child_token();
-    let stored_state = find(config.clone(), stopping.clone()).await?;
+    let stored = find(config.clone(), stopping.clone()).await?;
     let (clock, metrics) = (Clock::start(), Metrics::new());
-    let contact = Arc::new(contact(clock, &stored_state, config.node_ttl));
+    let contact = Arc::new(contact(clock, &stored, config.node_ttl));
     let (executor, events) = Executor::new(
         &config,
-        stored_state.packages,
-        stored_state.runs,
-        Arc::clone(&stored_state.planner),
+        stored.packages,
+        stored.runs,
+        Arc::clone(&stored.planner),
         Arc::clone(&metrics),
         stopping.clone(),
     );
     // The first report must be complete, because an empty one would mean that all instances are gone.
-    let (publish, snapshot) = watch::channel(Snapshot::of(
-        stored_state.assignment.as_ref(),
-        &stored_state.local,
-    ));
-    let (newest, assignments) = watch::channel(stored_state.assignment.map(Arc::new));
-    supervise_adopted(&executor, &stored_state.local, &assignments);
+    let first = Snapshot::of(stored.assignment.as_ref(), &stored.local);
+    let (publish, snapshot) = watch::channel(first);
+    let (newest, assignments) = watch::channel(stored.assignment.map(Arc::new));
+    supervise_adopted(&executor, &stored.local, &assignments);
     let context = pacemaker_context(&config, clock, &contact, &stopping);
     let follower = Follower {
         context: context.clone(),
         newest,
-        key: stored_state.key,
+        key: stored.key,
     };
     let (monitor, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
     let observations = Observations {
@@ -156,17 +154,15 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         contact: Arc::clone(&contact),
         clock,
     };
-    let counters = observations.counters();
-    let reporter =
-        observations.reporter(context, &config, stored_state.lease, &stored_state.planner);
+
+    let reporter = observations.reporter(context, &config, stored.lease, &stored.planner);
     let (routes, wake_requests) = http::routes(&executor, config.token_hashes);
     let main_loop = MainLoop {
         wake_requests,
-
-        local: stored_state.local,
-        journal: stored_state.journal,
+        local: stored.local,
+        journal: stored.journal,
         executor: executor.clone(),
-        boot_id: stored_state.boot_id,
+        boot_id: stored.boot_id,
         clock,
         contact,
         fence: FenceRule::new(config.fence_exclusive),
@@ -186,12 +182,12 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         main_loop,
         executor,
         stopping,
-        lock: stored_state.lock,
+        lock: stored.lock,
     };
     Ok(Running {
         routes,
+        counters: observations.counters(),
         metrics: Arc::new(move |names| observations.text(names)),
-        counters,
         instance_address,
         finished: tokio::spawn(tasks.run()),
     })
@@ -259,13 +255,13 @@ impl Observations {
 
 /// The contact of an earlier heart. If it is unknown, the adopted instances have one TTL until a pacemaker must
 /// respond.
-fn contact(clock: Clock, stored_state: &StoredState, configured: Span) -> Contact {
-    let cluster_ttl = stored_state
+fn contact(clock: Clock, stored: &StoredState, configured: Span) -> Contact {
+    let cluster_ttl = stored
         .assignment
         .as_ref()
         .map_or(Span(0), |stored| stored.node_ttl);
     let longest = clock.now().after(node_ttl(cluster_ttl, configured));
-    let lease = stored_state.lease.as_ref();
+    let lease = stored.lease.as_ref();
     let known = lease
         .map(LeaseFile::until)
         .filter(|until| *until > BootTime(0));

@@ -90,11 +90,8 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
         let not_copied = others
             .iter()
             .map(|one| format!("The data of `{}` cannot be copied. ", one.name));
-        let warning: String = replaces
-            .into_iter()
-            .chain(not_copied)
-            .chain(stops)
-            .collect();
+        let sentences = replaces.into_iter().chain(not_copied);
+        let warning: String = sentences.chain(stops).collect();
         confirm::ask(
             warning.trim(),
             to.as_str(),

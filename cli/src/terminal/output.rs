@@ -172,11 +172,13 @@ mod tests {
     #[test]
     fn durations_are_formatted_compactly() {
         for (milliseconds, text) in [
-            (0, "0 ms"),
-            (9_999, "9999 ms"),
-            (10_950, "10.9 s"),
-            (300_000, "5m 0s"),
-            (7_384_000, "2h 3m"),
+            (250, "250ms"),
+            (1_500, "1.5s"),
+            (2_000, "2s"),
+            (119_999, "119s"),
+            (300_000, "5m"),
+            (7_384_000, "2h"),
+            (172_800_000, "2d"),
         ] {
             assert_eq!(Span(milliseconds).rounded(), text);
         }

@@ -117,15 +117,8 @@ async fn run_command(
     sender: &mpsc::Sender<Bytes>,
     cancelled: &CancellationToken,
 ) -> Result<RunEnd, Failure> {
-    let HeartRun {
-        mut assigned,
-        command,
-        terminal,
-        keeps_output,
-        beside,
-        job: _,
-        is_delegated,
-    } = run;
+    let (mut assigned, terminal) = (run.assigned, run.terminal);
+    let (beside, is_delegated) = (run.beside, run.is_delegated);
     if is_delegated {
         executor.make_empty_directory(&assigned).await?;
     } else if beside.is_none() {
@@ -148,16 +141,12 @@ async fn run_command(
         .await
         .map_err(not_started("prepare the masking of secrets"))?;
     let one_off = OneOff {
-        command,
+        command: run.command,
         streams: theirs,
         is_delegated,
     };
     let process = match beside {
-        Some(inputs) => {
-            executor
-                .start_in_instance(inputs, &assigned, one_off)
-                .await?
-        }
+        Some(id) => executor.start_in_instance(id, &assigned, one_off).await?,
         None => {
             executor
                 .start(standalone_launch(assigned, one_off, cancelled))
@@ -177,7 +166,7 @@ async fn run_command(
         writer
     });
     let output_tasks = outputs.into_iter().map(|(kind, file)| {
-        let keep_output = keeps_output && kind == FrameKind::Output;
+        let keep_output = run.keeps_output && kind == FrameKind::Output;
         let masks = masks.clone().filter(|_| !keep_output);
         let masker = masks.map(Masker::new);
         tokio::spawn(print(

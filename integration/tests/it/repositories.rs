@@ -160,12 +160,11 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
 
+    let push = push_event("acme/shop", "main");
     let hook = connect(&dev, &forge, &[]).await?;
     wait_for_body(&dev, "first").await?;
     forge.push("main", "second").await?;
-    let forged = hook
-        .send("push", &push_event("acme/shop", "main"), "guess")
-        .await?;
+    let forged = hook.send("push", &push, "guess").await?;
     assert_eq!(forged.0, 403, "{}", forged.1);
     let other = hook
         .deliver("push", &push_event("acme/bakery", "main"))
@@ -175,20 +174,10 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
         .deliver("push", &push_event("acme/shop", "idea"))
         .await?;
     assert_eq!(idea, (200, "`idea` is not deployed.\n".to_owned()));
-    assert_eq!(
-        hook.deliver("ping", &push_event("acme/shop", "main"))
-            .await?
-            .0,
-        200
-    );
+    assert_eq!(hook.deliver("ping", &push).await?.0, 200);
     assert_eq!(body(&dev, "shop").await?, "first");
 
-    assert_eq!(
-        hook.deliver("push", &push_event("acme/shop", "main"))
-            .await?
-            .0,
-        202
-    );
+    assert_eq!(hook.deliver("push", &push).await?.0, 202);
     wait_for_body(&dev, "second").await?;
     eventually("the forge has heard of it", || async {
         let statuses = forge.statuses().ok()?;
@@ -199,12 +188,7 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     .await?;
 
     // Somebody sends once more what he has seen.
-    assert_eq!(
-        hook.deliver("push", &push_event("acme/shop", "main"))
-            .await?
-            .0,
-        202
-    );
+    assert_eq!(hook.deliver("push", &push).await?.0, 202);
     let fetched = dev.pm(&["repository", "fetch", "shop"]).await?.success()?;
     assert!(fetched.stdout.contains("release 2"), "{}", fetched.stdout);
     let output = dev.pm(&["repository", "show", "shop"]).await?.success()?;
@@ -227,18 +211,11 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
         "{}",
         again.stdout
     );
-    assert_eq!(
-        hook.deliver("push", &push_event("acme/shop", "main"))
-            .await?
-            .0,
-        202
-    );
+    assert_eq!(hook.deliver("push", &push).await?.0, 202);
     let disconnect = ["repository", "disconnect", "shop"];
     dev.pm(&disconnect).await?.success()?;
     assert_eq!(
-        hook.deliver("push", &push_event("acme/shop", "main"))
-            .await?
-            .0,
+        hook.deliver("push", &push).await?.0,
         403,
         "strangers are not told whether there is a repository"
     );

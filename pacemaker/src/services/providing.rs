@@ -222,11 +222,7 @@ impl ServiceDuty {
     }
 
     async fn execute(&self, work: &ServiceWork) -> io::Result<ServiceCredentials> {
-        let ClusterContext {
-            replica,
-            sealer,
-            programs,
-        } = &self.context;
+        let (replica, sealer) = (&self.context.replica, &self.context.sealer);
         let mut credentials = ServiceCredentials::new();
         for service in &work.services {
             let named = |error: io::Error| {
@@ -275,7 +271,7 @@ impl ServiceDuty {
                 is_managed,
                 issued: replica.read(|state| state.all_credentials(work.application, service)),
                 sealer: Arc::clone(sealer),
-                programs: Arc::clone(programs),
+                programs: Arc::clone(&self.context.programs),
             };
             let provider = provider(&request).map_err(named)?;
             match work.goal {

@@ -54,12 +54,8 @@ impl Shared {
         };
         fs::create_dir(&collected).map_err(disk)?;
         let mut logged = 0;
-        for source in assigned
-            .images
-            .iter()
-            .map(|image| &image.source)
-            .collect::<BTreeSet<_>>()
-        {
+        let sources = assigned.images.iter().map(|image| &image.source);
+        for source in sources.collect::<BTreeSet<_>>() {
             let target = collected.join(source.key());
             if let ImageSource::Registry { reference, digest } = source {
                 let pulling = pull(reference, digest.as_deref(), &registries, &target);

@@ -209,10 +209,8 @@ impl Caller {
             let request = match request::build(&origin, &next.method, &next.uri, now) {
                 Ok(request) => request,
                 Err(error) => {
-                    return (
-                        CronResult::Failed,
-                        format!("the request is not valid HTTP: {error}"),
-                    );
+                    let message = format!("the request is not valid HTTP: {error}");
+                    return (CronResult::Failed, message);
                 }
             };
             let stream = match first.take() {
