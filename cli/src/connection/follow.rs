@@ -322,7 +322,7 @@ mod tests {
         };
         assert_eq!(
             step_line(JobKind::Deploy, &step),
-            "  healthy    ok      42 ms"
+            "  healthy    ok      42ms"
         );
     }
 }

@@ -261,13 +261,13 @@ mod tests {
     #[test]
     fn durations_are_formatted_with_one_unit() {
         for (milliseconds, description) in [
-            (0, "0 ms"),
-            (234, "0.2 s"),
-            (9_999, "9.9 s"),
-            (10_000, "10 s"),
-            (200_000, "3 min"),
-            (7_200_000, "2 h"),
-            (864_000_000, "10 days"),
+            (0, "0ms"),
+            (234, "234ms"),
+            (9_999, "9.9s"),
+            (10_000, "10s"),
+            (200_000, "3m"),
+            (7_200_000, "2h"),
+            (864_000_000, "10d"),
         ] {
             assert_eq!(Span(milliseconds).rounded(), description);
         }

@@ -67,7 +67,7 @@ async fn a_package_that_does_not_fit_is_refused_before_it_is_fetched() {
     let failed = node.wait_failed(1, FailureCode::Disk).await;
 
     let message = failed.failure.unwrap().message;
-    for part in ["too full", "MB are free", "make room"] {
+    for part in ["too full", "B are free", "make room"] {
         assert!(message.contains(part), "{message}");
     }
     assert!(!node.pacemaker.memory().downloads.contains_key(&digest));

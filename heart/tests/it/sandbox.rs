@@ -144,7 +144,7 @@ async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
     let greedy = [
         (
             "x=xxxxxxxx; while :; do x=$x$x; done",
-            "used more than its 64 MB of memory",
+            "used more than its 64 MiB of memory",
         ),
         (
             "f() { f | f; }; f",
@@ -152,7 +152,7 @@ async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
         ),
         (
             "i=0; while [ $i -lt 200 ]; do head -c 100000 /dev/zero >> file; i=$((i+1)); done; exec sleep 1000",
-            "of files in addition to its package, but its limit is 5 MB",
+            "of files in addition to its package, but its limit is 5 MiB",
         ),
     ];
     let mut instances = vec![inputs(&node, 6, 1, "exec sleep 1000")];

@@ -62,11 +62,11 @@ const FAULTS: [(&str, &[&str]); 17] = [
     ("module", &["No module named 'flask_of_tomorrow'"]),
     ("signal", &["SIGSEGV"]),
     ("sleeps", &["did not listen on port"]),
-    ("memory", &["used more than its 250 MB of memory"]),
+    ("memory", &["used more than its 250 MiB of memory"]),
     ("forks", &["more than its 30 processes and threads"]),
     (
         "disk",
-        &["of files in addition to its package", "its limit is 5 MB"],
+        &["of files in addition to its package", "its limit is 5 MiB"],
     ),
     (
         "long-line",
@@ -161,7 +161,7 @@ async fn release_that_crashes_after_deployment_is_rolled_back() -> Result<()> {
 
     assert_eq!(body(&dev, "victim").await?, "good");
     let status = dev.pm(&["status", "victim"]).await?.success()?.stdout;
-    let cause = "release 2 kept crashing, so the previous version became current again";
+    let cause = "release 2 kept crashing, so the previous release became current again";
     assert!(status.contains(cause), "{status}");
     assert!(status.contains("exited with code 7"), "{status}");
     assert!(status.contains("out of ideas"), "{status}");

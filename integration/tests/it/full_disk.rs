@@ -167,7 +167,7 @@ async fn package_too_large_for_the_disk_leaves_space_for_other_changes() -> Resu
     let large = TestApp::site("large", "large")?;
     std::fs::write(large.path().join("site/noise"), noise(LARGE_BYTES))?;
     let output = dev.pm(&["deploy", large.argument()?]).await?.failure()?;
-    for part in ["the disk of", "MB are free", "make room"] {
+    for part in ["the disk of", "B are free", "make room"] {
         ensure!(output.stderr.contains(part), "{}", output.stderr);
     }
 
@@ -233,8 +233,8 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
     })
     .await?;
     for (command, reason) in [
-        ("service restore shop --yes", "MB of disk space free"),
-        ("service restore shop --into check", "MB of disk space free"),
+        ("service restore shop --yes", "B of disk space free"),
+        ("service restore shop --into check", "B of disk space free"),
         ("delete shop --yes", "could not make a final backup"),
     ] {
         let text = dev

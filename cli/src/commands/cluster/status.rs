@@ -167,7 +167,7 @@ mod tests {
         let text = human(&status);
         assert!(text.contains("leader     node 1, term 3"), "{text}");
         assert!(text.contains("all but 4, 5"), "{text}");
-        assert!(text.contains("5 GB"), "{text}");
+        assert!(text.contains("5 GiB"), "{text}");
         assert!(text.contains("release    1\n"), "{text}");
         assert!(text.contains("1 (0.1.0)"), "{text}");
         assert!(text.ends_with("All is well.\n"), "{text}");

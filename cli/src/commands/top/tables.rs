@@ -177,7 +177,7 @@ mod tests {
 
         let lines: Vec<&str> = text.lines().collect();
         let cells: Vec<&str> = lines[1].split_whitespace().collect();
-        let expected = "busy default 1000 0.6 12 ms 0 B 10 MB 100 MB 150 %";
+        let expected = "busy default 1000 0.6 12ms 0 B 9.5 MiB 100 MiB 150 %";
         assert_eq!(cells.join(" "), expected);
         assert!(lines[2].starts_with("idle"), "{text}");
         assert!(lines[3].contains("do not respond: 3;"), "{text}");

@@ -56,7 +56,7 @@ async fn machines_join_immediately_after_the_leaders_clock_was_ahead() -> Result
         let status = cluster.pm(&["cluster", "status"]).await.ok()?;
         let output = |line: &str| {
             let is_named = line.contains("clock") && line.contains(&name);
-            is_named && line.contains("60 min ahead")
+            is_named && line.contains("60m ahead")
         };
         (status.code == Some(3) && status.stdout.lines().any(output)).then_some(())
     })

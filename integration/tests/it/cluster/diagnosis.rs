@@ -95,7 +95,7 @@ async fn bad_network_clock_skew_and_slow_disks_are_reported_with_remedies() -> R
     cluster
         .reports(
             leader,
-            &[&format!("clock of {name} is 2 days ahead"), "timedatectl"],
+            &[&format!("clock of {name} is 2d ahead"), "timedatectl"],
         )
         .await?;
     eventually("its own log names the clock", || async {

@@ -101,7 +101,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     );
     let output = pm(dev, "service show shop").await?;
     assert!(
-        output.contains("every 24 h, the last 7 are kept"),
+        output.contains("every 24h, the last 7 are kept"),
         "{output}"
     );
     assert!(output.contains("test restore succeeded"), "{output}");

@@ -96,7 +96,7 @@ async fn import_variables(dev: &DevProcess) -> Result<()> {
     assert!(!output.contains("overrides"), "{output}");
     let list = dev.pm(&["env", "list", "shop"]).await?.success()?.stdout;
     assert!(
-        list.contains("LEVEL") && !list.contains("DATABASE_URL"),
+        list.contains("LEVEL") && list.contains("service db") && !list.contains("(overridden)"),
         "{list}"
     );
     Ok(())

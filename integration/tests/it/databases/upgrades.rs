@@ -134,7 +134,7 @@ async fn soak_upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<(
 
     fs::write(disk.ballast(), vec![0; 250 << 20])?;
     let refused = machine.upgrade(&[]).await?.failure()?.stderr;
-    assert!(refused.contains("MB of disk space free"), "{refused}");
+    assert!(refused.contains("MiB of disk space free"), "{refused}");
     for step in STEPS[2..6].repeat(rounds(1, 1, 2)) {
         fs::write(disk.ballast(), "")?;
         let number = machine.start_upgrade(false).await?;

@@ -144,7 +144,7 @@ fn is_skewed(ahead_ms: i64) -> bool {
     ahead_ms.unsigned_abs() > CLOCK_DIFFERENCE_MAX.0
 }
 
-/// `12 s ahead of`, in one unit.
+/// `12s ahead of`, in one unit.
 pub(super) fn describe(ahead_ms: i64) -> String {
     // A clock that is an hour off is measured as a little less.
     let amount = Span(ahead_ms.unsigned_abs().saturating_mul(1001) / 1000).rounded();
@@ -203,8 +203,8 @@ mod tests {
         assert_eq!(
             messages(&[0, 3_600_500, 3], &[(7, -12_345)]),
             [
-                "The clock of node 2 () is 60 min ahead of that of node 1 (), the leader: run NTP on every machine.",
-                "The clock of node 7 () is 12.3 s behind that of node 1 (), the leader: run NTP on every machine.",
+                "The clock of node 2 () is 60m ahead of that of node 1 (), the leader: run NTP on every machine.",
+                "The clock of node 7 () is 12s behind that of node 1 (), the leader: run NTP on every machine.",
             ]
         );
         // Either of two clocks may be the right one.
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(
             problems,
             [
-                "The clock of node 1 (), the leader, is 24 h ahead of those of most pacemakers: set it right, because crons use it."
+                "The clock of node 1 (), the leader, is 24h ahead of those of most pacemakers: set it right, because crons use it."
             ]
         );
     }

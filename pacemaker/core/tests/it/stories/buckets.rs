@@ -231,8 +231,7 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     let problems = |world: &World| world.state.problems_of_backups(world.now);
 
     let help = "To make one now, run `pm service backup hello uploads`.";
-    let failed =
-        "hello: The last backup of `uploads` failed less than a minute ago: the disk is full.";
+    let failed = "hello: The last backup of `uploads` failed 0ms ago: the disk is full.";
     assert_eq!(problems(&world), [format!("{failed} {help}")]);
     back_up(&mut world, "first");
     assert_eq!(problems(&world), [""; 0], "its test is still to come");
@@ -243,7 +242,7 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     assert_eq!(problems(&world), [""; 0]);
     world.now = world.now.after(Span::seconds(49 * 3_600));
     let overdue =
-        "hello: The last backup of `uploads` was made 2 days ago, and the next one is overdue.";
+        "hello: The last backup of `uploads` was made 2d ago, and the next one is overdue.";
     assert_eq!(problems(&world), [format!("{overdue} {help}")]);
 }
 

@@ -137,7 +137,7 @@ fn simulated_node_loss_accounts_for_memory_and_changes_nothing() {
         (0, 1, 2),
         "{loss:?}"
     );
-    assert!(loss.short_of_memory[0].contains("lack 350 MB"), "{loss:?}");
+    assert!(loss.short_of_memory[0].contains("lack 333 MiB"), "{loss:?}");
     assert_eq!(
         world.state.rebalancing(&world.reports),
         [],
