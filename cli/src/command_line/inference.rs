@@ -11,7 +11,7 @@ use super::{Arguments, help, other_platforms, wait};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::projects::current;
-use crate::terminal::output::Output;
+use crate::terminal::output::{Format, Output};
 use crate::terminal::progress::Progress;
 use crate::terminal::suggestion::typed;
 
@@ -22,6 +22,8 @@ pub(crate) struct IncompleteLine {
     gap: usize,
     /// The index of the first positional argument.
     first: Option<usize>,
+    /// The index of the last one.
+    last: Option<usize>,
 }
 
 impl IncompleteLine {
@@ -37,11 +39,12 @@ impl IncompleteLine {
         let lines = std::iter::once(literal).chain(other_platforms::interpretations(&words));
         lines
             .filter_map(|words| Self::find_gap(&root, words))
-            .find(|line| line.with("any").is_some())
+            .filter(|line| line.with("any").is_some())
+            .min_by_key(|line| !line.is_safe())
     }
 
     fn find_gap(mut verb: &Command, words: Vec<String>) -> Option<Self> {
-        let (mut gap, mut first) = (0, None);
+        let (mut gap, mut first, mut last) = (0, None, None);
         let mut rest = words.iter().enumerate().skip(1);
         while let Some((index, word)) = rest.next().filter(|(_, word)| *word != "--") {
             if takes_value(verb, word) {
@@ -50,9 +53,15 @@ impl IncompleteLine {
                 (verb, gap) = (inner, index + 1);
             } else if !word.starts_with('-') {
                 first.get_or_insert(index);
+                last = Some(index);
             }
         }
-        help::is_application(verb.get_positionals().next()?).then_some(Self { words, gap, first })
+        help::is_application(verb.get_positionals().next()?).then_some(Self {
+            words,
+            gap,
+            first,
+            last,
+        })
     }
 
     fn words_with<'a>(&'a self, application: &'a str) -> Vec<&'a str> {
@@ -67,12 +76,25 @@ impl IncompleteLine {
 
     /// The completed line, after saying which application it is for. None outside of a project.
     pub(crate) fn complete(&self) -> CommandResult<Option<Arguments>> {
+        if !self.is_safe() {
+            return Ok(None);
+        }
         Ok(self.application()?.and_then(|name| {
             let arguments = self.with(&name)?;
             let progress = Progress::new(Output::new(arguments.global.format));
             progress.line(&format!("using `{name}`, the application of this project"));
             Some(arguments)
         }))
+    }
+
+    /// False if the line may be meant for another application, or would destroy data without naming it.
+    pub(super) fn is_safe(&self) -> bool {
+        let own = self.words.split(|word| word == "--").next();
+        let has = |flag: &str| own.is_some_and(|own| own.iter().any(|word| word == flag));
+        let is_silent = self
+            .with("any")
+            .is_some_and(|line| line.global.format == Format::Json);
+        !(has("-a") || has("-w") || is_silent && has("--yes"))
     }
 
     /// The error if the line could not be completed. The parser takes `A=1` for a misspelled name.
@@ -120,9 +142,13 @@ impl IncompleteLine {
             return Ok(None);
         };
         // In `pm env unset blog`, the variable is missing, not the application.
+        // In `pm env set A=1 blog`, it comes last.
+        let candidate = self
+            .first
+            .filter(|first| !self.words[*first].contains('='))
+            .or(self.last);
         let is_named = |name: &str| {
-            self.first
-                .is_some_and(|first| self.words[first].eq_ignore_ascii_case(name))
+            candidate.is_some_and(|index| self.words[index].eq_ignore_ascii_case(name))
         };
         let has_application = listed?.iter().any(|view| is_named(&view.name)) || is_named(&name);
         Ok((!has_application).then_some(name))

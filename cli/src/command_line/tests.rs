@@ -20,9 +20,11 @@ const RENAMED: [(&str, &str); 5] = [
 /// Parses a line as in the directory of the project `here`.
 fn parse(line: &str) -> Option<String> {
     let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
-    let arguments = Arguments::read(words.clone())
-        .ok()
-        .or_else(|| IncompleteLine::new(&words)?.with("here"))?;
+    let arguments = Arguments::read(words.clone()).ok().or_else(|| {
+        IncompleteLine::new(&words)
+            .filter(IncompleteLine::is_safe)?
+            .with("here")
+    })?;
     Some(format!("{arguments:?}"))
 }
 
@@ -110,6 +112,8 @@ fn application_is_inserted_after_the_verb() {
     }
     assert!(!parse("pm status").unwrap().contains("\"here\""));
     assert_eq!(parse("pm workspace delete"), None);
+    assert_eq!(parse("pm run bash -a staging"), None);
+    assert_eq!(parse("pm delete --yes --format json"), None);
 }
 
 fn write_verb(text: &mut String, path: &str, verb: &Command) {

@@ -63,7 +63,8 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> CommandResul
         }
         JobVerb::Follow { job } => {
             let view = follow(connection, *job, &format!("finish job {job}")).await?;
-            let names = names(connection).await?;
+            // The exit code is that of the job, even if the names cannot be read.
+            let names = names(connection).await.unwrap_or_default();
             let named = NamedJob::new(&view, &view.job, &names);
             connection.print(&named, |_| ended(&view.job, &view.urls))
         }

@@ -37,10 +37,12 @@ pub(crate) fn application(
             .filter(is_from_here)
             .map(|view| view.name.as_str())
             .collect();
-        if let Ok(Some(_)) = manifest::find(ACTION, directory) {
+        // A manifest with a wrong file name is reported, because the search would continue in another project.
+        if !matches!(manifest::find(ACTION, directory), Ok(None)) {
             let name = default_name(directory)?;
-            if deployed.is_empty() || find(&name).is_some() {
-                return Ok(Some(name));
+            let is_ours = find(&name).map(|view| project(directory).is_known(&view.origins));
+            if deployed.is_empty() || is_ours == Some(true) {
+                return Ok((is_ours != Some(false)).then_some(name));
             }
         }
         if !deployed.is_empty() {

@@ -97,6 +97,14 @@ async fn directory_never_stands_for_the_application_of_another_project() -> Resu
             .contains("using `blog`")
     );
     assert_eq!(pm(&dev, &second, "env unset site").await?.code, Some(2));
+    assert_eq!(pm(&dev, &second, "env set A=1 site").await?.code, Some(2));
+
+    let namesake = TestApp::site("site", "hello")?;
+    assert_eq!(pm(&dev, namesake.path(), "restart").await?.code, Some(2));
+    fs::create_dir(first.join("api"))?;
+    fs::write(first.join("api/Manifest.yml"), "")?;
+    let nested = pm(&dev, &first.join("api"), "restart").await?.failure()?;
+    assert!(nested.stderr.contains("rename Manifest.yml"), "{nested:?}");
 
     pm(&dev, &second, "deploy --name news").await?.success()?;
     assert!(

@@ -15,7 +15,7 @@ use self::wire::RespClient;
 use super::account::{Account, object};
 use super::beside::{SideDatabase, Swap};
 use super::transfer::{Content, ImportTarget, spawn_reader, spawn_writer};
-use super::{CheckResult, CreateResult, Provider, ServiceRequest, await_greeting};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest};
 use crate::consensus::thread::spawn_blocking;
 
 pub(super) struct Redis;
@@ -142,13 +142,12 @@ impl Provider for Redis {
     }
 
     async fn check(&self, request: ServiceRequest) -> CheckResult {
-        let offer = request.offer()?.clone();
         let checking = spawn_blocking(move || {
             let mut client = open_client(&request)?;
             save_accounts(&mut client)?;
             client.info(b"server")
         });
-        let info = await_greeting(&offer, checking).await???;
+        let info = checking.await??;
         let mut lines = info.lines();
         let version = lines.find_map(|line| line.strip_prefix("redis_version:"));
         Ok(format!("Redis {}", version.unwrap_or_default()))

@@ -28,13 +28,13 @@ fn human(status: &ClusterStatus) -> String {
         .leader
         .map_or_else(|| "none".to_owned(), |leader| format!("node {leader}"));
     let mut text = format!(
-        "cluster    {}\nleader     {leader}, term {}\ncommitted  {}, applied {} on node {}\nrelease    {}\n\n",
+        "cluster    {}\nleader     {leader}, term {}\ncommitted  {}, applied {} on node {}\nprotocol   {}\n\n",
         status.id,
         status.term,
         status.committed,
         status.applied,
         status.answered_by,
-        release(status),
+        describe_protocol(status),
     );
     text.push_str(&table(
         &[
@@ -64,7 +64,7 @@ fn human(status: &ClusterStatus) -> String {
 }
 
 /// The protocol version in use, and what a later one waits for.
-fn release(status: &ClusterStatus) -> String {
+fn describe_protocol(status: &ClusterStatus) -> String {
     let active = status.protocol;
     let known = status.members.iter().map(|member| member.known_release);
     let Some(newest) = known.flatten().max().filter(|newest| *newest > active) else {
@@ -168,7 +168,7 @@ mod tests {
         assert!(text.contains("leader     node 1, term 3"), "{text}");
         assert!(text.contains("all but 4, 5"), "{text}");
         assert!(text.contains("5 GiB"), "{text}");
-        assert!(text.contains("release    1\n"), "{text}");
+        assert!(text.contains("protocol   1\n"), "{text}");
         assert!(text.contains("1 (0.1.0)"), "{text}");
         assert!(text.ends_with("All is well.\n"), "{text}");
 
@@ -180,7 +180,7 @@ mod tests {
         };
         status.members.push(upgraded);
         let text = human(&status);
-        let waits = "release    1, until every pacemaker supports 2: waiting for node 1\n";
+        let waits = "protocol   1, until every pacemaker supports 2: waiting for node 1\n";
         assert!(text.contains(waits), "{text}");
 
         status.problems.push("node 2 is silent".to_owned());

@@ -47,7 +47,9 @@ pub(super) async fn run(connection: &Connection, arguments: &PromoteArguments) -
         }
     };
     finish(connection, &started, &action, arguments.detach).await?;
-    for line in connection.application(name).await?.routing {
+    // The promotion has succeeded, even if this request fails.
+    let view = connection.application(name).await;
+    for line in view.map(|view| view.routing).unwrap_or_default() {
         connection.inform(&line);
     }
     Ok(())

@@ -24,14 +24,25 @@ impl RespClient {
     pub(super) fn open(offer: &Offer, password: &str) -> io::Result<Self> {
         let socket = connect((offer.hostname.as_str(), offer.port).to_socket_addrs()?)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.set_read_timeout(Some(CONNECT_LIMIT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
         let mut client = Self {
             reader: BufReader::new(socket.try_clone()?),
             writer: BufWriter::new(socket),
         };
         let user = offer.username.as_bytes();
-        client.execute(&[b"AUTH", user, password.as_bytes()])?;
+        let greeted = client.execute(&[b"AUTH", user, password.as_bytes()]);
+        if greeted
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        {
+            let (hostname, port) = (&offer.hostname, offer.port);
+            return Err(io::Error::other(format!(
+                "{hostname}:{port} does not answer"
+            )));
+        }
+        greeted?;
+        client.reader.get_ref().set_read_timeout(Some(TIMEOUT))?;
         Ok(client)
     }
 
