@@ -46,7 +46,7 @@ use crate::sandbox::network::Network;
 pub(crate) use apt::APT_LAYER;
 pub(crate) use data::DataDirectories;
 pub use group::{Group, LimitEvents};
-pub(crate) use image::name_of;
+pub(crate) use image::descriptor_path;
 pub use image::{ImageRoot, VolumeMount};
 pub use kept::KeptMounts;
 pub(crate) use kept::open_below;

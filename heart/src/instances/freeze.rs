@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::execute::Executor;
 use crate::machine::directories::{Directories, WorkDirectory, run_directories};
 use crate::process::shim::{FrozenProcesses, ProcessRecord, StoredSpecification};
-use crate::sandbox::name_of;
+use crate::sandbox::descriptor_path;
 
 /// The name of the socket in the client's `/tmp`.
 const SOCKET: &str = "freeze.socket";
@@ -38,7 +38,7 @@ struct Freezer {
 
 /// Lets a client that is about to start freeze its application, until the result is dropped. Without sandboxes, the
 /// writers are unknown.
-pub(crate) fn offer(
+pub(crate) fn serve(
     executor: &Executor,
     client: &mut AssignedInstance,
 ) -> io::Result<Option<AbortOnDropHandle<()>>> {
@@ -75,7 +75,7 @@ fn listen(directory: &Path) -> io::Result<UnixListener> {
     fs::create_dir_all(directory)?;
     // The real path may be too long for a socket.
     let directory = File::open(directory)?;
-    let path = name_of(&directory).join(SOCKET);
+    let path = descriptor_path(&directory).join(SOCKET);
     let listener = UnixListener::bind(&path)?;
     fs::set_permissions(path, Permissions::from_mode(0o666))?;
     Ok(listener)

@@ -124,7 +124,7 @@ async fn run_command(
     } else if beside.is_none() {
         executor.make_directory(&assigned, cancelled).await?;
     }
-    let freezer = is_delegated.then(|| super::freeze::offer(executor, &mut assigned));
+    let freezer = is_delegated.then(|| super::freeze::serve(executor, &mut assigned));
     let _freezer = freezer
         .transpose()
         .map_err(not_started("create its socket"))?;

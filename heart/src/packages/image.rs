@@ -29,7 +29,7 @@ use serde::Deserialize;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::process::shim::find_tool;
-use crate::sandbox::{name_of, open_below};
+use crate::sandbox::{descriptor_path, open_below};
 
 /// The directory of a package with its images.
 pub(crate) const IMAGES: &str = ".pm-images";
@@ -170,9 +170,14 @@ impl<'a> StoredImage<'a> {
             let copied = opened.map_err(io::Error::from).and_then(|source| {
                 tree.replace(Path::new(sandbox_path), |path| {
                     if source.metadata()?.is_dir() {
-                        return package::copy_tree(&name_of(&source), path, target.deployed, owner);
+                        return package::copy_tree(
+                            &descriptor_path(&source),
+                            path,
+                            target.deployed,
+                            owner,
+                        );
                     }
-                    fs::copy(name_of(&source), path).and_then(|_| set_owner(path, owner))
+                    fs::copy(descriptor_path(&source), path).and_then(|_| set_owner(path, owner))
                 })
             });
             copied.map_err(|error| {

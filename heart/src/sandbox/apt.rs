@@ -10,7 +10,7 @@ use nix::mount::MsFlags;
 use rustix::fs::OFlags;
 
 use super::build::{attach, bind, under_root};
-use super::{Files, NODE_SETTINGS, Sandbox, name_of, open_below, read_only};
+use super::{Files, NODE_SETTINGS, Sandbox, descriptor_path, open_below, read_only};
 
 /// The directory of a package with the files of its Debian packages.
 pub(crate) const APT_LAYER: &str = ".pm-apt";
@@ -71,8 +71,8 @@ impl Sandbox {
         };
         if matches!(self.files, Files::Own(_)) {
             // The application must not change the layer after it has been checked.
-            bind(&name_of(&all), &name_of(&all))?;
-            read_only::apply(&name_of(&open()?))?;
+            bind(&descriptor_path(&all), &descriptor_path(&all))?;
+            read_only::apply(&descriptor_path(&open()?))?;
         }
         for (part, sandbox_path) in [("usr", "/usr"), ("etc", NODE_SETTINGS)] {
             // The application may have replaced them with links.
@@ -80,8 +80,8 @@ impl Sandbox {
             let Ok(layer) = open_below(&package, &path, OFlags::PATH | OFlags::DIRECTORY) else {
                 continue;
             };
-            check_public(&name_of(&layer), &Path::new("/").join(part))?;
-            let options = format!("lowerdir={}:/{part}", name_of(&layer).display());
+            check_public(&descriptor_path(&layer), &Path::new("/").join(part))?;
+            let options = format!("lowerdir={}:/{part}", descriptor_path(&layer).display());
             attach(
                 None,
                 &under_root(site, Path::new(sandbox_path)),

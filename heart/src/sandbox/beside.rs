@@ -14,7 +14,7 @@ use crate::machine::processes::ProcessIdentity;
 
 impl Sandbox {
     /// Puts future children of the calling process into the instance's PID namespace.
-    pub(crate) fn join_list(&self) -> io::Result<()> {
+    pub(crate) fn join_pid_namespace(&self) -> io::Result<()> {
         // Without root, the instance's user exists only in the user namespace that the heart's user owns.
         let owned = match geteuid().is_root() {
             true => CloneFlags::empty(),

@@ -100,7 +100,7 @@ impl Sandbox {
             // Other instances could then change the paths that are used by name.
             return Err(io::Error::other("it is a link to the root directory"));
         }
-        Ok(bind(&name_of(&source), &name_of(&target))?)
+        Ok(bind(&descriptor_path(&source), &descriptor_path(&target))?)
     }
 
     /// Opens a directory of the image. Missing ones are created for the image's user.
@@ -127,13 +127,13 @@ fn open_inside(root: &File, directory: &Path) -> io::Result<File> {
 fn remove_link(root: &File, path: &Path) {
     if let Some((parent, name)) = path.parent().zip(path.file_name())
         && let Ok(parent) = open_inside(root, parent)
-        && name_of(&parent).join(name).is_symlink()
+        && descriptor_path(&parent).join(name).is_symlink()
     {
         unlinkat(parent, name, AtFlags::empty()).ok();
     }
 }
 
 /// A path that leads to an open file.
-pub(crate) fn name_of(file: &impl AsFd) -> PathBuf {
+pub(crate) fn descriptor_path(file: &impl AsFd) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_fd().as_raw_fd()).into()
 }

@@ -12,7 +12,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use serde::{Deserialize, Serialize};
 
 use super::build::bind;
-use super::{name_of, with_context};
+use super::{descriptor_path, with_context};
 
 /// The kept directories of a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl KeptMounts {
             let mount = || -> io::Result<()> {
                 let source = open_below(&store, path, flags)?;
                 let target = File::from(openat2(&home, path, flags, Mode::empty(), resolve)?);
-                Ok(bind(&name_of(&source), &name_of(&target))?)
+                Ok(bind(&descriptor_path(&source), &descriptor_path(&target))?)
             };
             mount().map_err(with_context(&format!(
                 "the kept directory {}",

@@ -62,14 +62,14 @@ impl Admin {
     async fn make_three(&mut self) -> Result<Value> {
         let created = self.init().await?;
         self.start(1)?;
-        self.lists(1).await?;
+        self.wait_for_nodes(1).await?;
         for machine in [2, 3] {
             let token = self.json(&["cluster", "token", "--roles", ALL]).await?;
             self.join(machine, text(&token["join_command"])?)?;
             // One after the other, so that each machine's node has its number.
-            self.lists(machine.into()).await?;
+            self.wait_for_nodes(machine.into()).await?;
         }
-        self.has_voters(3).await?;
+        self.wait_for_voters(3).await?;
         Ok(created)
     }
 
@@ -162,7 +162,7 @@ impl Admin {
     }
 
     /// Waits until so many pacemakers vote.
-    async fn has_voters(&self, count: usize) -> Result<Value> {
+    async fn wait_for_voters(&self, count: usize) -> Result<Value> {
         eventually(&format!("{count} pacemakers vote"), || async {
             let status = self.json(&["cluster", "status"]).await.ok()?;
             let members = status["members"].as_array()?;
@@ -237,7 +237,7 @@ impl Admin {
     }
 
     /// Waits until the cluster lists so many active nodes.
-    async fn lists(&self, count: usize) -> Result<Vec<Value>> {
+    async fn wait_for_nodes(&self, count: usize) -> Result<Vec<Value>> {
         eventually(&format!("{count} nodes are listed"), || async {
             let nodes = self.json(&["node", "list"]).await.ok()?;
             let nodes = nodes.as_array()?.clone();
@@ -310,10 +310,10 @@ async fn machines_join_with_one_command_each() -> Result<()> {
     let created = admin.init().await?;
     let first_command = text(&created["join_command"])?.to_owned();
     admin.start(1)?;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
 
     admin.join(2, &first_command)?;
-    admin.lists(2).await?;
+    admin.wait_for_nodes(2).await?;
     let output = admin.refused(3, &first_command).await?;
     assert!(output.contains("could not join the cluster"), "{output}");
     assert!(output.contains("pm cluster token"), "{output}");
@@ -325,14 +325,14 @@ async fn machines_join_with_one_command_each() -> Result<()> {
 
     let token = admin.json(&["cluster", "token", "--roles", ALL]).await?;
     admin.join(3, text(&token["join_command"])?)?;
-    let nodes = admin.lists(3).await?;
+    let nodes = admin.wait_for_nodes(3).await?;
     let names: Vec<&str> = nodes
         .iter()
         .filter_map(|node| node["description"]["name"].as_str())
         .collect();
     assert_eq!(names, ["machine-1", "machine-2", "machine-3"]);
 
-    let status = admin.has_voters(3).await?;
+    let status = admin.wait_for_voters(3).await?;
     assert_eq!(status["id"], created["cluster"]);
     let output = admin.pm(&["cluster", "status"]).await?.success()?.stdout;
     assert!(output.contains("All is well."), "{output}");
@@ -352,7 +352,7 @@ async fn login_requires_the_ca_certificate_or_its_fingerprint() -> Result<()> {
     let mut admin = Admin::new()?;
     let created = admin.init().await?;
     admin.start(1)?;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
     let url = text(&created["api"])?;
     let token = text(&created["administrator_token"])?;
     let other = admin.directory.path().join("another-person");
@@ -421,7 +421,7 @@ impl Admin {
     async fn join_a_heart(&mut self) -> Result<()> {
         let token = self.json(&["cluster", "token", "--roles", "heart"]).await?;
         self.join(2, text(&token["join_command"])?)?;
-        self.lists(2).await?;
+        self.wait_for_nodes(2).await?;
         Ok(())
     }
 
@@ -430,7 +430,7 @@ impl Admin {
         let mut admin = Self::new()?;
         admin.init().await?;
         admin.start(1)?;
-        admin.lists(1).await?;
+        admin.wait_for_nodes(1).await?;
         admin.join_a_heart().await?;
         let mut site = TestApp::site("hello", "one")?;
         site.set("/instances/0/quantity", 4.into())?;
@@ -446,14 +446,14 @@ async fn machine_without_roles_gets_those_of_its_token() -> Result<()> {
     let mut admin = Admin::new()?;
     admin.init().await?;
     admin.start(1)?;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
     let token = admin
         .json(&["cluster", "token", "--roles", "router"])
         .await?;
 
     admin.join(2, &format!("pm agent --join {}", text(&token["token"])?))?;
 
-    let nodes = admin.lists(2).await?;
+    let nodes = admin.wait_for_nodes(2).await?;
     assert_eq!(
         nodes[1]["description"]["roles"],
         serde_json::json!(["router"])
@@ -466,7 +466,7 @@ async fn drain_of_the_only_machine_asks_on_a_terminal_and_warns_in_a_script() ->
     let mut admin = Admin::new()?;
     admin.init().await?;
     admin.start(1)?;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
     let terminal = nix::pty::openpty(None, None)?;
     nix::unistd::write(&terminal.master, b"no\n")?;
 
@@ -476,7 +476,7 @@ async fn drain_of_the_only_machine_asks_on_a_terminal_and_warns_in_a_script() ->
         .stdin(terminal.slave)
         .output();
     let refused = PmOutput::from(drain.await?).failure()?.stderr;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
     let warned = admin.pm(&["node", "drain", "1"]).await?.success()?.stderr;
 
     ensure!(refused.contains("pm node drain 1 --yes"), "{refused}");
@@ -517,7 +517,7 @@ async fn an_empty_machine_leaves_and_is_forgotten() -> Result<()> {
     let answer = connection.get("web.hello.default.localhost", "/").await?;
     assert_eq!(answer.status, 200);
     admin.pm(&["node", "remove", "2"]).await?.success()?;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
     let missing = admin.pm(&["node", "show", "2"]).await?.failure()?;
     assert!(
         missing.stderr.contains("pm node list"),
@@ -569,7 +569,7 @@ async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<(
     .with_context(|| admin.logs())?;
     let problems = status["problems"].to_string();
     assert!(problems.contains("even number"), "{status}");
-    admin.lists(2).await?;
+    admin.wait_for_nodes(2).await?;
     admin.forget(3).await?;
     let nodes = admin.json(&["node", "list"]).await?;
     assert_eq!(nodes.as_array().map(Vec::len), Some(2), "{nodes}");
@@ -610,7 +610,7 @@ async fn certificates_renew_automatically_even_after_a_long_power_cut() -> Resul
     let mut admin = Admin::new()?;
     admin.init_with(&["--certificate-ttl", "8s"]).await?;
     admin.start(1)?;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
     admin.join_a_heart().await?;
 
     for machine in [1, 2] {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::domains::{
-    ADD, AddDomain as Added, CHECK, DomainChecked, DomainView, LIST, REMOVE,
+    ADD, AddDomain as AddDomainRequest, CHECK, DomainChecked, DomainView, LIST, REMOVE,
 };
 use common::id::{ApplicationId, HostPattern};
 use pacemaker_core::command::{AddDomain, Command, RemoveDomain};
@@ -41,7 +41,7 @@ fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
 
 async fn add(
     api: Arc<Api>,
-    call: Call<(ApplicationId, HostPattern), NoQuery, Added>,
+    call: Call<(ApplicationId, HostPattern), NoQuery, AddDomainRequest>,
 ) -> ApiResult<()> {
     let (application, name) = call.path;
     let command = Command::AddDomain(AddDomain {

@@ -106,9 +106,9 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
             return Err(Failure::forbidden());
         }
         // A verified certificate keeps the pacemakers from being used to reach internal services.
-        let is_verified =
+        let is_email_or_https =
             kind == ChannelKind::Email || address.to_ascii_lowercase().starts_with("https://");
-        if !is_verified && !caller.has_role(state, UserRole::Operator, Scope::Cluster) {
+        if !is_email_or_https && !caller.has_role(state, UserRole::Operator, Scope::Cluster) {
             return Err(invalid(
                 "Only an operator of the whole cluster may add a URL without https.",
             ));

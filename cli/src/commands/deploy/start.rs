@@ -28,8 +28,8 @@ impl Start<'_> {
             || !request.suggested_keep.is_empty()
             || !request.suggested_services.is_empty()
             || request.unless_unchanged;
-        let is_new = needs_v3 || request.revision.is_some();
-        if is_new && answer.as_ref().is_err_and(is_unknown_key) {
+        let has_newer_fields = needs_v3 || request.revision.is_some();
+        if has_newer_fields && answer.as_ref().is_err_and(is_unknown_field) {
             for service in &request.suggested_services {
                 self.connection.inform(&format!(
                     "notice: this cluster is too old to add databases by itself; if `{0}` lacks one, run `pm service create {0} {1} --plugin {2}`",
@@ -70,7 +70,7 @@ impl Start<'_> {
             let key = idempotency_key()?;
             match self.connection.client.deploy(request, &key).await {
                 // The caller recovers from these two.
-                Err(error) if is_unknown_key(&error) || is_unknown_package(&error) => {
+                Err(error) if is_unknown_field(&error) || is_unknown_package(&error) => {
                     Ok(Err(error))
                 }
                 result => result.map(Ok).map_err(self.connection.failed(self.action)),
@@ -107,7 +107,7 @@ impl Start<'_> {
 }
 
 /// True if the cluster has not been upgraded yet, and does not know origins or revisions.
-fn is_unknown_key(error: &pacemaker_client::Error) -> bool {
+fn is_unknown_field(error: &pacemaker_client::Error) -> bool {
     let problem = error.problem();
     problem.is_some_and(|problem| problem.code == "body_invalid")
 }

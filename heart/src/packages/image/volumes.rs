@@ -11,7 +11,7 @@ use host::{create_private_directory, remove_if_present, set_owner, sync_director
 use package::ImageTree;
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with, syncfs};
 
-use crate::sandbox::name_of;
+use crate::sandbox::descriptor_path;
 
 /// The directory next to the service in which a volume is filled. Only the heart can enter it.
 const STAGING_DIR: &str = "@filling";
@@ -33,7 +33,7 @@ pub(crate) fn create(
     create_private_directory(&staging)?;
     let staged = staging.join("volume");
     match tree.resolve(Path::new(&volume.path), OFlags::DIRECTORY) {
-        Ok(original) => copy(&name_of(&original).join("."), &staged)?,
+        Ok(original) => copy(&descriptor_path(&original).join("."), &staged)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             fs::create_dir(&staged)?;
             fs::set_permissions(&staged, fs::Permissions::from_mode(0o755))?;

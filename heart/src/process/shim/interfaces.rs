@@ -81,7 +81,7 @@ pub(crate) fn run_tool(name: &str, arguments: &[&str], input: &str) -> io::Resul
     if child.wait()?.success() {
         return written;
     }
-    let messages = fs::read_to_string(crate::sandbox::name_of(&messages))?;
+    let messages = fs::read_to_string(crate::sandbox::descriptor_path(&messages))?;
     let parts: Vec<&str> = messages.split_whitespace().collect();
     Err(io::Error::other(format!("{name}: {}", parts.join(" "))))
 }

@@ -88,7 +88,7 @@ fn prepare(sandbox: &Sandbox) -> io::Result<Namespaces> {
     if sandbox.beside.is_some() {
         // This process ends with process 1 of the instance.
         return sandbox
-            .join_list()
+            .join_pid_namespace()
             .map(|()| Namespaces { init: None, users });
     }
     sandbox.limit()?;

@@ -36,7 +36,7 @@ async fn cluster_comes_back_from_the_backup_that_the_manual_describes() -> Resul
     let parts = ["-czf", backup, "node.json", "tls", "pacemaker"];
     tar(&admin.data(1), &parts)?;
     admin.start(1)?;
-    admin.has_voters(3).await?;
+    admin.wait_for_voters(3).await?;
 
     // All machines are lost, and one is put in place of the first.
     admin.kill().await?;

@@ -50,7 +50,7 @@ impl Admin {
         }
         self.stop_one(machine).await?;
         self.start(machine)?;
-        self.has_voters(3).await?;
+        self.wait_for_voters(3).await?;
         for load in loads {
             load.wait_for(REQUESTS).await?;
             load.stop().await.all_answered()?;
@@ -67,7 +67,7 @@ impl Admin {
     /// Starts leaders again until one of these leads.
     async fn ensure_leader_in(&mut self, machines: &[u64]) -> Result<()> {
         for _ in 0..HAND_OVERS {
-            let status = self.has_voters(3).await?;
+            let status = self.wait_for_voters(3).await?;
             let leader = status["leader"].as_u64().context("somebody leads")?;
             if machines.contains(&leader) {
                 return Ok(());
@@ -200,7 +200,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
     let second = Released::SECOND.program(directory)?;
     admin.init().await?;
     admin.start(1)?;
-    admin.lists(1).await?;
+    admin.wait_for_nodes(1).await?;
     admin.programs = [(2, second), (3, first)].into();
 
     let token = admin.json(&["cluster", "token", "--roles", ALL]).await?;
@@ -212,7 +212,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
             .json(&["cluster", "token", "--roles", "heart,router"])
             .await?;
         admin.join(machine, text(&token["join_command"])?)?;
-        admin.lists(count).await?;
+        admin.wait_for_nodes(count).await?;
     }
     let mut site = TestApp::site("hello", "one")?;
     site.set("/instances/0/quantity", 3.into())?;
@@ -227,7 +227,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
     ]
     .map(|release| release.0);
     let nodes = eventually("all have said their release", || async {
-        let nodes = admin.lists(3).await.ok()?;
+        let nodes = admin.wait_for_nodes(3).await.ok()?;
         let releases: Vec<_> = nodes.iter().map(|node| &node["release"]).collect();
         (releases == expected).then_some(nodes)
     })
@@ -299,8 +299,8 @@ async fn check_data_loads(released: Released) -> Result<()> {
     let child = admin.agent(1, &arguments)?.spawn()?;
     admin.agents.push((1, child));
 
-    admin.lists(1).await?;
-    let status = admin.has_voters(1).await?;
+    admin.wait_for_nodes(1).await?;
+    let status = admin.wait_for_voters(1).await?;
     assert_eq!(status["release"], ProtocolVersion::CURRENT.0, "{status}");
     for application in ["hello", "guestbook"] {
         let host = format!("web.{application}.default.{hostname}");

@@ -170,7 +170,7 @@ async fn users_see_only_their_own_applications() -> Result<()> {
     }
 
     // What she did stays on record, also when the pacemaker is gone that wrote it.
-    let status = admin.has_voters(3).await?;
+    let status = admin.wait_for_voters(3).await?;
     let leader = status["leader"].as_u64().context("one leads")?;
     admin.kill_one(u16::try_from(leader)?).await?;
     let audit = eventually("the others tell", || async {

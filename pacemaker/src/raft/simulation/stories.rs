@@ -27,7 +27,7 @@ pub(crate) enum Scenario {
     /// Links are cut one by one, and restored in another order.
     Swizzle,
     /// The leader is paused for seconds, and then continues.
-    DelayLeader,
+    PauseLeader,
     /// A follower accepts everything, but answers nothing.
     HungPeer,
     /// The group has one voter, then three, five, and three others, while processes are killed.
@@ -56,7 +56,7 @@ impl Scenario {
         Self::OneWay,
         Self::Bridge,
         Self::Swizzle,
-        Self::DelayLeader,
+        Self::PauseLeader,
         Self::HungPeer,
         Self::Members,
         Self::FlushFails,
@@ -80,7 +80,7 @@ impl Scenario {
             Self::KillLeader => crashes::kill_leader(&world).await,
             Self::KillAll => crashes::kill_all(&world).await,
             Self::PowerLoss => crashes::power_loss(&world).await,
-            Self::DelayLeader => crashes::pause_leader(&world).await,
+            Self::PauseLeader => crashes::pause_leader(&world).await,
             Self::PartitionLeader => links::partition_leader(&world).await,
             Self::OneWay => links::one_way(&world).await,
             Self::Bridge => links::bridge(&world).await,
@@ -108,7 +108,7 @@ impl Scenario {
             | Self::PartitionLeader
             | Self::OneWay
             | Self::Swizzle
-            | Self::DelayLeader
+            | Self::PauseLeader
             | Self::HungPeer
             | Self::FlushFails
             | Self::BitTurns

@@ -57,7 +57,7 @@ fn stalled_links_recover_in_any_order_in_simulation() {
 
 #[test]
 fn paused_leader_serves_no_stale_data_in_simulation() {
-    run_seeds(Scenario::DelayLeader, 4);
+    run_seeds(Scenario::PauseLeader, 4);
 }
 
 #[test]

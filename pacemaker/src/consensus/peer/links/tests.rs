@@ -66,7 +66,7 @@ async fn pending_request_fails_when_the_peer_moves() {
 }
 
 #[tokio::test]
-async fn unused_link_is_closed() {
+async fn link_to_a_removed_member_is_closed() {
     let listener = listen().await;
     let peers = peers();
     peers.set_members(&BTreeMap::from([(MEMBER, address_of(&listener))]));
