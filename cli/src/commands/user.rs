@@ -126,12 +126,12 @@ fn lines(roles: &[RoleView]) -> String {
     if roles.is_empty() {
         return "  no role\n".to_owned();
     }
-    let line = |role: &RoleView| format!("  {}\n", in_words(role));
+    let line = |role: &RoleView| format!("  {}\n", role_label(role));
     roles.iter().map(line).collect()
 }
 
 /// `developer of live/shop`.
-fn in_words(role: &RoleView) -> String {
+fn role_label(role: &RoleView) -> String {
     let scope = match (&role.workspace, &role.application) {
         (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
         (Some(workspace), None) => workspace.to_string(),
@@ -142,7 +142,7 @@ fn in_words(role: &RoleView) -> String {
 }
 
 fn describe_roles(roles: &[RoleView]) -> String {
-    let all: Vec<String> = roles.iter().map(in_words).collect();
+    let all: Vec<String> = roles.iter().map(role_label).collect();
     match all.is_empty() {
         true => "-".to_owned(),
         false => all.join(", "),

@@ -180,7 +180,7 @@ mod tests {
         let after = |seconds| lines.started + Duration::from_secs(seconds);
 
         assert_eq!(lines.line_at(1 << 20, after(4)), None);
-        let line = "uploading: 25 % of 200.00 MiB";
+        let line = "uploading: 25 % of 200 MiB";
         assert_eq!(lines.line_at(50 << 20, after(5)).as_deref(), Some(line));
         assert_eq!(lines.line_at(51 << 20, after(9)), None);
         assert!(lines.line_at(100 << 20, after(11)).is_some());

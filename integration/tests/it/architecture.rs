@@ -319,6 +319,7 @@ fn paths<'a>(code: &'a str, here: &[&'a str]) -> Vec<Vec<&'a str>> {
 }
 
 /// The modules that each module below `directory` names. All of a module's files count as one, without their tests.
+/// A module may use its own folder.
 fn imports(
     sources: &[Source],
     directory: &str,

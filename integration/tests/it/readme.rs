@@ -194,7 +194,7 @@ impl DevCluster {
         let directory = tempfile::tempdir().context("making a directory for a cluster")?;
         let ports = PortRange::take()?;
         let first = *ports.ports().start();
-        let output = std::fs::File::create(directory.path().join("said"))?;
+        let output = std::fs::File::create(directory.path().join("output"))?;
         let mut words = line.split_whitespace();
         let script = root().join(words.next().context("a script is typed")?);
         let child = Command::new(script)
@@ -215,8 +215,8 @@ impl DevCluster {
         })
     }
 
-    fn said(&self) -> String {
-        std::fs::read_to_string(self.directory.path().join("said")).unwrap_or_default()
+    fn output(&self) -> String {
+        std::fs::read_to_string(self.directory.path().join("output")).unwrap_or_default()
     }
 
     /// Ctrl-C; gives the exit code.
@@ -235,10 +235,10 @@ async fn cluster_section_works_as_written() -> Result<()> {
     let script = lines.next().context("a cluster is started first")?;
     let mut cluster = DevCluster::start(&script)?;
     eventually("the cluster runs", || async {
-        cluster.said().contains("The cluster runs").then_some(())
+        cluster.output().contains("The cluster runs").then_some(())
     })
     .await
-    .with_context(|| cluster.said())?;
+    .with_context(|| cluster.output())?;
     let config = cluster.directory.path().join("cluster/config");
 
     for line in lines {

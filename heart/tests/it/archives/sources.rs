@@ -343,8 +343,8 @@ fn oversized_source_is_refused_with_a_list_of_its_largest_files() {
     let error = Contents::from_source(&directory).unwrap_err();
 
     assert!(error.exceeds_limit());
-    let expected = "there are 10241.0 GiB to pack, but the limit is 8.0 GiB; \
-                    the largest files are data/disk.img (10240.0 GiB), data/more (1.0 GiB), app (0 bytes)";
+    let expected = "there are 10 TiB to pack, but the limit is 8 GiB; \
+                    the largest files are data/disk.img (10 TiB), data/more (1 GiB), app (0 B)";
     assert_eq!(error.to_string(), expected);
 }
 
