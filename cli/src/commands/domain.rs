@@ -21,6 +21,8 @@ pub(crate) enum DomainVerb {
         application: ApplicationName,
     },
     /// Add a domain to an application, besides those of its manifest.
+    ///
+    /// Point its DNS at a router. On a cluster from `pm up`, it then gets a certificate for https automatically.
     Add {
         /// The application.
         application: ApplicationName,

@@ -75,7 +75,7 @@ pub(crate) enum ServiceVerb {
     Restore(restore::RestoreArguments),
     /// Replace a service's data with the current data of another application, also in another workspace.
     Clone(clone::CloneArguments),
-    /// Add a service that the manifest does not ask for, even before the first deployment.
+    /// Add a database such as PostgreSQL, or another service, even before the first deployment.
     Create(change::CreateArguments),
     /// Let an application use a service of another application.
     Attach(change::AttachArguments),

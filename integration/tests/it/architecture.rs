@@ -350,7 +350,7 @@ fn imports(
         imports
             .entry(own.clone())
             .or_default()
-            .extend(imported.filter(|name| *name != own));
+            .extend(imported.filter(|name| *name != own && name != here[0]));
     }
     imports
 }
