@@ -10,7 +10,7 @@
 //!
 //! | task | reads | tells |
 //! |---|---|---|
-//! | `follow` | the pacemaker's assignment | the newest one, kept on disk (`kept_assignment`) |
+//! | `follow` | the pacemaker's assignment | the newest one, kept on disk (`stored_assignment`) |
 //! | `sync` | assignments, events, deadlines | actions, the journal, a snapshot |
 //! | tasks of `execute` and `build` | one action | events |
 //! | `report` | the snapshot | the pacemaker |
@@ -18,7 +18,7 @@
 //! | `network` | the assignment | the forwarders of instances, by files; the firewall |
 //! | the journal's thread | changed entries | who waits for the disk |
 //!
-//! Decisions are made in [`plan`] and [`local`], which are pure. Applications run under [`shim`]s and do not notice
+//! Decisions are made in `plan` and `local`, which are pure. Applications run under `shim`s and do not notice
 //! when the heart exits: the next one adopts them (`adopt`). The heart never decides where an instance belongs, and it
 //! continues with the last assignment while no pacemaker responds.
 

@@ -44,7 +44,7 @@ impl StoredLog {
         })
     }
 
-    /// The log at a [place](Self::place); none if the path is not such a place.
+    /// The log at a [place](Self::path_for); none if the path is not such a place.
     #[must_use]
     pub fn at(directory: PathBuf) -> Option<Self> {
         let number = |path: &Path| path.file_name()?.to_str()?.parse().ok();

@@ -21,7 +21,7 @@ pub struct NodeReports {
     pub routers: BTreeMap<NodeId, NodeReport<RouterReport>>,
     /// When a node last answered the leader's direct probe, which is a sign of life if reports are lost.
     pub probes: BTreeMap<NodeId, Timestamp>,
-    /// Routers that report whether they can connect to instances; see [`hear_router`](Self::hear_router).
+    /// Routers that report whether they can connect to instances; see [`record_router`](Self::record_router).
     #[serde(default)]
     pub telling: BTreeSet<NodeId>,
     /// When most routers last could not connect to an instance on a node. New instances prefer other nodes.

@@ -4,7 +4,7 @@
 //!
 //! | Files | Are | Kinds |
 //! |---|---|---|
-//! | [`whole`] | named by their digest; arrive in parts, are verified and never change. [`push`] brings one to a majority, [`fetch`] gets what is lacking | [`packages`] |
+//! | [`immutable`] | named by their digest; arrive in parts, are verified and never change. [`push`] brings one to a majority, [`fetch`] gets what is lacking | [`packages`] |
 //! | [`growing`] | named by a number; written piece by piece, read and followed meanwhile | [`job_logs`], the same on all pacemakers; [`cron_logs`], where the request was made |
 //!
 //! Every file leaves room for the log on its disk ([`disk_space`]); one that does not fit is refused with an explanation.

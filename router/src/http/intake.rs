@@ -83,7 +83,7 @@ impl Intake {
         }
     }
 
-    /// True if the next bytes must be [held](Self::hold) instead of going straight to hyper.
+    /// True if the next bytes must be [held](Self::buffer) instead of going straight to hyper.
     pub(crate) fn is_buffering(&self) -> bool {
         !self.buffered.is_empty()
     }

@@ -64,7 +64,7 @@ impl Requests {
         proxy::serve(worker, client, &self.bodies, request)
     }
 
-    /// Serves HTTP/1; returns the socket when the connection [rests](WatchedConnection::may_rest).
+    /// Serves HTTP/1; returns the socket when the connection [rests](WatchedConnection::can_park).
     pub(crate) async fn serve_http_1(
         self,
         stream: ClientStream,

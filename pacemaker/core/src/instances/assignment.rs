@@ -265,7 +265,7 @@ impl State {
 }
 
 impl State {
-    /// The URLs of each type with a port. [`Addresses::complete`](crate::applications::Addresses::complete) adds the
+    /// The URLs of each type with a port. [`Addresses::complete_urls`](crate::applications::Addresses::complete_urls) adds the
     /// rest.
     fn public_urls(
         &self,

@@ -69,7 +69,7 @@ pub(crate) enum PeerResponse {
     },
     /// To [`Request::ReadIndex`].
     ReadIndex(u64),
-    /// To [`Request::NodeReports`].
+    /// To [`Request::Sightings`].
     Sightings(Box<NodeReports>),
     /// To [`Request::Status`].
     Status(Box<MemberStatus>),
