@@ -7,7 +7,7 @@
 //!                  cut into the steps of a Window ─► Record ─► pacemaker: the sum over all nodes
 //! ```
 //! A [`Moment`] contains the metrics of everything that was active. Two amounts can be combined in two ways: they
-//! belong to the same time ([`PeriodMetrics::beside`]), or one is later ([`PeriodMetrics::add_period`]).
+//! belong to the same time ([`PeriodMetrics::add_part`]), or one is later ([`PeriodMetrics::add_period`]).
 
 mod amount;
 mod codec;

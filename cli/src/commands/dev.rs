@@ -395,7 +395,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
-            .arg("dev::tests::a_role_that_panics_ends_the_process_within_a_second")
+            .arg("commands::dev::tests::a_role_that_panics_ends_the_process_within_a_second")
             .env(DATA, directory.path().join("data"))
             // Resolving a backtrace takes seconds in a debug build.
             .env("RUST_BACKTRACE", "0")

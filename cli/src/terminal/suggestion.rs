@@ -56,7 +56,7 @@ mod tests {
         assert_eq!(with_workspace("shop", &default), "shop");
         assert_eq!(with_workspace("shop", &live), "shop --workspace live");
         for workspace in [default, live] {
-            let command = command_with_yes("delete shop", &workspace);
+            let command = command_with_yes("app delete shop", &workspace);
             assert_eq!(
                 command,
                 format!("pm app delete shop --yes --workspace {workspace}")
