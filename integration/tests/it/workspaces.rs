@@ -88,7 +88,7 @@ async fn a_free_workspace_gives_its_applications_variables_machines_and_limits()
     assert!(
         pm(&dev, "--workspace sandbox why shop")
             .await?
-            .contains("sleeps after 360m")
+            .contains("sleeps after 6h")
     );
     assert!(pm(&dev, "job list").await?.contains("sandbox"));
     eventually("the usage has the request", || async {
