@@ -48,11 +48,21 @@ impl AwsRequest<'_> {
         AwsAuthorizer::new(&credential, self.service, self.region)
             .try_authorize(&mut signed, None)
             .map_err(io::Error::other)?;
-        let request = client.request(self.method, &self.url);
-        let request = request.headers(signed.headers().clone());
+        let request = || {
+            let request = client.request(self.method.clone(), &self.url);
+            request
+                .headers(signed.headers().clone())
+                .body(self.body.clone())
+        };
         let failed =
             |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
-        let answer = request.body(self.body).send().await.map_err(failed)?;
+        // Not all other requests are safe to repeat: IAM would create a second access key.
+        let sent = if self.service == "route53" {
+            pacemaker_client::retry::send(request).await
+        } else {
+            request().send().await
+        };
+        let answer = sent.map_err(failed)?;
         let status = answer.status();
         let response_text = answer.text().await.map_err(failed)?;
         if status.is_success() {

@@ -28,6 +28,7 @@ mod parts;
 pub mod registry;
 mod relay;
 mod removal;
+pub mod retry;
 pub mod rule_key;
 pub mod supervisor;
 pub mod tls;

@@ -1,5 +1,6 @@
 //! The client for registries of container images. Pacemakers resolve tags with it, and hearts pull layers.
 
+use std::path::Path;
 use std::time::Duration;
 
 use common::application::image::{ImageConfig, RegistryAccess};
@@ -11,7 +12,11 @@ use oci_client::errors::{OciDistributionError, OciErrorCode};
 use oci_client::manifest::{OciDescriptor, OciImageManifest};
 use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, Reference};
+use reqwest::StatusCode;
+use reqwest::header::WWW_AUTHENTICATE;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+
+use crate::retry::{is_transient_status, retry};
 
 /// The largest configuration. Its history makes it large, but rarely more than 100 kB.
 pub const CONFIG_MAX_BYTES: u64 = 4 << 20;
@@ -35,9 +40,11 @@ pub enum RegistryError {
     )]
     Denied(String),
     #[error(
-        "{0} refuses more requests for now: log in with `pm workspace registry add {0} --username NAME`, or use a mirror"
+        "{0} refuses more requests for now (429): log in with `pm workspace registry add {0} --username NAME`, or use a mirror"
     )]
     RateLimited(String),
+    #[error("{0} responded with {1}")]
+    Status(String, StatusCode),
     #[error("could not reach {0}: {1}")]
     Unreachable(String, String),
     #[error("{0} did not respond with a valid image")]
@@ -48,11 +55,19 @@ pub enum RegistryError {
     Write(#[source] std::io::Error),
 }
 
+impl RegistryError {
+    fn is_transient(&self) -> bool {
+        matches!(self, Self::RateLimited(_) | Self::Unreachable(..))
+            || matches!(self, Self::Status(_, status) if is_transient_status(*status))
+    }
+}
+
 /// An image in a registry.
 pub struct RemoteImage {
     client: Client,
     reference: Reference,
     login: RegistryAuth,
+    is_local: bool,
 }
 
 // Leaves out the login.
@@ -78,8 +93,9 @@ impl RemoteImage {
         if let Some(mirror) = &access.mirror {
             reference.set_mirror_registry(mirror.clone());
         }
+        let is_local = access.is_local();
         let client = Client::new(ClientConfig {
-            protocol: if access.is_local() {
+            protocol: if is_local {
                 ClientProtocol::Http
             } else {
                 ClientProtocol::Https
@@ -97,6 +113,7 @@ impl RemoteImage {
             client,
             reference,
             login,
+            is_local,
         })
     }
 
@@ -111,12 +128,13 @@ impl RemoteImage {
     /// # Errors
     /// If the registry does not have it, or does not respond.
     pub async fn digest(&self) -> Result<String, RegistryError> {
-        let digest = Box::pin(
-            self.client
-                .fetch_manifest_digest(&self.reference, &self.login),
-        )
-        .await;
-        digest.map_err(|error| self.explain(&error))
+        self.with_retries(|| async {
+            let digest = self
+                .client
+                .fetch_manifest_digest(&self.reference, &self.login);
+            digest.await.map_err(|error| self.explain(&error))
+        })
+        .await
     }
 
     /// The manifest under a digest, for this machine's processor.
@@ -128,8 +146,11 @@ impl RemoteImage {
         if self.reference.namespace().is_some() {
             pinned.set_mirror_registry(self.reference.resolve_registry().to_owned());
         }
-        let pulled = Box::pin(self.client.pull_image_manifest(&pinned, &self.login)).await;
-        let (manifest, _) = pulled.map_err(|error| self.explain(&error))?;
+        let pull = || async {
+            let pulled = self.client.pull_image_manifest(&pinned, &self.login).await;
+            pulled.map_err(|error| self.explain(&error))
+        };
+        let (manifest, _) = self.with_retries(pull).await?;
         let bytes = manifest
             .layers
             .iter()
@@ -150,17 +171,31 @@ impl RemoteImage {
     /// # Errors
     /// The same as [`manifest`](Self::manifest).
     pub async fn config(&self, digest: &str) -> Result<ImageConfig, RegistryError> {
-        let mut text = Vec::new();
-        self.download(&self.manifest(digest).await?.config, &mut text)
-            .await?;
-        serde_json::from_slice(&text).map_err(|_| self.invalid())
+        let manifest = self.manifest(digest).await?;
+        self.with_retries(|| async {
+            let mut text = Vec::new();
+            self.copy_blob(&manifest.config, &mut text).await?;
+            serde_json::from_slice(&text).map_err(|_| self.invalid())
+        })
+        .await
     }
 
-    /// Downloads a part of a manifest, and checks its size and its digest.
+    /// Downloads a part of a manifest to a file, and checks its size and its digest.
     ///
     /// # Errors
     /// If it is unavailable, or is not what the manifest says.
-    pub async fn download(
+    pub async fn download(&self, blob: &OciDescriptor, path: &Path) -> Result<(), RegistryError> {
+        self.with_retries(|| async {
+            let file = tokio::fs::File::create(path).await;
+            let mut file = file.map_err(RegistryError::Write)?;
+            let copied = self.copy_blob(blob, &mut file).await;
+            // Also after a failure: a pending write must not land in the next attempt's file.
+            copied.and(file.flush().await.map_err(RegistryError::Write))
+        })
+        .await
+    }
+
+    async fn copy_blob(
         &self,
         blob: &OciDescriptor,
         out: &mut (impl AsyncWrite + Unpin),
@@ -180,7 +215,65 @@ impl RemoteImage {
                 .ok_or_else(|| self.invalid())?;
             out.write_all(&chunk).await.map_err(RegistryError::Write)?;
         }
-        out.flush().await.map_err(RegistryError::Write)
+        Ok(())
+    }
+
+    async fn with_retries<T, F>(&self, request: impl Fn() -> F) -> Result<T, RegistryError>
+    where
+        F: Future<Output = Result<T, RegistryError>>,
+    {
+        let attempt = || async {
+            match Box::pin(request()).await {
+                Err(RegistryError::Denied(_)) => {}
+                outcome => return outcome,
+            }
+            // The library continues without a token if it cannot get one, so an outage looks like a refusal.
+            self.check_token_service().await?;
+            Box::pin(request()).await
+        };
+        Box::pin(retry(attempt, |outcome| {
+            outcome.as_ref().is_err_and(RegistryError::is_transient)
+        }))
+        .await
+    }
+
+    /// Requests a token, if the registry uses them, to learn the status that the library discards.
+    async fn check_token_service(&self) -> Result<(), RegistryError> {
+        let failed = |error: reqwest::Error| self.unreachable(&error.without_url());
+        let client = reqwest::Client::builder()
+            .timeout(TIMEOUT)
+            .build()
+            .map_err(failed)?;
+        let scheme = if self.is_local { "http" } else { "https" };
+        let host = self.reference.resolve_registry();
+        let ping = client.get(format!("{scheme}://{host}/v2/"));
+        let response = ping.send().await.map_err(failed)?;
+        if is_transient_status(response.status()) {
+            return Err(RegistryError::Status(host.to_owned(), response.status()));
+        }
+        let parameter = |name: &str| {
+            let challenge = response.headers().get(WWW_AUTHENTICATE)?.to_str().ok()?;
+            let parameters = challenge.strip_prefix("Bearer ")?;
+            let (_, value) = parameters.split_once(&format!("{name}=\""))?;
+            value.split('"').next()
+        };
+        let Some(realm) = parameter("realm") else {
+            return Ok(());
+        };
+        let scope = format!("repository:{}:pull", self.reference.repository());
+        let query = [("scope", Some(&*scope)), ("service", parameter("service"))];
+        let mut request = client.get(realm).query(&query);
+        if let RegistryAuth::Basic(name, password) = &self.login {
+            request = request.basic_auth(name, Some(password));
+        }
+        match request.send().await.map_err(failed)?.status() {
+            StatusCode::OK => Ok(()),
+            status if is_transient_status(status) => Err(RegistryError::Status(
+                format!("the token service of {host}"),
+                status,
+            )),
+            _ => Err(RegistryError::Denied(self.reference.registry().to_owned())),
+        }
     }
 
     fn invalid(&self) -> RegistryError {
@@ -214,6 +307,10 @@ impl RemoteImage {
                     _ => RegistryError::NotFound(registry),
                 }
             }
+            Cause::ServerError { code, .. } => match StatusCode::from_u16(*code) {
+                Ok(status) => RegistryError::Status(registry, status),
+                Err(_) => self.invalid(),
+            },
             Cause::RequestError(error) => self.unreachable(error),
             _ => self.invalid(),
         }
@@ -223,3 +320,6 @@ impl RemoteImage {
 fn size(blob: &OciDescriptor) -> u64 {
     u64::try_from(blob.size).unwrap_or(u64::MAX)
 }
+
+#[cfg(test)]
+mod tests;

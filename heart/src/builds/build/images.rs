@@ -183,12 +183,8 @@ async fn pull(
         blobs.insert(target.join(file), blob.clone());
     }
     let image = &image;
-    let downloads = stream::iter(blobs).map(|(path, blob)| async move {
-        let mut file = tokio::fs::File::create(path)
-            .await
-            .map_err(RegistryError::Write)?;
-        image.download(&blob, &mut file).await
-    });
+    let downloads =
+        stream::iter(blobs).map(|(path, blob)| async move { image.download(&blob, &path).await });
     downloads
         .buffer_unordered(DOWNLOADS_MAX)
         .try_collect::<()>()
