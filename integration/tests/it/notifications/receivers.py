@@ -40,7 +40,9 @@ class Webhooks(BaseHTTPRequestHandler):
 
 
 class Mail:
-    async def handle_RCPT(self, _server, _session, envelope, recipient, _options):
+    async def handle_RCPT(self, _server, session, envelope, recipient, _options):
+        if session.host_name in ("[127.0.0.1]", "localhost"):
+            return "421 greet with a fully qualified name"
         if recipient.startswith("nobody@"):
             return "550 not known to ldap.internal"
         envelope.rcpt_tos.append(recipient)

@@ -6,6 +6,7 @@ use lettre::message::header::ContentType;
 use lettre::transport::smtp::AsyncSmtpTransportBuilder;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use pacemaker_core::records::notifications::MailServer;
 use reqwest::Url;
@@ -29,6 +30,13 @@ pub(super) async fn send(
         .read(|state| state.notifications().mail_server.clone());
     let server = server.ok_or("the cluster has no mail server")?;
     let (mut transport, from) = check_mail_server(&server)?;
+    let name = sender.replica.read(|state| {
+        let hostname = state.cluster().map(|(_, hostname)| hostname);
+        // Relays such as Google's refuse a greeting that is not a fully qualified name.
+        let qualified = hostname.filter(|name| name.contains('.') && !name.ends_with(".localhost"));
+        qualified.unwrap_or_else(|| from.email.domain()).to_owned()
+    });
+    transport = transport.hello_name(ClientId::Domain(name));
     if let Some((user, password)) = &server.login {
         let password = sender
             .sealer
