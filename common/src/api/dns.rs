@@ -1,11 +1,16 @@
 //! DNS providers, at which the cluster creates the records that wildcard certificates need.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, Json, NoQuery};
 use crate::id::HostPattern;
 use crate::secret::Secret;
+
+/// The time to create and remove the test record. At Hetzner, the cluster waits half a minute for each.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// List the zones.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<DnsZoneView>>> = Endpoint::get(
@@ -21,7 +26,7 @@ pub const SET: Endpoint<HostPattern, NoQuery, Json<DnsZoneRequest>, ()> = Endpoi
     "set the DNS provider",
     "Set the provider of a DNS zone, after creating and removing a record there as a test",
 )
-.waits()
+.waits_up_to(PROBE_TIMEOUT)
 .answers(204);
 
 /// Forget the provider of a zone.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,8 @@ pub struct Endpoint<P, Q, B, A> {
     pub is_fresh: bool,
     /// True if it may wait or stream, and enforces its own time limits.
     pub waits: bool,
+    /// How long clients wait for the response to a change, if their default is too short.
+    pub timeout: Option<Duration>,
     /// True if it accepts an `Idempotency-Key`. Other endpoints can be repeated safely, because the request states the
     /// intended result: a member is removed, a package exists, a piece of a log is at its offset.
     pub takes_key: bool,
@@ -215,6 +218,7 @@ impl<P, Q, B, A> Endpoint<P, Q, B, A> {
             },
             is_fresh: false,
             waits: false,
+            timeout: None,
             takes_key: matches!(method, Method::Post | Method::Put | Method::Delete),
             headers: &[],
             status: 200,
@@ -290,6 +294,13 @@ impl<P, Q, B, A> Endpoint<P, Q, B, A> {
     pub const fn waits(mut self) -> Self {
         self.waits = true;
         self
+    }
+
+    /// Lets a change wait, and sets how long clients wait for it.
+    #[must_use]
+    pub const fn waits_up_to(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self.waits()
     }
 
     /// Sets whether it accepts an `Idempotency-Key`.

@@ -313,7 +313,8 @@ impl Transport {
         let policy = RetryPolicy::UntilSettled;
         let response = self
             .send(action, method, path, policy, |request| {
-                let request = request.json(body).timeout(ANSWER_TIMEOUT);
+                let timeout = endpoint.timeout.unwrap_or(ANSWER_TIMEOUT);
+                let request = request.json(body).timeout(timeout);
                 match key {
                     Some(key) => request.header(IDEMPOTENCY_KEY, key),
                     None => request,

@@ -3,6 +3,7 @@
 `/history` lists the values of the zone's challenge after each change.
 """
 
+import itertools
 import logging
 import sys
 
@@ -20,6 +21,7 @@ app = Flask(__name__)
 history: list[str] = []
 cloudflare = {"1": FOREIGN}
 hetzner = [FOREIGN]
+polls = itertools.count(1)
 
 
 def refuse(status: int, message: str) -> None:
@@ -71,6 +73,9 @@ def hetzner_change(zone: str, verb: str):
 
 @app.get("/actions/7")
 def hetzner_action():
+    # With one poll per second, two changes outlast the client's default timeout of 15 seconds.
+    if next(polls) % 9:
+        return {"action": {"id": 7, "status": "running"}}
     history.append("hetzner: " + " ".join(hetzner))
     return {"action": {"id": 7, "status": "success"}}
 
