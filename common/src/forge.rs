@@ -244,7 +244,10 @@ fn pull_request(payload: &Value) -> Option<Event> {
 /// Merge requests of GitLab.
 fn merge_request(payload: &Value) -> Option<Event> {
     let request = payload.get("object_attributes")?;
+    let state = request.get("state").and_then(Value::as_str);
     let is_closed = match request.get("action")?.as_str()? {
+        // A new label or assignee is an update too, even after the merge request was closed.
+        "update" if state.is_some_and(|state| state != "opened") => return None,
         "open" | "reopen" | "update" => false,
         "close" | "merge" => true,
         _ => return None,

@@ -107,6 +107,21 @@ fn pull_requests_from_forks_are_recognized() {
 }
 
 #[test]
+fn editing_a_closed_merge_request_does_not_bring_its_preview_back() {
+    let is_ignored = |state: &str| {
+        let payload = json!({
+            "project": { "path_with_namespace": "acme/shop" },
+            "object_attributes": { "iid": 7, "action": "update", "state": state, "source_branch": "idea" },
+        });
+        event(Forge::GitLab, "Merge Request Hook", &payload) == Event::Other
+    };
+
+    let ignored = ["opened", "closed", "merged", "locked"].map(is_ignored);
+
+    assert_eq!(ignored, [false, true, true, true]);
+}
+
+#[test]
 fn webhook_is_matched_to_its_repository_by_name() {
     for address in [
         "https://github.com/Acme/shop.git",
