@@ -277,6 +277,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(AlertMonitor {
         proposer: proposer.clone(),
         sources: Sources {
+            image_updates: api.image_updates.clone(),
             replica: Arc::clone(&api.replica),
             members: api.members.clone(),
             statistics: Arc::clone(&api.statistics),

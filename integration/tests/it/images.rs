@@ -10,6 +10,7 @@ use integration::{DevProcess, PmOutput, eventually};
 use testing::{need, require};
 
 use self::registry::Registry;
+use crate::notifications::Receivers;
 use crate::sources::{commit, git};
 
 /// Starts as root, gives its volume to another user, and serves it on port 80 as that user.
@@ -127,14 +128,7 @@ async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() ->
     registry
         .push("acme/site:1", &format!("{SITE}ENV STEP=3\n"))
         .await?;
-    let api = dev.api()?.trim_start_matches("http://");
-    let hook = format!(
-        "POST /v1/registry-hook HTTP/1.1\r\nHost: {api}\r\nContent-Length: 9\r\n\r\nacme/site"
-    );
-    integration::Connection::open(api.parse()?)
-        .await?
-        .send(&hook)
-        .await?;
+    send_webhook(&dev).await?;
     eventually("the webhook has deployed the image", || async {
         let view = dev.application("site").await.ok()?;
         (view.current?.0 == 3 && view.job.is_none()).then_some(())
@@ -152,6 +146,37 @@ async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() ->
         run_inside(&dev, "site", "stat -c '%g %a' /srv/own").await?,
         "44 600\n"
     );
+    dev.mark_passed();
+    Ok(())
+}
+
+async fn send_webhook(dev: &DevProcess) -> Result<()> {
+    let client = reqwest::Client::builder().no_proxy().build()?;
+    let request = client.post(format!("{}/v1/registry-hook", dev.api()?));
+    request.body("acme/site").send().await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn image_updates_that_keep_failing_cause_a_notification() -> Result<()> {
+    let (dev, registry) = cluster().await?;
+    let receivers = Receivers::start("127.0.0.1").await?;
+    registry.push("acme/site:1", SITE).await?;
+    pm(&dev, "deploy acme/site:1 --auto-update").await?;
+    let add = ["notify", "add", "webhook", "--app", "site"];
+    let url = format!("{}/updates", receivers.http);
+    PmOutput::with_input(&dev.config_home(), &add, &url)
+        .await?
+        .success()?;
+
+    drop(registry);
+    let message = eventually("the failed checks are reported", || async {
+        send_webhook(&dev).await.ok()?;
+        receivers.received_at("/updates").pop()
+    })
+    .await?;
+
+    assert!(message.body.contains("could not reach"), "{message:?}");
     dev.mark_passed();
     Ok(())
 }

@@ -173,6 +173,14 @@ impl State {
         Some(Alert::new(Scope::Application(owner), cause, &title, text))
     }
 
+    /// The alert about an application whose automatic image updates fail.
+    #[must_use]
+    pub fn image_update_alert(&self, id: ApplicationId, reason: &str) -> Option<Alert> {
+        let typed = self.typed(id);
+        let text = format!("{reason}\n`pm deploy {typed} --pull` looks for newer images now.");
+        self.alert(id, "image-update", "could not update its images", &text)
+    }
+
     fn failed_deployment(&self, job: &Job) -> Option<Alert> {
         let failure = job.failure.as_ref()?;
         let current = self.applications.get(&job.application)?.current;

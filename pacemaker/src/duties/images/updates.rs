@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use common::application::image::ImageSource;
 use common::id::ApplicationId;
+use host::Backoff;
 use pacemaker_client::registry::RemoteImage;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Deploy};
+use pacemaker_core::notifications::Alert;
 use pacemaker_core::records::applications::{Application, VersionGoal};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -20,20 +22,44 @@ use crate::raft::Proposer;
 /// The time between two checks without a webhook.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
+/// The delays after failed checks.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5 * 60), Duration::from_secs(3600));
+
+/// The failures in a row that cause a notification. They span a quarter of an hour, which outlasts brief outages.
+const FAILURES_THRESHOLD: u32 = 3;
+
 /// The time between a webhook and its check. Anyone can send one, so this limits the requests to the registry.
 const HOOK_DELAY: Duration = Duration::from_secs(3);
 
 /// The longest wait for a running job of the application: longer than most deployments.
 const JOB_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Looks for newer images; clones share the webhooks that wait.
+/// Looks for newer images; clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct ImageUpdates {
     proposer: Proposer,
     context: ClusterContext,
-    /// The time of this leader's last check of each application.
-    checked: BTreeMap<ApplicationId, Instant>,
+    checks: Arc<Mutex<BTreeMap<ApplicationId, LastCheck>>>,
     triggered: Arc<Mutex<BTreeSet<ApplicationId>>>,
+}
+
+/// The outcome of an application's last check.
+#[derive(Debug)]
+struct LastCheck {
+    at: Instant,
+    /// How many checks in a row have failed.
+    failures: u32,
+    reason: Option<String>,
+}
+
+impl LastCheck {
+    fn is_stale(&self) -> bool {
+        let delay = match self.failures {
+            0 => DAY,
+            failures => RETRY_BACKOFF.wait_after(failures),
+        };
+        self.at.elapsed() >= delay
+    }
 }
 
 /// The images that a running application updates automatically.
@@ -51,22 +77,32 @@ fn tracked_images(application: &Application) -> BTreeSet<String> {
     names.collect()
 }
 
+fn tracked_applications(state: &State) -> BTreeSet<ApplicationId> {
+    let all = state.applications().values();
+    let tracked = all.filter(|one| !tracked_images(one).is_empty());
+    tracked.map(|one| one.id).collect()
+}
+
 impl Duty for ImageUpdates {
     type Key = ApplicationId;
     type Task = ApplicationId;
 
     const POLL_DELAY: Duration = Duration::from_secs(60);
 
+    fn begin(&mut self, _term: u64) {
+        self.checks.lock().clear();
+    }
+
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
-        self.checked.retain(|_, checked| checked.elapsed() < DAY);
-        let due = state
-            .applications()
-            .values()
-            .filter(|one| !self.checked.contains_key(&one.id) && !tracked_images(one).is_empty());
-        let due: Vec<_> = due.map(|one| (one.id, one.id)).collect();
-        self.checked
-            .extend(due.iter().map(|(id, _)| (*id, Instant::now())));
-        due
+        let tracked = tracked_applications(state);
+        let mut checks = self.checks.lock();
+        checks.retain(|id, _| tracked.contains(id));
+        let is_due = |id: &ApplicationId| checks.get(id).is_none_or(LastCheck::is_stale);
+        tracked
+            .into_iter()
+            .filter(is_due)
+            .map(|id| (id, id))
+            .collect()
     }
 
     async fn attempt(&self, application: &mut ApplicationId) -> AttemptOutcome {
@@ -81,7 +117,7 @@ impl ImageUpdates {
         Self {
             proposer: proposer.clone(),
             context: context.clone(),
-            checked: BTreeMap::new(),
+            checks: Arc::default(),
             triggered: Arc::default(),
         }
     }
@@ -115,6 +151,22 @@ impl ImageUpdates {
         }
     }
 
+    /// The alerts about checks that keep failing. Only a successful check ends one, even under a new leader.
+    pub(crate) fn alerts(&self, state: &State) -> Vec<Alert> {
+        let checks = self.checks.lock();
+        let incidents = &state.notifications().incidents;
+        let alerts = tracked_applications(state).into_iter().filter_map(|id| {
+            let (failures, reason) = match checks.get(&id) {
+                Some(check) => (check.failures, check.reason.as_deref()?),
+                None => (0, "The last check failed."),
+            };
+            let alert = state.image_update_alert(id, reason)?;
+            let is_reported = incidents.contains_key(&alert.notification.cause);
+            (is_reported || failures >= FAILURES_THRESHOLD).then_some(alert)
+        });
+        alerts.collect()
+    }
+
     async fn wait_until_idle(&self, id: ApplicationId) {
         let is_idle = |state: &State| {
             state
@@ -130,9 +182,22 @@ impl ImageUpdates {
     }
 
     async fn check(&self, application: ApplicationId) {
-        if let Err(reason) = Box::pin(self.update(application)).await {
+        let reason = Box::pin(self.update(application)).await.err();
+        let mut checks = self.checks.lock();
+        let failures = if let Some(reason) = &reason {
             tracing::warn!(%application, reason, "could not update the images of an application");
-        }
+            checks
+                .get(&application)
+                .map_or(1, |last| last.failures.saturating_add(1))
+        } else {
+            0
+        };
+        let check = LastCheck {
+            at: Instant::now(),
+            failures,
+            reason,
+        };
+        checks.insert(application, check);
     }
 
     async fn update(&self, id: ApplicationId) -> Result<(), String> {
@@ -185,4 +250,22 @@ fn redeployment(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<St
         settings_of: None,
     };
     Some((deploy, tracked_images(application)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_image_check_is_repeated_within_an_hour() {
+        let checks = [0, 1, 100].map(|failures| LastCheck {
+            at: Instant::now(),
+            failures,
+            reason: None,
+        });
+
+        tokio::time::advance(Duration::from_secs(3600)).await;
+
+        assert_eq!(checks.map(|check| check.is_stale()), [false, true, true]);
+    }
 }

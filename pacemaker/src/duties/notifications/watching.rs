@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::consensus::membership::Members;
 use crate::consensus::replica::Replica;
+use crate::duties::images::ImageUpdates;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::monitoring::statistics::{MergedStatistics, Rounds, Subjects};
@@ -44,6 +45,7 @@ pub(crate) struct Sources {
     pub(crate) members: Members,
     pub(crate) leader: Leader,
     pub(crate) statistics: Arc<Rounds>,
+    pub(crate) image_updates: ImageUpdates,
 }
 
 /// Looks for problems.
@@ -164,7 +166,8 @@ impl Sources {
                 self.traffic_alerts(),
                 self.log_drain_alerts()
             );
-            let alerts = [machine_alerts, traffic_alerts, drain_alerts].concat();
+            let image_alerts = self.replica.read(|state| self.image_updates.alerts(state));
+            let alerts = [machine_alerts, traffic_alerts, drain_alerts, image_alerts].concat();
             watch.served = served;
             watch.checked = (alerts, Some(Instant::now() + CHECK_INTERVAL));
         }
