@@ -307,7 +307,11 @@ impl CertificateIssuer {
         let signed = signed.await;
         let delay = |default| http.retry_after().map_or(default, limits::clamp_delay);
         signed.map_err(|error| IssueFailure {
-            cause: error_chain(&error),
+            cause: if error.is_limit() {
+                limits::explain(name, error_chain(&error))
+            } else {
+                error_chain(&error)
+            },
             reason: match &error {
                 error if error.is_limit() => Reason::Limit(delay(limits::DELAY)),
                 error if error.is_unavailable() => Reason::Away(delay(OUTAGE_DELAY)),

@@ -54,6 +54,21 @@ pub(super) fn clamp_delay(delay: Span) -> Span {
     delay.clamp(Span::seconds(60), Span::seconds(24 * 3600))
 }
 
+/// The reason for a rate limit, with advice if the hostname is under a public wildcard DNS service. The advice comes
+/// first, because long reasons are truncated.
+pub(super) fn explain(name: &str, reason: String) -> String {
+    let service = domain(name);
+    let alternative = match service {
+        "sslip.io" => "nip.io",
+        "nip.io" => "sslip.io",
+        _ => return reason,
+    };
+    format!(
+        "everyone who uses {service} shares one quota of certificates, and strangers may have used it up: \
+         switch to your own domain or to a name under {alternative} with `pm cluster hostname`; {reason}"
+    )
+}
+
 /// The last two labels of a hostname. All hostnames below `co.uk` are treated as one domain, so they do not count as
 /// several.
 fn domain(name: &str) -> &str {
@@ -64,6 +79,21 @@ fn domain(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rate_limit_under_a_shared_domain_offers_another_hostname() {
+        let names = [
+            "web.203-0-113-7.sslip.io",
+            "203-0-113-7.nip.io",
+            "turnip.io",
+        ];
+
+        let [sslip, nip, own] = names.map(|name| explain(name, "too many".to_owned()));
+
+        assert!(sslip.ends_with("under nip.io with `pm cluster hostname`; too many"));
+        assert!(nip.contains("under sslip.io"));
+        assert_eq!(own, "too many");
+    }
 
     #[test]
     fn rate_limit_on_one_domain_does_not_block_others() {
