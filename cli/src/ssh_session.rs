@@ -10,7 +10,7 @@ use std::os::fd::AsFd as _;
 use std::path::Path;
 
 use common::api::sessions::WHOAMI;
-use common::api::ssh_keys::SESSION_COMMAND;
+use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
 use common::id::ApplicationName;
 use common::rights::UserRole;
 use nix::poll::{PollFd, PollFlags, poll};
@@ -20,13 +20,27 @@ use crate::commands::cluster::ClusterVerb;
 use crate::commands::deploy::DeployArguments;
 use crate::commands::git::GitVerb;
 use crate::commands::service::{self, ServiceVerb};
+use crate::commands::{init, new, validate};
 use crate::error::{CommandError, CommandResult};
 use crate::projects::source::is_repository;
+use crate::terminal::output::Output;
 use crate::terminal::value::STANDARD_STREAM;
 
 const ACTION: &str = "run the command over SSH";
 /// The longest wait for a dying agent to close the rest of its pipes after the first.
 const PIPE_CLOSE_WAIT_MS: u16 = 100;
+
+/// True if this process runs the command of an SSH session.
+pub(crate) fn is_active() -> bool {
+    std::env::args_os()
+        .nth(1)
+        .is_some_and(|verb| verb == SESSION_VERB)
+}
+
+/// True if splitting the session's command line removed quotes or backslashes from within `value`.
+pub(crate) fn has_lost_quotes(value: &str) -> bool {
+    is_active() && std::env::var(SESSION_COMMAND).is_ok_and(|line| !line.contains(value))
+}
 
 /// The command line of the session. No shell sees it.
 pub(crate) fn words() -> CommandResult<Vec<OsString>> {
@@ -75,18 +89,23 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         return Err(refuse("--url cannot name another cluster here"));
     }
     guard_input().map_err(|error| CommandError::file(ACTION, &error))?;
+    let output = Output::new(global.format);
+    let require_developer = || {
+        with_connection(global, &(), async |cluster, ()| {
+            check_developer(cluster).await
+        })
+    };
     match &mut arguments.verb {
+        Verb::New(verb) => return require_developer().and_then(|()| new::print_archive(verb)),
+        Verb::Init(verb) => return require_developer().and_then(|()| init::print(verb, output)),
+        Verb::Validate(verb) if !verb.schema => {
+            return require_developer().and_then(|()| validate::check_stdin(output));
+        }
         Verb::Deploy(deploy) => {
             read_from_input(deploy)?;
-            with_connection(global, &(), async |cluster, ()| {
-                check_developer(cluster).await
-            })?;
+            require_developer()?;
         }
-        Verb::Git(GitVerb::Answer(_)) => {
-            with_connection(global, &(), async |cluster, ()| {
-                check_developer(cluster).await
-            })?;
-        }
+        Verb::Git(GitVerb::Answer(_)) => require_developer()?,
         Verb::Service(ServiceVerb::Tunnel(tunnel)) => {
             return with_connection(global, tunnel, service::explain_forwarding);
         }
@@ -100,10 +119,6 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         | Verb::Agent(_)
         | Verb::Login(_)
         | Verb::Logout
-        | Verb::Init(_)
-        | Verb::New(_)
-        | Verb::Env(crate::commands::env::EnvVerb::Pull(_))
-        | Verb::Validate(_)
         | Verb::Git(_)
         | Verb::Repository(crate::commands::repository::RepositoryVerb::Remote(_))
         | Verb::ManPages(_)
@@ -151,9 +166,7 @@ fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
     if is_repository(&typed) {
         return Ok(());
     }
-    let named = ApplicationName::parse(&typed)
-        .ok()
-        .filter(|_| ![".", STANDARD_STREAM].contains(&typed.as_str()));
+    let named = application_name(&typed);
     let Some(name) = deploy.name.clone().or(named) else {
         let error = CommandError::usage(ACTION, "`deploy` needs the name of the application");
         return Err(error.next("git archive HEAD | ssh … deploy APP"));
@@ -163,7 +176,14 @@ fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
     Ok(())
 }
 
-/// Refuses viewers before a deployment fetches or unpacks anything for them.
+/// The name that a session gives in place of a directory.
+pub(crate) fn application_name(typed: &str) -> Option<ApplicationName> {
+    ApplicationName::parse(typed)
+        .ok()
+        .filter(|_| ![".", STANDARD_STREAM].contains(&typed))
+}
+
+/// Refuses viewers before a command fetches or unpacks anything for them.
 async fn check_developer(cluster: &crate::connection::Connection) -> CommandResult {
     let identity = cluster.get(&WHOAMI, (), ACTION).await?;
     if identity
@@ -174,7 +194,7 @@ async fn check_developer(cluster: &crate::connection::Connection) -> CommandResu
         return Ok(());
     }
     let reason = format!(
-        "deploying needs the role `developer`, which `{}` does not have",
+        "this command needs the role `developer`, which `{}` does not have",
         identity.name
     );
     Err(CommandError::new("forbidden", ACTION, reason)

@@ -6,15 +6,19 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
+use common::id::ApplicationName;
 use common::manifest;
 use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
+use project::DetectedProject;
 
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::recognition::{ApproachArguments, recognise};
 use crate::projects::revision;
+use crate::projects::source::Source;
 use crate::terminal::output::Output;
+use crate::terminal::progress::Progress;
 use crate::terminal::value;
 
 /// Arguments of `pm init`.
@@ -32,33 +36,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
     let directory = &arguments.directory;
     let path = directory.join(MANIFEST_FILE);
     let action = format!("write {}", path.display());
-    let mut detected = recognise(
-        directory,
-        None,
-        &[],
-        arguments.approach.chosen().unwrap_or_default(),
-    )
-    .map_err(|error| CommandError::new(code::FILE, &action, error.to_string()))?;
-    manifest::parse(&detected.manifest).map_err(|faults| {
-        CommandError::faults(
-            code::MANIFEST_INVALID,
-            &action,
-            &path,
-            &detected.manifest,
-            faults,
-        )
-    })?;
-    if detected
-        .manifest
-        .lines()
-        .any(|line| line.starts_with(SERVICES_KEY))
-    {
-        let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
-        detected.notices.insert(0, warning.to_owned());
-    }
-    if !detected.settings.values.is_empty() {
-        detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
-    }
+    let detected = detect(arguments, directory, None, &action)?;
     let written =
         File::create_new(&path).and_then(|mut file| file.write_all(detected.manifest.as_bytes()));
     written.map_err(|error| match error.kind() {
@@ -91,6 +69,68 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
         };
         format!("Wrote {}:\n{all}{ignored}", path.display())
     })
+}
+
+/// Prints a manifest for the archive on standard input. In an SSH session, the argument is the application's name.
+pub(crate) fn print(arguments: &InitArguments, output: Output) -> CommandResult {
+    let action = "create a manifest";
+    let typed = arguments.directory.to_string_lossy();
+    let name = crate::ssh_session::application_name(&typed).ok_or_else(|| {
+        CommandError::usage(action, "`init` needs the name of the application")
+            .next("git archive HEAD | ssh … init APP > manifest.yml")
+    })?;
+    let source = Source::project_from_stdin("app")?;
+    let mut detected = detect(arguments, &source.directory, Some(&name), action)?;
+    if source.directory.join(".gitignore").exists() && !source.directory.join(PMIGNORE).exists() {
+        let notice = format!(".gitignore has no effect next to a manifest: copy it to {PMIGNORE}");
+        detected.notices.push(notice);
+    }
+    let progress = Progress::new(output);
+    for line in detected.reasons.iter().chain(&detected.notices) {
+        progress.line(line);
+    }
+    let report = serde_json::json!({
+        "manifest": detected.manifest,
+        "reasons": detected.reasons,
+        "notices": detected.notices,
+    });
+    output.result(&report, |_| detected.manifest)
+}
+
+fn detect(
+    arguments: &InitArguments,
+    directory: &Path,
+    name: Option<&ApplicationName>,
+    action: &str,
+) -> CommandResult<DetectedProject> {
+    let mut detected = recognise(
+        directory,
+        name,
+        &[],
+        arguments.approach.chosen().unwrap_or_default(),
+    )
+    .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
+    manifest::parse(&detected.manifest).map_err(|faults| {
+        CommandError::faults(
+            code::MANIFEST_INVALID,
+            action,
+            &directory.join(MANIFEST_FILE),
+            &detected.manifest,
+            faults,
+        )
+    })?;
+    if detected
+        .manifest
+        .lines()
+        .any(|line| line.starts_with(SERVICES_KEY))
+    {
+        let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
+        detected.notices.insert(0, warning.to_owned());
+    }
+    if !detected.settings.values.is_empty() {
+        detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
+    }
+    Ok(detected)
 }
 
 /// Copies .gitignore to .pmignore, because git's file has no effect next to a manifest. Returns true if the file was

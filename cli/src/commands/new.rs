@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use clap::Args;
 use common::id::ApplicationName;
@@ -14,7 +15,7 @@ use common::template::{NAME, QUESTIONS_FILE, Question, fill, questions};
 use self::included::BUILT_IN;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
-use crate::projects::source::{Source, is_repository};
+use crate::projects::source::{self, Source, is_repository};
 use crate::projects::temporary::TemporaryDirectory;
 use crate::terminal::output::Output;
 use crate::terminal::{text_file, value};
@@ -39,10 +40,44 @@ pub(crate) struct NewArguments {
 }
 
 pub(crate) fn run(arguments: &NewArguments, output: Output) -> CommandResult {
+    let name = &arguments.name;
+    create(arguments, Path::new(""))?;
+    output.result(&serde_json::json!({ "path": name }), |_| {
+        format!("Created {name}/. `pm deploy {name}` deploys it.")
+    })
+}
+
+/// Writes the project to standard output as a tar archive, for SSH sessions.
+pub(crate) fn print_archive(arguments: &NewArguments) -> CommandResult {
+    let (name, from) = (&arguments.name, arguments.from.to_string_lossy());
+    let action = format!("create the project `{name}`");
+    let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
+    if !names.contains(&&*from) && !from.starts_with("https://") {
+        let next = format!(
+            "choose {}, or the https:// URL of a repository",
+            names.join(", ")
+        );
+        return Err(
+            CommandError::usage(action, "this template is not available over SSH").next(next),
+        );
+    }
+    if io::stdout().is_terminal() {
+        let next = format!("leave out `-t`: ssh … new {name} --from TEMPLATE | tar xf -");
+        return Err(CommandError::usage(action, "a terminal would damage the archive").next(next));
+    }
+    let parent = TemporaryDirectory::new().map_err(|error| CommandError::file(&action, &error))?;
+    create(arguments, parent.path())?;
+    let mut tar = Command::new("tar");
+    tar.args(["-cf", "-", "--", name.as_str()])
+        .current_dir(parent.path());
+    source::run(tar, "tar", &action)
+}
+
+fn create(arguments: &NewArguments, parent: &Path) -> CommandResult {
     let NewArguments { name, from, .. } = arguments;
     let action = format!("create the project `{name}`");
     let failed = |error: io::Error| CommandError::file(&action, &error);
-    let target = Path::new(name.as_str());
+    let target = parent.join(name.as_str());
     if target.symlink_metadata().is_ok() {
         return Err(
             CommandError::new(code::FILE, action, format!("{name} already exists here"))
@@ -64,16 +99,13 @@ pub(crate) fn run(arguments: &NewArguments, output: Output) -> CommandResult {
     source.check_links(&action)?;
     let answers = ask_all(&source.directory.join(QUESTIONS_FILE), arguments, &action)?;
     // The template may contain the new directory, so that appears only when it is complete.
-    let partial = PathBuf::from(format!(".{name}.{}.partial", std::process::id()));
+    let partial = parent.join(format!(".{name}.{}.partial", std::process::id()));
     let copied = copy(&source.directory, &partial, &answers)
         .and_then(|()| finish(&partial, name))
         .and_then(|()| fs::rename(&partial, target));
     copied
         .or_else(|error| host::remove_if_present(&partial).and(Err(error)))
-        .map_err(failed)?;
-    output.result(&serde_json::json!({ "path": target }), |_| {
-        format!("Created {name}/. `pm deploy {name}` deploys it.")
-    })
+        .map_err(failed)
 }
 
 fn write_all(directory: &Path, files: &[(&str, &str)]) -> io::Result<()> {

@@ -44,7 +44,7 @@ pub(crate) use self::restore::{describe_restore, run_restore as order_restore};
 pub(crate) use self::sets::make_set;
 pub(crate) use self::standby::force as force_primary;
 pub(crate) use self::transfer::write_out;
-pub(crate) use self::tunnel::{Tunnel, explain_forwarding, output_of};
+pub(crate) use self::tunnel::{FORWARDED_PORT, Tunnel, explain_forwarding, output_of};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceVerb {

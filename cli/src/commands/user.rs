@@ -1,6 +1,6 @@
 //! `pm user`: manages users and their roles.
 
-mod invite;
+pub(crate) mod invite;
 mod key;
 mod provider;
 mod role;

@@ -11,8 +11,9 @@ use common::manifest::runtime::SHELL;
 use common::time::Timestamp;
 use serde::Serialize;
 
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::projects::manifest::{self, Manifest};
+use crate::projects::source::Source;
 use crate::terminal::output::Output;
 use crate::terminal::value;
 
@@ -24,8 +25,10 @@ pub(crate) struct ValidateArguments {
     directory: PathBuf,
     /// Print the JSON Schema of manifests instead, for editors.
     #[arg(long)]
-    schema: bool,
+    pub(crate) schema: bool,
 }
+
+const ACTION: &str = "validate the manifest";
 
 /// The number of future runs that are shown for each cron.
 const TIMES: usize = 5;
@@ -49,11 +52,24 @@ pub(crate) fn run(arguments: &ValidateArguments, output: Output) -> CommandResul
     if arguments.schema {
         return output.result(&common::manifest::schema(), |schema| format!("{schema:#}"));
     }
-    let manifest = manifest::read("validate the manifest", &arguments.directory, None)?;
+    check(&arguments.directory, output)
+}
+
+/// Checks the archive or manifest on standard input, for SSH sessions.
+pub(crate) fn check_stdin(output: Output) -> CommandResult {
+    let source = Source::project_from_stdin("app")?;
+    // Keeps the temporary directory out of messages.
+    std::env::set_current_dir(&source.directory)
+        .map_err(|error| CommandError::file(ACTION, &error))?;
+    check(Path::new("."), output)
+}
+
+fn check(path: &Path, output: Output) -> CommandResult {
+    let manifest = manifest::read(ACTION, path, None)?;
     let spec = &manifest.checked.spec;
     let crons = due_crons(&spec.instance_types, agent::now());
     let mut refusals = refusals(spec);
-    refusals.extend(packing_refusal(&arguments.directory));
+    refusals.extend(packing_refusal(path));
     output.result(
         &serde_json::json!({
             "path": manifest.path,

@@ -29,11 +29,17 @@ pub(crate) fn recognise(
     runtimes: &[RuntimeView],
     approach: Approach,
 ) -> Result<DetectedProject, Unknown> {
+    let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let paths = list(directory);
     let unreadable = RefCell::new(BTreeSet::new());
+    // A compose file can name any path, but a session may read only what its user sent.
+    let locate = |path: &str| {
+        let path = directory.join(path).canonicalize().ok()?;
+        (path.starts_with(&absolute) || !crate::ssh_session::is_active()).then_some(path)
+    };
     let read = |path: &str| {
         let mut bytes = Vec::new();
-        let file = File::open(directory.join(path)).ok()?;
+        let file = File::open(locate(path)?).ok()?;
         file.take(TEXT_MAX_BYTES).read_to_end(&mut bytes).ok()?;
         match common::text::decode(&bytes) {
             Ok(text) => Some(text),
@@ -49,13 +55,14 @@ pub(crate) fn recognise(
         paths: &paths,
         read: &read,
         has_entries: &|path| {
-            fs::read_dir(directory.join(path)).is_ok_and(|mut all| all.next().is_some())
+            locate(path)
+                .and_then(|path| fs::read_dir(path).ok()?.next())
+                .is_some()
         },
         runtimes,
         parse_variables,
         approach,
     };
-    let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
     let name = name.map_or(&*dir_name, ApplicationName::as_str);
     let mut detected = project::recognise(name, &source)?;

@@ -332,7 +332,7 @@ fn run_quietly(mut command: Command, program: &str, action: &str) -> CommandResu
 }
 
 /// Runs a program that reports its own errors, and may ask for a password.
-fn run(mut command: Command, program: &str, action: &str) -> CommandResult {
+pub(crate) fn run(mut command: Command, program: &str, action: &str) -> CommandResult {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => {

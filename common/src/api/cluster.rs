@@ -96,6 +96,9 @@ pub struct ClusterView {
     /// Earlier suffixes, whose hostnames still work.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_hostnames: Vec<String>,
+    /// The console's URL at the routers: with HTTPS if its hostname has a certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console_url: Option<String>,
     /// The node of the leader, if known.
     pub leader: Option<NodeId>,
     /// The Raft term.

@@ -191,6 +191,76 @@ async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
 }
 
 #[tokio::test]
+async fn projects_are_created_and_checked_over_ssh() -> Result<()> {
+    require(&[need::SSH]);
+    let cluster = SshCluster::open().await?;
+
+    cluster
+        .run("ssh ada new shop --from django | tar xf -")
+        .await?;
+    cluster
+        .run("mkdir plain; echo hello >plain/index.html; ln -s $PWD/shop outside")
+        .await?;
+
+    for line in [
+        "tar cz shop | ssh ada validate",
+        "ssh ada app validate <shop/manifest.yml",
+        "tar c plain | ssh ada init shop | ssh ada validate",
+    ] {
+        cluster.prints(line, "`shop` is valid").await?;
+    }
+    for (line, reason) in [
+        ("ssh ada new a --from $PWD/shop", "not available"),
+        ("ssh ada new a --from file://$PWD/shop", "not available"),
+        ("ssh ada validate $PWD/shop", "there is none"),
+        ("ssh ada init", "needs the name"),
+        ("tar c outside | ssh ada init a", "not in the archive"),
+        ("echo 'a: [' | ssh ada validate", "manifest.yml"),
+    ] {
+        cluster.assert_refused(line, reason).await?;
+    }
+    cluster.dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn variables_are_set_and_pulled_over_ssh() -> Result<()> {
+    require(&[need::SSH]);
+    let cluster = SshCluster::open().await?;
+    deploy(&cluster.dev, &application("shop", POSTGRES, "true")?).await?;
+
+    let set = cluster
+        .run(r#"ssh ada env set shop 'LOST=a\hush' "KEPT='b\c'" 2>&1"#)
+        .await?;
+    let pulled = cluster.try_run("ssh ada env pull shop").await?.success()?;
+
+    ensure!(set.contains("from the value of `LOST`"), "{set}");
+    ensure!(!set.contains("value of `KEPT`") && !set.contains("hush"));
+    ensure!(pulled.stdout.contains("ahush") && pulled.stdout.contains("15000"));
+    ensure!(pulled.stderr.contains("-L 15000:db.shop."), "{pulled:?}");
+    cluster.dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn invitation_link_signs_the_user_in() -> Result<()> {
+    require(&[need::SSH]);
+    let cluster = SshCluster::open().await?;
+
+    for (pm, name) in [("pm", "grace"), ("ssh ada", "omar")] {
+        let accept = format!(
+            r#"link=$({pm} user invite {name} --role viewer | grep -o 'http://paasmaker.*#.*')
+            curl -fsSL --noproxy '*' -c {name}.jar -H 'Sec-Fetch-Site: same-origin' "$link" \
+                -d "invitation=${{link#*#}}&password=four+green+words&again=four+green+words""#
+        );
+
+        cluster.prints(&accept, name).await?;
+    }
+    cluster.dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn ssh_key_grants_only_the_permissions_of_its_user() -> Result<()> {
     require(&[need::SSH]);
     let cluster = SshCluster::open().await?;

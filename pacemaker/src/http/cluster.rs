@@ -64,6 +64,7 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
         Ok(ClusterView {
             id: id.to_owned(),
             hostname: hostname.to_owned(),
+            console_url: state.console_url(api.routers),
             former_hostnames: state.old_hostnames().map(str::to_owned).collect(),
             leader: status
                 .leader

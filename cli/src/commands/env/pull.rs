@@ -1,6 +1,7 @@
 //! `pm env pull`: writes the variables of an application to a file, and opens tunnels to its databases.
 //!
-//! A command in the application prints them, so this needs the same rights as `pm run`.
+//! A command in the application prints them, so this needs the same rights as `pm run`. An SSH session prints the file,
+//! and the options with which `ssh` opens the tunnels.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,15 +10,16 @@ use std::path::PathBuf;
 use clap::{Args, ValueHint};
 use common::api::runs::RunRequest;
 use common::credentials::{FORWARDED, address, forward};
-use common::id::{ApplicationName, InstanceTypeName, ServiceName};
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName};
 use common::manifest::service::KINDS;
 use futures_util::future::select_all;
 use pacemaker_client::dotenv;
 use serde_json::{Map, Value, json};
 
-use crate::commands::service::{Tunnel, output_of};
+use crate::commands::service::{FORWARDED_PORT, Tunnel, output_of};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
+use crate::ssh_session;
 use crate::terminal::value;
 
 /// The first line of the file. Only a file that starts with it is replaced.
@@ -55,7 +57,11 @@ pub(super) async fn run(
         file.display()
     );
     let failed = |reason: String| CommandError::failed(&action, reason);
-    if file.exists() && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEADER.as_bytes())) {
+    let is_session = ssh_session::is_active();
+    if !is_session
+        && file.exists()
+        && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEADER.as_bytes()))
+    {
         return Err(
             failed("the file exists, and this command has not written it".to_owned()).next(
                 format!("name another one: `pm env pull {application} .env.cluster`"),
@@ -63,31 +69,23 @@ pub(super) async fn run(
         );
     }
     let id = connection.application(application).await?.id;
-    let request = RunRequest {
-        command: ["env", "-0"].map(str::to_owned).into(),
-        instance_type: instance_type.clone(),
-        instance: None,
-        keeps_output: true,
-        skips_startup: true,
-        terminal: None,
-    };
-    let printed = output_of(&connection.client, id, request)
+    let mut variables = read_variables(connection, id, instance_type.clone())
         .await
         .map_err(failed)?;
-    let pairs = printed.split('\0').filter_map(|pair| pair.split_once('='));
-    let app_variables =
-        pairs.filter(|(name, _)| !NODE_VARIABLES.split(' ').any(|other| other == *name));
-    let mut variables: BTreeMap<String, String> = app_variables
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect();
     let mut services: BTreeMap<ServiceName, Map<String, Value>> =
         serde_json::from_str(variables.get(SERVICES).map_or("{}", String::as_str))
             .map_err(|_| failed(format!("{SERVICES} is not valid JSON")))?;
     let mut tunnels = Vec::new();
-    for (name, credentials) in services
-        .iter_mut()
-        .filter(|(_, credentials)| is_database(credentials))
-    {
+    let databases = services.iter_mut().filter(|(_, one)| is_database(one));
+    for ((name, credentials), port) in databases.zip(FORWARDED_PORT..) {
+        if is_session {
+            redirect(credentials, &mut variables, ([127, 0, 0, 1], port).into());
+            let forward = format!("{port}:{name}.{application}.{}:1", connection.workspace);
+            connection.inform(&format!(
+                "To reach `{name}`, run `ssh` with `-N -L {forward}`."
+            ));
+            continue;
+        }
         let tunnel = Tunnel::to(application, name).await.map_err(failed)?;
         redirect(credentials, &mut variables, tunnel.address);
         tunnels.push(tunnel);
@@ -99,6 +97,9 @@ pub(super) async fn run(
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.as_str())),
         );
+    if is_session {
+        return connection.print(&variables, |_| text);
+    }
     let written =
         std::path::absolute(file).and_then(|file| host::write_private(&file, text.as_bytes()));
     written.map_err(|error| CommandError::file(&action, &error))?;
@@ -117,6 +118,28 @@ pub(super) async fn run(
     )
     .await;
     Err(failed(reason))
+}
+
+async fn read_variables(
+    connection: &Connection,
+    id: ApplicationId,
+    instance_type: Option<InstanceTypeName>,
+) -> Result<BTreeMap<String, String>, String> {
+    let request = RunRequest {
+        command: ["env", "-0"].map(str::to_owned).into(),
+        instance_type,
+        instance: None,
+        keeps_output: true,
+        skips_startup: true,
+        terminal: None,
+    };
+    let printed = output_of(&connection.client, id, request).await?;
+    let pairs = printed.split('\0').filter_map(|pair| pair.split_once('='));
+    let app_variables =
+        pairs.filter(|(name, _)| !NODE_VARIABLES.split(' ').any(|other| other == *name));
+    Ok(app_variables
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect())
 }
 
 fn is_database(credentials: &Map<String, Value>) -> bool {

@@ -11,6 +11,7 @@ use super::{SettingTarget, change};
 use crate::commands::login::Secrets;
 use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, CommandResult};
+use crate::ssh_session;
 use crate::terminal::suggestion::with_workspace;
 
 /// Arguments of `pm env set`.
@@ -97,6 +98,11 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
                     connection.inform(&format!(
                         "`{name}` looks like a secret, but everybody who may see the settings can read it; to keep it secret, use `pm env set {} {name}`, which asks for the value",
                         with_workspace(arguments.application.as_str(), &connection.workspace)
+                    ));
+                }
+                if ssh_session::has_lost_quotes(value) {
+                    connection.inform(&format!(
+                        "quotes or backslashes were removed from the value of `{name}`; check it with `env list`, and to keep them, quote twice or send the value on standard input"
                     ));
                 }
                 Secret::new(value.clone())

@@ -33,7 +33,7 @@ pub(crate) struct TunnelArguments {
 }
 
 /// The local port that is suggested for SSH. It is not that of any database, which the user may be running too.
-const FORWARDED_PORT: u16 = 15_000;
+pub(crate) const FORWARDED_PORT: u16 = 15_000;
 
 /// Listens until the process is stopped.
 pub(super) async fn run(connection: &Connection, arguments: &TunnelArguments) -> CommandResult {

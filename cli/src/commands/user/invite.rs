@@ -1,22 +1,32 @@
 //! `pm user invite`: creates an invitation, with which a person chooses a password.
 
+use std::net::IpAddr;
+
 use agent::random_text;
 use clap::Args;
-use common::api::users::{GrantedRole, INVITE, InviteUser, UserView};
+use common::api::users::{GrantedRole, INVITE, InviteUser, LIST, LoginKind, UserView};
 use common::digest::Digest;
 use common::id::{ApplicationName, WorkspaceStub};
 use common::rights::UserRole;
+use common::time::Span;
 use common::user::UserName;
 use pacemaker_client::tls::fingerprint;
 use serde::Serialize;
 
 use super::role::ROLES_HELP;
+use crate::commands::console;
 use crate::commands::token::PREFIX;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::CommandResult;
+use crate::ssh_session;
 use crate::terminal::output::until;
 use crate::terminal::value::Time;
+
+/// The user that `pm up` invites.
+const FIRST_ADMINISTRATOR: &str = "admin";
+/// Short, because the link stays in terminals and CI logs, and `pm up` can print another.
+const FIRST_INVITATION_TTL: Span = Span::seconds(24 * 3600);
 
 /// Arguments of `pm user invite`.
 #[derive(Debug, Args)]
@@ -42,6 +52,7 @@ pub(crate) struct InviteArguments {
 #[derive(Serialize)]
 struct InviteOutput {
     invitation: String,
+    link: String,
     #[serde(flatten)]
     person: UserView,
 }
@@ -55,6 +66,7 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
         None if has_scope => Some(UserRole::Developer),
         given => given,
     };
+    let console_url = console_url(connection, &action).await?;
     let invitation = format!("{PREFIX}{}", random_text()?);
     let request = InviteUser {
         name: name.clone(),
@@ -76,18 +88,111 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
         .and_then(|text| fingerprint(&text).ok());
     let known_by = authority.map_or_else(String::new, |one| format!(" --fingerprint {one}"));
     let invited = InviteOutput {
+        link: link(&console_url, &invitation),
         invitation,
         person: user,
     };
-    connection.print(&invited, |InviteOutput { invitation, person: user }| {
+    connection.print(&invited, |InviteOutput { invitation, link, person: user }| {
         let end = user.invited_until.map_or_else(String::new, until);
         let roles = match user.roles.is_empty() {
             true => format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE\n"),
             false => String::new(),
         };
         format!(
-            "{invitation}\n\nSend this invitation to `{name}`. It works once, and expires {end}. To choose a password with it:\n  pm login {}{known_by} --invitation\n{roles}",
- connection.first_url()
+            "{invitation}\n\nSend this link to `{name}`, who chooses a password there. It works once, and expires {end}:\n  {link}\nWithout a browser, enter the invitation from the first line here:\n  pm login {}{known_by} --invitation\n{roles}",
+            connection.first_url()
         )
     })
+}
+
+/// Invites `admin` and returns the link, unless an administrator can sign in already, or another user has that name.
+pub(crate) async fn first_administrator_link(
+    connection: &Connection,
+    console_url: &str,
+) -> CommandResult<Option<String>> {
+    let action = "invite the first administrator";
+    if !needs_first_administrator(&connection.get(&LIST, (), action).await?) {
+        return Ok(None);
+    }
+    let invitation = format!("{PREFIX}{}", random_text()?);
+    let request = InviteUser {
+        name: FIRST_ADMINISTRATOR.parse().expect("the name is valid"),
+        hash: Digest::of(invitation.as_bytes()),
+        ttl: FIRST_INVITATION_TTL,
+        role: Some(GrantedRole {
+            role: UserRole::Admin,
+            workspace: None,
+            application: None,
+        }),
+    };
+    connection.change(&INVITE, (), &request, action).await?;
+    Ok(Some(link(console_url, &invitation)))
+}
+
+fn needs_first_administrator(users: &[UserView]) -> bool {
+    users.iter().all(|user| {
+        let is_administrator = user.roles.iter().any(|one| {
+            one.role == UserRole::Admin && one.workspace.is_none() && one.application.is_none()
+        });
+        if is_administrator {
+            user.logs_in == LoginKind::Invited
+        } else {
+            user.name.as_str() != FIRST_ADMINISTRATOR
+        }
+    })
+}
+
+/// The secret is in the fragment, which browsers send neither in requests nor in `Referer`.
+fn link(console_url: &str, invitation: &str) -> String {
+    format!("{console_url}invitation#{invitation}")
+}
+
+/// The URL at which the invited user can sign in. It ends with `/`.
+async fn console_url(connection: &Connection, action: &str) -> CommandResult<String> {
+    let cluster = connection.client.cluster().await;
+    let public_api = connection.url.split(',').find(|url| !is_loopback(url));
+    Ok(
+        match cluster.map_err(connection.failed(action))?.console_url {
+            Some(url) if url.starts_with("https://") => url,
+            Some(url) if public_api.is_none() && ssh_session::is_active() => url,
+            _ => {
+                let api = public_api
+                    .map_or_else(|| console::local(connection.first_url()), str::to_owned);
+                format!("{}/", api.trim_end_matches('/'))
+            }
+        },
+    )
+}
+
+fn is_loopback(url: &str) -> bool {
+    let address = url.split('/').nth(2).unwrap_or_default();
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_invitation_never_resets_a_password_or_promotes_a_user() {
+        assert!(needs_first_administrator(&[]));
+        for (name, role, logs_in, expected) in [
+            ("admin", "admin", "invited", true),
+            ("admin", "admin", "password", false),
+            ("admin", "viewer", "invited", false),
+            ("ada", "admin", "invited", true),
+            ("ada", "admin", "provider", false),
+            ("ada", "viewer", "password", true),
+        ] {
+            let user = serde_json::json!({
+                "name": name, "roles": [{"role": role}], "logs_in": logs_in,
+                "groups": [], "created": 0, "sessions": 0, "tokens": [],
+            });
+            let users = [serde_json::from_value(user).unwrap()];
+
+            assert_eq!(needs_first_administrator(&users), expected, "{users:?}");
+        }
+    }
 }

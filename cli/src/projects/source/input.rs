@@ -1,16 +1,28 @@
-//! An archive on standard input, as the source of a deployment.
+//! An archive on standard input, as the source of a project.
 
-use std::fs::File;
-use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
+use std::fs::{self, File};
+use std::io::{self, BufRead, IsTerminal as _, Read as _};
+use std::path::Path;
 
 use common::assignment::PACKAGE_MAX_BYTES;
 use common::id::ApplicationName;
+use common::manifest::MANIFEST_MAX_BYTES;
 use common::size::ByteSize;
 
 use super::{Source, create_temp_dir, unpacked};
 use crate::error::{CommandError, CommandResult, code};
+use crate::projects::manifest::MANIFEST_FILE;
 
 const ACTION: &str = "read an archive from standard input";
+/// The offsets and signatures of tar, zip, gzip, bzip2, xz and zstd.
+const SIGNATURES: [(usize, &[u8]); 6] = [
+    (257, b"ustar"),
+    (0, b"PK\x03\x04"),
+    (0, b"\x1f\x8b"),
+    (0, b"BZh"),
+    (0, b"\xfd7zXZ"),
+    (0, b"\x28\xb5\x2f\xfd"),
+];
 
 impl Source {
     /// Unpacks a zip file, or a tar archive with any compression that `tar` recognizes.
@@ -25,6 +37,43 @@ impl Source {
         if input.is_terminal() || input.fill_buf().map_err(failed)?.is_empty() {
             return Err(refuse("there is none"));
         }
+        Self::unpack_stream(name.as_str(), input)
+    }
+
+    /// Reads the archive of a project, or only its manifest. Refuses every link that leaves the project.
+    pub(crate) fn project_from_stdin(name: &str) -> CommandResult<Self> {
+        let failed = |error: io::Error| CommandError::file(ACTION, &error);
+        let (mut input, mut head) = (io::stdin().lock(), Vec::new());
+        if !input.is_terminal() {
+            let mut limited = input.by_ref().take(MANIFEST_MAX_BYTES as u64 + 1);
+            limited.read_to_end(&mut head).map_err(failed)?;
+        }
+        if head.is_empty() {
+            return Err(CommandError::usage(ACTION, "there is none")
+                .next("send the project: git archive HEAD | ssh …"));
+        }
+        if SIGNATURES
+            .iter()
+            .any(|&(at, bytes)| head.get(at..at + bytes.len()) == Some(bytes))
+        {
+            let source = Self::unpack_stream(name, head.as_slice().chain(input))?;
+            if let Some(fetched) = &source.fetched {
+                let root = fetched.path().join(name).canonicalize().map_err(failed)?;
+                check_all_links(&root).map_err(failed)?;
+            }
+            return Ok(source);
+        }
+        let fetched = create_temp_dir(ACTION)?;
+        fs::write(fetched.path().join(MANIFEST_FILE), head).map_err(failed)?;
+        Ok(Self {
+            directory: fetched.path().to_owned(),
+            is_repository: false,
+            fetched: Some(fetched),
+        })
+    }
+
+    fn unpack_stream(name: &str, mut input: impl BufRead) -> CommandResult<Self> {
+        let failed = |error: io::Error| CommandError::file(ACTION, &error);
         let (end, unpack) = if input.fill_buf().map_err(failed)?.starts_with(b"PK\x03\x04") {
             (".zip", ["unzip", "-q"])
         } else {
@@ -43,4 +92,20 @@ impl Source {
         }
         unpacked(&path, end, &unpack)
     }
+}
+
+fn check_all_links(root: &Path) -> io::Result<()> {
+    let mut pending = vec![root.to_owned()];
+    while let Some(path) = pending.pop() {
+        if path.symlink_metadata()?.is_dir() {
+            for entry in fs::read_dir(path)? {
+                pending.push(entry?.path());
+            }
+        } else if !path.canonicalize().is_ok_and(|to| to.starts_with(root)) {
+            let name = path.strip_prefix(root).unwrap_or(&path).display();
+            let reason = format!("`{name}` is a link to a file that is not in the archive");
+            return Err(io::Error::other(reason));
+        }
+    }
+    Ok(())
 }

@@ -14,6 +14,17 @@ pub struct Addresses<'state> {
 }
 
 impl State {
+    /// The console's URL. Signing in needs HTTPS, so even a certificate of the cluster's own authority counts.
+    #[must_use]
+    pub fn console_url(&self, configured: RouterPorts) -> Option<String> {
+        let hostname = self.api_hostname()?;
+        let has_certificate = self.certificates.by_name().of(&hostname).is_some();
+        Some(
+            self.router_ports(configured)
+                .url(&hostname, has_certificate),
+        )
+    }
+
     /// Builds URLs of hostnames with the routers' ports, or with the `configured` ones until they are known.
     #[must_use]
     pub fn addresses(&self, configured: RouterPorts) -> Addresses<'_> {
