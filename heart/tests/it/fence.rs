@@ -323,11 +323,11 @@ async fn lease_adds_negligible_memory_to_a_shim() {
     );
 }
 
-/// The memory that a process shares with nobody.
+/// The memory that only this process has written. Clean pages are code, and depend on the layout of the program.
 fn private_kibibytes(pid: u32) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap();
     text.lines()
-        .filter(|line| line.starts_with("Private_"))
+        .filter(|line| line.starts_with("Private_Dirty"))
         .filter_map(|line| line.split_ascii_whitespace().nth(1)?.parse::<u64>().ok())
         .sum()
 }

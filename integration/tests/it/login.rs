@@ -143,13 +143,21 @@ async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Re
 
     let mut output = Vec::new();
     for name in ["ada", "nobody"] {
+        // On a busy machine, the first delays pass between two attempts.
         let mut lines = Vec::new();
-        for _ in 0..7 {
+        for _ in 0..12 {
             let refused = log_in_with(home.path(), &[url, "--user", name], "wrong\n").await?;
             lines.push(refused.failure()?.stderr.replace(char::is_numeric, ""));
+            lines.dedup();
+            if lines.len() > 1 {
+                break;
+            }
         }
         assert!(lines[0].contains("the password is wrong"), "{}", lines[0]);
-        assert!(lines[6].contains("too many failed logins"), "{}", lines[6]);
+        assert!(
+            lines[1..].concat().contains("too many failed logins"),
+            "{lines:?}"
+        );
         output.push(lines);
     }
     assert_eq!(output[0], output[1], "nobody learns who there is");

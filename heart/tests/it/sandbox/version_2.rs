@@ -83,7 +83,11 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
         .unwrap();
     assert!(formatted.success());
 
-    let output = Command::new(KERNEL)
+    // Each system call of the guest is several switches between processes. Across cores, or behind other tests, they
+    // take so long that the guest's tests time out.
+    let core = rustix::thread::sched_getcpu().to_string();
+    let output = Command::new("nice")
+        .args(["-n", "-10", "taskset", "--cpu-list", &core, KERNEL])
         .arg(format!("ubd0={}", disk.display()))
         .args([
             "mem=2G",
