@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -141,6 +141,8 @@ impl Group {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
                 _ => {}
             }
+            // Programs size their heaps by the limits in there, which the umask of the service would hide.
+            fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
         }
         for (controller, name, value) in settings(version(&self.places), limits) {
             let Some(path) = self.path(controller) else {
