@@ -123,7 +123,7 @@ pub(super) fn initdb(
     init.arg("--pgdata").arg(data);
     init.args(["--username", ADMINISTRATOR, "--encoding=UTF8"]);
     init.args(["--auth=scram-sha-256", "--pwfile=/dev/stdin"]);
-    init.args(["--data-checksums", "--no-instructions"]);
+    init.arg("--data-checksums");
     init.stdin(input(settings.password.reveal())?);
     Ok(init)
 }
