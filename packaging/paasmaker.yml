@@ -9,7 +9,7 @@ data_dir: /var/lib/paasmaker
 # The address at which other machines reach this one. By default, this is the local address that leads to them, with
 # port 4250.
 # advertise: 10.0.0.1:4250
-# listen: 0.0.0.0:4250
+# listen: "[::]:4250"
 
 # The token from `pm cluster token`. It works once, and is ignored afterwards.
 # join: 10.0.0.1:4250/…/…
@@ -30,7 +30,7 @@ data_dir: /var/lib/paasmaker
 # host_directories: [/srv/uploads, "/srv/fonts:ro"]
 
 # The router.
-# router_address: 0.0.0.0
+# router_address: "::"
 # router_port: 4253
 # router_https_port: 443
 # trusted_clients: [10.0.0.0/8]

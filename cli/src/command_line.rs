@@ -35,7 +35,7 @@ and `pm completions SHELL` prints a completion script.
 
 Results go to stdout, progress to stderr. With --format json, stdout has one JSON value (`pm dev` and `pm logs`
 print several, see their help), no progress is shown, and an error is one JSON object on stderr.
-Exit codes: 0 done, 1 failed, 2 wrong usage, 3 `pm cluster status` found problems, 130 interrupted while
+Exit codes: 0 done, 1 failed, 2 wrong usage, 3 `pm cluster status` or `check` found problems, 130 interrupted while
 following work that continues in the cluster.";
 
 /// Paasmaker: deploy and run applications on your own machines.
@@ -213,7 +213,7 @@ pub(crate) enum Verb {
     /// Passwords for sites, maintenance and error pages; the routing table.
     #[command(subcommand)]
     Route(route::RouteVerb),
-    /// Show which runtimes applications can use.
+    /// List and install the languages and database servers of the nodes.
     #[command(subcommand)]
     Runtime(runtime::RuntimeVerb),
     /// Print the URL of the web console, and open it in the browser.

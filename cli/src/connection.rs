@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 
 use crate::connection::access::{Access, GlobalArguments};
 use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::output::Output;
+use crate::terminal::output::{Format, Output};
 use crate::terminal::progress::Progress;
 use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value::NodeArgument;
@@ -101,9 +101,21 @@ impl Connection {
         })
     }
 
-    /// One URL of the cluster, for commands that are printed.
-    pub(crate) fn first_url(&self) -> &str {
-        self.url.split(',').next().unwrap_or_default()
+    /// The URL of the pacemaker that answered last, for commands and links that are printed.
+    pub(crate) fn live_url(&self) -> String {
+        self.client.last_endpoint()
+    }
+
+    /// The same connection without progress.
+    pub(crate) fn silent(&self) -> Self {
+        let progress = Progress::new(Output::new(Format::Json));
+        Self {
+            client: self.client.clone(),
+            url: self.url.clone(),
+            workspace: self.workspace.clone(),
+            output: self.output,
+            progress,
+        }
     }
 
     /// Describes an error of the API while `action` something.

@@ -25,6 +25,7 @@ pub mod keep;
 pub mod log_drains;
 pub mod logs;
 pub mod moves;
+pub mod network;
 pub mod nodes;
 pub mod notifications;
 pub mod offers;

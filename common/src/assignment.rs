@@ -18,6 +18,7 @@ use crate::id::{
 };
 use crate::instance::{Failure, InstanceGoal, InstanceState};
 use crate::log_drain::{AssignedLogDrain, LogDrainStatus};
+use crate::network::Network;
 use crate::peers::AssignedNetwork;
 use crate::protocol::ProtocolVersion;
 use crate::public_url::RouterPorts;
@@ -60,6 +61,9 @@ pub struct Assignment {
     /// The log drains of the applications that have, or had, instances on the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub log_drains: Vec<AssignedLogDrain>,
+    /// The only networks that may reach the ports of instances; empty if the ports are open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub admitted: Vec<Network>,
 }
 
 /// Precedes the number of deletions in the name of a directory. Service names cannot contain it.
@@ -459,6 +463,9 @@ pub struct Isolation {
     pub has_quotas: bool,
     /// What is missing and why, one sentence each.
     pub lacks: Vec<String>,
+    /// The reason why the ports of instances could not be closed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub firewall_failure: Option<String>,
 }
 
 /// How an application's files get into its sandbox.

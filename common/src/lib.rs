@@ -50,6 +50,7 @@ pub mod secret;
 pub mod settings;
 pub mod shared_directory;
 pub mod size;
+pub mod software;
 pub mod statistics;
 pub mod suggestions;
 pub mod template;

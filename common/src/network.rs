@@ -33,6 +33,15 @@ impl Network {
     }
 }
 
+impl From<IpAddr> for Network {
+    fn from(address: IpAddr) -> Self {
+        Self {
+            prefix: bits(address),
+            length: 128,
+        }
+    }
+}
+
 impl FromStr for Network {
     type Err = NetworkError;
 
@@ -115,6 +124,24 @@ pub fn forwarded_address(entry: &str) -> Option<IpAddr> {
             .map(|address| address.ip())
     };
     entry.parse().or_else(|_| with_port()).ok()
+}
+
+/// Addresses or networks, separated by commas.
+#[must_use]
+pub fn list(addresses: &[impl fmt::Display]) -> String {
+    let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    texts.join(", ")
+}
+
+/// True for an address that the internet cannot reach.
+#[must_use]
+pub fn is_private(address: IpAddr) -> bool {
+    const PRIVATE: &str = "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 198.18.0.0/15 ::1 fc00::/7 fe80::/10";
+    PRIVATE.split(' ').any(|network| {
+        network
+            .parse()
+            .is_ok_and(|network: Network| network.contains(address))
+    })
 }
 
 #[cfg(test)]

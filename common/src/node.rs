@@ -1,7 +1,7 @@
 //! Nodes: the machines of the cluster and what they offer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -102,4 +102,50 @@ pub struct Node {
     pub description: NodeDescription,
     /// Whether it is available for instances.
     pub state: NodeState,
+    /// The addresses at which visitors and users reach it, IPv4 first, if they were set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_addresses: Vec<IpAddr>,
+}
+
+impl Node {
+    /// Its public addresses, or else the one for its peers.
+    #[must_use]
+    pub fn visitor_addresses(&self) -> &[IpAddr] {
+        if self.public_addresses.is_empty() {
+            std::slice::from_ref(&self.description.address)
+        } else {
+            &self.public_addresses
+        }
+    }
+
+    /// The URL of its API at its first public address.
+    #[must_use]
+    pub fn public_api(&self) -> Option<String> {
+        let (scheme, rest) = self.description.api.split_once("://")?;
+        let port = rest
+            .trim_end_matches('/')
+            .rsplit_once(':')?
+            .1
+            .parse()
+            .ok()?;
+        Some(format!(
+            "{scheme}://{}",
+            SocketAddr::new(*self.public_addresses.first()?, port)
+        ))
+    }
+}
+
+impl NodeDescription {
+    /// The addresses that it uses with other nodes: that of its instances, and that of its API unless it is a name.
+    #[must_use]
+    pub fn peer_addresses(&self) -> BTreeSet<IpAddr> {
+        let api = self
+            .api
+            .split('/')
+            .find_map(|part| part.parse::<SocketAddr>().ok());
+        api.map(|api| api.ip())
+            .into_iter()
+            .chain([self.address])
+            .collect()
+    }
 }

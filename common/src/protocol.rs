@@ -27,7 +27,8 @@ impl ProtocolVersion {
     /// Adds restored data next to the old data, which is kept for a week; the origins of applications; and lost data
     /// that stays unavailable until it is restored or given up.
     pub const THIRD: Self = Self(3);
-    /// Adds jobs for backups, restores and moves, sets of backups, archives that outlive a failover, and the heartbeat.
+    /// Adds jobs for backups, restores and moves, sets of backups, archives that outlive a failover, the heartbeat,
+    /// the firewall, and public addresses.
     pub const FOURTH: Self = Self(4);
     /// The version of this program.
     pub const CURRENT: Self = Self::FOURTH;

@@ -2,6 +2,7 @@
 //! pacemakers that present their certificate, and for bearers of a token whose hash is configured.
 
 mod instance_logs;
+mod software;
 mod wake;
 
 use std::sync::Arc;
@@ -54,6 +55,7 @@ pub(crate) fn routes(
         .layer(DefaultBodyLimit::disable())
         .with_state(Arc::new(runs))
         .merge(instance_logs::routes(executor.directories.clone()))
+        .merge(software::routes())
         .route_layer(from_fn_with_state(gate, authorize));
     (routes.merge(wake_routes), requests)
 }

@@ -1,11 +1,12 @@
 //! Runtimes: what runs applications, and which versions this node has.
 //!
 //! Each runtime has its own file and a line in `RUNTIMES`. [`common::manifest::runtime`] declares its parameters in
-//! manifests. A node searches once for installed versions, and offers each under all its prefixes: `3.11.7` as `3`,
+//! manifests. A node searches for installed versions, and offers each under all its prefixes: `3.11.7` as `3`,
 //! `3.11` and `3.11.7`. So pacemakers only compare strings, and the node chooses the newest version that fits.
 
 mod go;
 mod image;
+mod installed;
 mod java;
 mod language;
 mod managed;
@@ -19,7 +20,6 @@ mod static_files;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
 use common::application::{Program, RuntimeSpec};
 use common::assignment::AssignedInstance;
@@ -32,6 +32,7 @@ use crate::failure::{failure, failure_of};
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::COMMANDS;
 
+pub use installed::search_again;
 pub use language::{Installed, Language, Version};
 pub use managed::is_managed_server;
 
@@ -54,17 +55,6 @@ fn runtimes() -> impl Iterator<Item = &'static dyn Runtime> {
     let servers = servers.map(|kind| kind as &dyn Runtime);
     RUNTIMES.iter().copied().chain(servers)
 }
-
-/// The versions on this machine, which is searched on first use.
-static INSTALLED: LazyLock<BTreeMap<&str, Vec<Installed>>> = LazyLock::new(|| {
-    let languages = runtimes().filter_map(|runtime| {
-        let Versions::Installed(language) = runtime.versions() else {
-            return None;
-        };
-        Some((runtime.name(), language.installed()))
-    });
-    languages.collect()
-});
 
 /// A way to run applications.
 pub trait Runtime: Sync {
@@ -138,7 +128,7 @@ impl Start<'_> {
 /// A runtime in the version that a manifest requests.
 pub(crate) struct NodeRuntime {
     runtime: &'static dyn Runtime,
-    language: Option<(&'static Language, &'static Installed)>,
+    language: Option<(&'static Language, Installed)>,
     /// The language instead, if it is in the package.
     fetched: Option<(&'static Language, &'static FetchableLanguage)>,
 }
@@ -165,12 +155,12 @@ impl NodeRuntime {
                 });
             }
             Versions::Installed(language) => {
-                let installed = INSTALLED.get(plugin).map(Vec::as_slice).unwrap_or_default();
-                let newest = language::newest(installed, &spec.version).ok_or_else(|| {
+                let installed = installed::versions(plugin);
+                let newest = language::newest(&installed, &spec.version).ok_or_else(|| {
                     let text = format!("this node has no version {} of {plugin}", spec.version);
                     failure(FailureCode::Unsupported, text)
                 })?;
-                Some((language, newest))
+                Some((language, newest.clone()))
             }
         };
         Ok(Self {
@@ -203,9 +193,19 @@ impl NodeRuntime {
                     .or_insert(root);
             }
         }
-        let Some((language, installed)) = self.language else {
+        let Some((language, installed)) = &self.language else {
             return add_python_alias(environment, directory, has_sandbox);
         };
+        let prefix = installed
+            .program
+            .ancestors()
+            .nth(2)
+            .filter(|prefix| prefix.join("include/node/node.h").exists());
+        if let Some(prefix) = prefix.filter(|_| self.runtime.name() == NODE) {
+            environment
+                .entry("npm_config_nodedir".to_owned())
+                .or_insert_with(|| prefix.display().to_string());
+        }
         let path = environment.entry("PATH".to_owned()).or_default();
         *path = language
             .path(installed, &directory.commands(), path)
@@ -225,7 +225,10 @@ impl NodeRuntime {
 
     /// The program to execute and its arguments.
     pub(crate) fn arguments(&self, start: &Start<'_>) -> Result<Vec<String>, Failure> {
-        let program = self.language.map(|(_, installed)| &*installed.program);
+        let program = self
+            .language
+            .as_ref()
+            .map(|(_, installed)| &*installed.program);
         self.runtime.arguments(start, program)
     }
 }
@@ -266,9 +269,16 @@ fn fetchable(plugin: &str) -> Option<&'static FetchableLanguage> {
 pub(crate) fn fetch_command() -> String {
     let newest = [NODE, PYTHON]
         .into_iter()
-        .filter_map(|plugin| language::newest(INSTALLED.get(plugin)?, LATEST));
-    let directories = newest.filter_map(|installed| installed.program.parent()?.to_str());
-    let directories: Vec<String> = directories.map(common::launch::quoted).collect();
+        .filter_map(|plugin| language::newest(&installed::versions(plugin), LATEST).cloned());
+    let directories: Vec<String> = newest
+        .filter_map(|installed| {
+            installed
+                .program
+                .parent()?
+                .to_str()
+                .map(common::launch::quoted)
+        })
+        .collect();
     format!(
         "PATH={}:$PATH\n{}",
         directories.join(":"),
@@ -278,25 +288,21 @@ pub(crate) fn fetch_command() -> String {
 
 /// The programs of all installed versions on this node.
 pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
-    let installed = INSTALLED.values().flatten();
-    installed.map(|installed| installed.program.clone())
+    let installed = runtimes().flat_map(|runtime| installed::versions(runtime.name()));
+    installed.map(|installed| installed.program)
 }
 
 /// The versions that this node offers, by runtime, as manifests can request them. The first call searches the machine.
 #[must_use]
 pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
     let offered = runtimes().map(|runtime| {
+        let installed = installed::versions(runtime.name());
         let mut versions = match runtime.versions() {
             Versions::Own(version) => vec![version.to_owned()],
-            Versions::Installed(_) => INSTALLED
-                .get(runtime.name())
-                .map(|installed| language::prefixes(installed))
-                .unwrap_or_default(),
+            Versions::Installed(_) => language::prefixes(&installed),
         };
         versions.extend(fetchable(runtime.name()).map(|_| FETCHED.to_owned()));
-        let installed = INSTALLED.get(runtime.name());
-        versions
-            .extend(installed.and_then(|installed| server::icu_version(runtime.name(), installed)));
+        versions.extend(server::icu_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
             versions.extend(
                 crate::packages::image::abilities().map(|ability| ability.version().to_owned()),
@@ -345,5 +351,28 @@ mod tests {
                 "{name}: no row in docs/reference/manifest.md"
             );
         }
+    }
+
+    #[test]
+    fn native_modules_get_the_headers_of_the_chosen_node() {
+        let prefix = tempfile::tempdir().unwrap();
+        host::write_private(&prefix.path().join("include/node/node.h"), b"").unwrap();
+        let Versions::Installed(language) = node::Node.versions() else {
+            unreachable!()
+        };
+        let installed = Installed {
+            version: Version::default(),
+            program: prefix.path().join("bin/node"),
+        };
+        let runtime = NodeRuntime {
+            runtime: &node::Node,
+            language: Some((language, installed)),
+            fetched: None,
+        };
+        let directory =
+            crate::machine::directories::Directories::new(prefix.path().to_owned()).sandbox_probe();
+        let mut environment = BTreeMap::new();
+        runtime.add_to(&mut environment, &directory, true).unwrap();
+        assert_eq!(Path::new(&environment["npm_config_nodedir"]), prefix.path());
     }
 }

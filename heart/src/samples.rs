@@ -41,6 +41,7 @@ pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {
         builds: Vec::new(),
         deleted_applications: Vec::new(),
         deleted_directories: Vec::new(),
+        admitted: Vec::new(),
         log_drains: Vec::new(),
     }
 }

@@ -31,6 +31,7 @@ use crate::instances::execute::{Executor, Stage, Supervision};
 use crate::instances::keep_lease::LeaseKeeper;
 use crate::instances::local::journal::{self, Journal};
 use crate::instances::local::{Condition, Local};
+use crate::instances::network::FirewallKeeper;
 use crate::instances::sandbox_planner::{NodeProbe, SandboxPlanner};
 use crate::instances::snapshot::{Snapshot, Usages};
 use crate::instances::sync::MainLoop;
@@ -155,7 +156,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         clock,
     };
 
-    let reporter = observations.reporter(context, &config, stored.lease, &stored.planner);
+    let reporter = observations.reporter(context, &config, stored.lease, &executor);
     let (routes, wake_requests) = http::routes(&executor, config.token_hashes);
     let main_loop = MainLoop {
         wake_requests,
@@ -216,7 +217,7 @@ impl Observations {
         context: PacemakerContext,
         config: &Config,
         lease: Option<LeaseFile>,
-        planner: &SandboxPlanner,
+        executor: &Executor,
     ) -> Reporter {
         Reporter {
             context,
@@ -225,7 +226,8 @@ impl Observations {
             node_ttl: config.node_ttl,
             lease: lease.map(LeaseKeeper::new),
             usages: self.usages.clone(),
-            isolation: planner.isolation(),
+            isolation: executor.planner.isolation(),
+            firewall_failure: executor.firewall.failure(),
             assignments: self.assignments.clone(),
             log_drains: watch::Sender::default(),
         }
@@ -301,6 +303,14 @@ impl Tasks {
     /// Runs all tasks. When one ends, all end.
     async fn run(self) -> Result<(), Error> {
         let mut tasks = JoinSet::new();
+        let keeper = FirewallKeeper {
+            firewall: Arc::clone(&self.executor.firewall),
+            assignments: self.main_loop.assignments.clone(),
+            snapshot: self.reporter.snapshot.clone(),
+        };
+        // After a failure, `follow` tries again at once, and logs it.
+        keeper.update().await.ok();
+        tasks.spawn(keeper.follow(self.stopping.clone()));
         let log_drains = LogDrains::new(
             self.executor.directories.clone(),
             self.main_loop.assignments.clone(),

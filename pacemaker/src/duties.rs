@@ -1,5 +1,6 @@
 //! The leader's recurring work, with one module for each subject. `runner` has the loop that they share.
 
+pub(crate) mod address_records;
 pub(crate) mod autoscaling;
 pub(crate) mod canaries;
 pub(crate) mod certificates;

@@ -33,6 +33,7 @@ mod listen;
 mod log_drains;
 mod log_search;
 mod moves;
+mod network;
 mod nodes;
 mod notifications;
 mod offers;

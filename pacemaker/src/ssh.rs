@@ -65,7 +65,7 @@ pub(crate) async fn serve(
 }
 
 async fn listen(address: SocketAddr, context: ClusterContext, one_offs: OneOffs) -> io::Result<()> {
-    let listener = TcpListener::bind(address).await?;
+    let listener = TcpListener::from_std(host::port::listen_on(address)?)?;
     let mut config = Config::default();
     config.keys = vec![keys::host_key(&context.sealer)];
     config.methods = MethodSet::from(&[MethodKind::PublicKey][..]);
@@ -84,7 +84,10 @@ async fn listen(address: SocketAddr, context: ClusterContext, one_offs: OneOffs)
     let mut connections = JoinSet::new();
     loop {
         let (stream, client) = match listener.accept().await {
-            Ok(accepted) => accepted,
+            Ok((stream, client)) => (
+                stream,
+                SocketAddr::new(client.ip().to_canonical(), client.port()),
+            ),
             Err(error) => {
                 tracing::debug!(%error, "could not accept an SSH connection");
                 tokio::time::sleep_until(Instant::now() + ACCEPT_DELAY).await;

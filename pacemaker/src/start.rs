@@ -26,6 +26,7 @@ use crate::consensus::replica::Replica;
 use crate::consensus::thread;
 use crate::context::ClusterContext;
 use crate::crash_point::Crash;
+use crate::duties::address_records::AddressRecordDuty;
 use crate::duties::autoscaling::Autoscaling;
 use crate::duties::canaries::Canaries;
 use crate::duties::certificates::{CertificateIssuer, RenewalInformation};
@@ -288,9 +289,18 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         proposer: proposer.clone(),
         sender: api.sender(),
     }));
-    let certificates = CertificateIssuer::new(proposer, context);
+    start_name_duties(tasks, api, &duties);
+}
+
+/// Starts the duties for certificates and DNS records.
+fn start_name_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
+    let certificates = CertificateIssuer::new(&api.proposer, &api.context);
     tasks.spawn(duties.clone().run(RenewalInformation(certificates.clone())));
-    tasks.spawn(duties.run(certificates));
+    tasks.spawn(duties.clone().run(certificates));
+    tasks.spawn(duties.clone().run(AddressRecordDuty {
+        proposer: api.proposer.clone(),
+        context: api.context.clone(),
+    }));
 }
 
 /// Starts the duties that keep the data of services.

@@ -213,10 +213,11 @@ fn bind(
     config: &Config,
 ) -> Result<(Vec<std::net::TcpListener>, SocketAddr), Error> {
     let workers = config.worker_count();
-    match config.listeners_of {
+    // The listeners of an older router are only for IPv4.
+    host::port::or_ipv4(address, |address| match config.listeners_of {
         Some(process) => listen::take_over(process, address, workers),
         None => listen::bind(address, workers),
-    }
+    })
     .map_err(|source| Error::Listen { address, source })
 }
 

@@ -65,7 +65,11 @@ impl TcpPorts {
 fn share(open: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::Result<TcpListener> {
     let listener = match open {
         Some(listener) => listener,
-        None => open.insert(listen::bind(address, 1)?.0.remove(0)),
+        None => open.insert(
+            host::port::or_ipv4(address, |address| listen::bind(address, 1))?
+                .0
+                .remove(0),
+        ),
     };
     TcpListener::from_std(listener.try_clone()?)
 }

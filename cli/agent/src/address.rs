@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSo
 use crate::error::{Error, Reason};
 use crate::settings::{DEFAULT_API_PORT, Endpoint};
 
-/// An address that is reserved for documentation. Looking up the route to it sends nothing.
-const PROBE_TARGET: &str = "192.0.2.1:9";
+/// Addresses that are reserved for documentation. Looking up the routes to them sends nothing.
+const PROBE_TARGETS: [&str; 2] = ["192.0.2.1:9", "[2001:db8:ffff::1]:9"];
 
 /// The addresses at which others reach a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ fn is_lost(endpoint: &Endpoint) -> bool {
 }
 
 /// The wildcard address of the same IP version.
-pub(crate) fn wildcard(address: IpAddr) -> IpAddr {
+fn wildcard(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -103,7 +103,7 @@ pub(crate) fn wildcard(address: IpAddr) -> IpAddr {
 
 /// This machine's address on the route to the cluster, with the default port.
 fn first_endpoint(peers: &[String]) -> Result<Endpoint, Error> {
-    let fallback = [PROBE_TARGET.to_owned()];
+    let fallback = PROBE_TARGETS.map(str::to_owned);
     let targets = if peers.is_empty() {
         &fallback[..]
     } else {
@@ -123,7 +123,7 @@ fn local_endpoint(known: &Endpoint, peers: &[String]) -> Option<Endpoint> {
     let known_text = known.to_string();
     let others = peers.iter().map(String::as_str);
     let others = others.filter(|target| strip_scheme(target) != known_text);
-    let targets = others.chain([known_text.as_str(), PROBE_TARGET]);
+    let targets = others.chain([known_text.as_str(), PROBE_TARGETS[0]]);
     local_ip_for_any(targets).map(|address| Endpoint {
         host: address.to_string(),
         port: known.port,
@@ -170,6 +170,15 @@ fn address_of(endpoint: &Endpoint) -> Result<IpAddr, Error> {
         .map(|address| address.ip())
         .next()
         .ok_or_else(|| failed(std::io::Error::other("the name has no address")))
+}
+
+/// This machine's addresses on its default routes, IPv4 first.
+#[must_use]
+pub fn outgoing_addresses() -> Vec<IpAddr> {
+    PROBE_TARGETS
+        .iter()
+        .filter_map(|target| local_ip_for(target).ok())
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,17 +1,22 @@
-//! Keeps the router's ports open while the agent restarts.
+//! Keeps the router's ports open while the agent restarts. Meanwhile, the kernel queues new connections.
 //!
 //! ```text
-//! old agent ──listeners──► the process that restarts it ──listeners──► new agent
+//! old agent ──listeners──► systemd, or `pm cluster upgrade` ──listeners──► new agent
 //! ```
-//! Meanwhile, the kernel queues new connections. The old agent need not know about this, so it works from every
-//! release. The holder has a lock on the file `handover`, which contains its process ID.
+//! An agent stores its listeners in systemd. Older agents and units do not, so an upgrade takes them from the process
+//! itself. It then has a lock on the file `handover`, which contains its process ID.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::net::TcpListener;
+use std::os::fd::{AsFd as _, RawFd};
 use std::path::Path;
 
+use sd_notify::NotifyState;
+
 const FILE: &str = "handover";
+/// The name of the listeners in systemd.
+const NAME: NotifyState<'_> = NotifyState::FdName("router");
 
 /// The listeners of an agent, which the next one can take over until this is dropped.
 #[derive(Debug)]
@@ -46,5 +51,43 @@ pub(crate) fn holder(data: &Path) -> Option<u32> {
     match File::open(&path).ok()?.try_lock_shared() {
         Err(TryLockError::WouldBlock) => fs::read_to_string(path).ok()?.parse().ok(),
         Ok(()) | Err(TryLockError::Error(_)) => None,
+    }
+}
+
+/// The listeners that systemd has kept for this process.
+pub(crate) struct StoredListeners(Vec<RawFd>);
+
+impl StoredListeners {
+    /// Hides them from child processes, and makes systemd forget them: if they are in the way of new settings, the next
+    /// start succeeds.
+    pub(crate) fn claim() -> Self {
+        let claimed = sd_notify::listen_fds().and_then(|listeners| {
+            sd_notify::notify(&[NotifyState::FdStoreRemove, NAME])?;
+            Ok(listeners.collect())
+        });
+        Self(claimed.inspect_err(|error| tracing::warn!(%error, "could not take over the listeners from systemd")).unwrap_or_default())
+    }
+
+    /// This process, if it has any.
+    pub(crate) fn holder(&self) -> Option<u32> {
+        self.0.first().map(|_| std::process::id())
+    }
+
+    /// Closes them, and stores the listeners that the router has on these ports now.
+    pub(crate) fn replace(self, ports: &[u16]) {
+        let store = || {
+            self.0.into_iter().try_for_each(nix::unistd::close)?;
+            let listeners = host::listeners_of(std::process::id(), |address| {
+                ports.contains(&address.port())
+            })?;
+            listeners.iter().try_for_each(|one| {
+                sd_notify::notify_with_fds(&[NotifyState::FdStore, NAME], &[one.as_fd()])
+            })
+        };
+        if std::env::var_os("NOTIFY_SOCKET").is_some()
+            && let Err(error) = store()
+        {
+            tracing::warn!(%error, "could not store the router's listeners in systemd: a restart will refuse connections");
+        }
     }
 }

@@ -26,6 +26,7 @@ mod node;
 mod node_directory;
 mod plan;
 pub mod process;
+mod programs;
 mod renewal;
 mod restore;
 mod roles;
@@ -38,6 +39,7 @@ mod statistics;
 mod supervised_pacemaker;
 mod telemetry;
 
+pub use address::outgoing_addresses;
 pub use clock::now;
 pub use directory::LockedDirectory;
 pub use error::{Error, Reason};

@@ -68,6 +68,21 @@ impl Membership {
         Ok(())
     }
 
+    /// Adds new programs to the description of a node with a heart.
+    pub(crate) async fn follow_programs(self) -> Result<(), Infallible> {
+        let mut known = self.description.borrow().runtimes.clone();
+        while let Some(found) = self
+            .shutdown
+            .run_until_cancelled(crate::programs::next_change(&known))
+            .await
+        {
+            self.description
+                .send_modify(|description| description.runtimes.clone_from(&found));
+            known = found;
+        }
+        Ok(())
+    }
+
     /// Retries until the cluster has registered the node.
     async fn register(&self) {
         let mut interval = host::ticker(DESCRIBE_INTERVAL);

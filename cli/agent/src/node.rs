@@ -83,6 +83,7 @@ impl RunningNode {
         roles: &mut Roles,
     ) -> Result<Self, Error> {
         let NodeOptions { settings, manual } = options;
+        let stored = handover::StoredListeners::claim();
         let plan = plan(&directory, &identity, settings)?;
         let tls = Tls::new(identity)
             .map_err(|error| Error::new("use the node's identity", Reason::Identity(error)))?;
@@ -117,7 +118,7 @@ impl RunningNode {
             },
         };
         start.serve(listener);
-        start.all().await?;
+        start.all(stored).await?;
         start.start_membership()?;
         start.running()
     }
@@ -143,13 +144,15 @@ impl Start<'_> {
     }
 
     /// Roles that serve requests start first, because they depend on no others.
-    async fn all(&mut self) -> Result<(), Error> {
+    async fn all(&mut self, stored: handover::StoredListeners) -> Result<(), Error> {
         if self.plan.roles.contains(&Role::Heart) {
             self.heart().await?;
         }
         if self.plan.roles.contains(&Role::Router) {
-            self.router().await?;
+            self.router(stored.holder()).await?;
         }
+        let addresses = [self.plan.router].into_iter().chain(self.plan.https);
+        stored.replace(&addresses.map(|address| address.port()).collect::<Vec<_>>());
         if self.plan.roles.contains(&Role::Pacemaker) {
             self.pacemaker().await?;
         }
@@ -176,7 +179,7 @@ impl Start<'_> {
         Ok(())
     }
 
-    async fn router(&mut self) -> Result<(), Error> {
+    async fn router(&mut self, holder: Option<u32>) -> Result<(), Error> {
         let mut config = router::Config::new(
             self.identity.node,
             self.directory.role("router"),
@@ -185,7 +188,7 @@ impl Start<'_> {
         config.cluster.clone_from(&self.identity.cluster);
         config.listen = self.plan.router;
         config.https = self.plan.https;
-        config.listeners_of = handover::holder(self.directory.path());
+        config.listeners_of = holder.or_else(|| handover::holder(self.directory.path()));
         config.trusted_clients = self.plan.trusted_clients.clone();
         config.access_log = self.plan.access_log;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
@@ -269,6 +272,12 @@ impl Start<'_> {
         roles.watch("description", tokio::spawn(membership.clone().describe()));
         roles.watch("address of the machine", tokio::spawn(watcher.follow()));
         roles.watch("renewal", tokio::spawn(membership.clone().renew()));
+        if self.plan.roles.contains(&Role::Heart) {
+            roles.watch(
+                "search for programs",
+                tokio::spawn(membership.clone().follow_programs()),
+            );
+        }
         let following = membership.follow_pacemakers();
         roles.watch("list of pacemakers", tokio::spawn(following));
         let clock = ClockDifference::default();
@@ -381,10 +390,7 @@ fn pacemakers(directory: &NodeDirectory, plan: &NodePlan) -> Result<Vec<String>,
 
 /// Listens for the API. Also used before a machine joins, so that the cluster gets no node that cannot start.
 pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
-    let bound = std::net::TcpListener::bind(address).and_then(|listener| {
-        listener.set_nonblocking(true)?;
-        TcpListener::from_std(listener)
-    });
+    let bound = host::port::listen_on(address).and_then(TcpListener::from_std);
     bound.map_err(|error| {
         let reason = if error.kind() == std::io::ErrorKind::AddrInUse {
             Reason::PortInUse {
@@ -399,14 +405,9 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
 }
 
 /// An address that local programs can use.
-fn local_address(address: SocketAddr) -> SocketAddr {
-    match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => {
-            SocketAddr::new(std::net::Ipv4Addr::LOCALHOST.into(), address.port())
-        }
-        IpAddr::V6(ip) if ip.is_unspecified() => {
-            SocketAddr::new(std::net::Ipv6Addr::LOCALHOST.into(), address.port())
-        }
-        IpAddr::V4(_) | IpAddr::V6(_) => address,
+fn local_address(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        address.set_ip(std::net::Ipv4Addr::LOCALHOST.into());
     }
+    address
 }

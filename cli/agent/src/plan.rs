@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use common::node::{BuildCapacity, NodeDescription, Role};
 use router::Network;
 
-use crate::address::{AdvertisedAddresses, ConfiguredAddresses, wildcard};
+use crate::address::{AdvertisedAddresses, ConfiguredAddresses};
 use crate::error::Error;
 use crate::settings::{Endpoint, NodeSettings, PortRange};
 
@@ -78,7 +78,8 @@ impl NodePlan {
             instance_address: settings.instance_address,
         };
         let advertised = configured.find(known, peers)?;
-        let all = wildcard(advertised.instances);
+        // This includes IPv4.
+        let all = IpAddr::from(std::net::Ipv6Addr::UNSPECIFIED);
         let listen = match settings.listen {
             Some(listen) => bind_address("listen", &listen)?,
             None => SocketAddr::new(all, advertised.advertise.port),

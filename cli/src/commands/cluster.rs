@@ -1,7 +1,9 @@
 //! `pm cluster`: creates a cluster, lets machines join it, and shows its state.
 
 pub(crate) mod backup;
+pub(crate) mod check;
 mod disk;
+mod firewall;
 pub(crate) mod hostname;
 pub(crate) mod init;
 pub(crate) mod rebalance;
@@ -30,6 +32,13 @@ pub(crate) enum ClusterVerb {
     Init(Box<init::InitArguments>),
     /// Show the state of the pacemakers, and any problems.
     Status,
+    /// Start a trial instance on each node, and check its sandbox, its network and the way to it.
+    Check(check::CheckArguments),
+    /// Show or change who may reach the ports of instances and databases.
+    Firewall {
+        #[command(subcommand)]
+        change: Option<firewall::FirewallVerb>,
+    },
     /// Show what takes disk space, by machine and application.
     Disk,
     /// Spread the instances evenly over the machines, one at a time and without losing a request.
@@ -119,6 +128,8 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandR
         ClusterVerb::Backup(arguments) => backup::run(connection, arguments).await,
         ClusterVerb::Bucket(arguments) => store::run(connection, arguments).await,
         ClusterVerb::Status => status::run(connection).await,
+        ClusterVerb::Check(arguments) => check::run(connection, arguments).await,
+        ClusterVerb::Firewall { change } => firewall::run(connection, change.as_ref()).await,
         ClusterVerb::Disk => disk::run(connection).await,
         ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,
         ClusterVerb::Token(arguments) => token(connection, arguments).await,

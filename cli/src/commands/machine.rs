@@ -14,6 +14,7 @@ use std::io::{self, BufRead as _};
 use common::digest::Digest;
 use common::secret::Secret;
 use common::time::Timestamp;
+use heart::machine::software;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -30,6 +31,10 @@ pub(crate) enum Step {
     Inspect,
     /// Installs this program and the service, unless the machine is a node that has them.
     Install,
+    /// Returns the packages that are missing for this software.
+    FindMissing { names: Vec<String> },
+    /// Installs them, and returns the reason if that fails.
+    AddSoftware { names: Vec<String> },
     /// Creates a cluster.
     Create { hostname: String },
     /// Restores a cluster from the backup that follows on standard input.
@@ -86,6 +91,15 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
     Ok(match step {
         Step::Inspect => json!(facts::inspect()?),
         Step::Install => json!(service::install(facts::node()?.is_some())?),
+        Step::FindMissing { names } => {
+            let missing = software::missing_packages(&names);
+            json!(missing.map_err(|error| CommandError::file("look for packages", &error))?)
+        }
+        Step::AddSoftware { names } => json!(
+            software::install(&names)
+                .err()
+                .map(|error| error.to_string())
+        ),
         Step::Create { hostname } => json!(membership::create(&hostname)?),
         Step::Restore { made, passphrase } => {
             json!(membership::restore(made, passphrase.as_ref()).await?)

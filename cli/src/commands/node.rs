@@ -4,6 +4,7 @@ mod drain;
 mod remove;
 
 use clap::Subcommand;
+use common::api::network::{PublicAddresses, SET_ADDRESSES};
 use common::api::nodes::{LIST, UNDRAIN};
 use common::api::{NodeEntry, NodeView};
 use common::application::image::Capability;
@@ -41,6 +42,15 @@ pub(crate) enum NodeVerb {
         #[arg(long)]
         yes: bool,
     },
+    /// Set the addresses at which visitors and users reach a node.
+    Address {
+        /// The node's number or name.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
+        /// An address of IPv4, one of IPv6, or both.
+        #[arg(required = true, value_delimiter = ',')]
+        addresses: Vec<std::net::IpAddr>,
+    },
     /// Let a drained node take instances again.
     Undrain {
         /// The node's number or name.
@@ -74,6 +84,23 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResu
                 drain::confirm_if_last(connection, node).await?;
             }
             drain::run(connection, node, *detach).await
+        }
+        NodeVerb::Address { node, addresses } => {
+            let (node, body) = (
+                connection.node(node).await?,
+                PublicAddresses {
+                    addresses: addresses.clone(),
+                },
+            );
+            connection
+                .change(&SET_ADDRESSES, node, &body, SET_ADDRESSES.action)
+                .await?;
+            connection.print(&body, |_| {
+                format!(
+                    "Visitors reach node {node} at {}.",
+                    common::network::list(addresses)
+                )
+            })
         }
         NodeVerb::Undrain { node } => undrain(connection, connection.node(node).await?).await,
         NodeVerb::Remove { node, lose_data } => {
@@ -229,12 +256,13 @@ fn detail(view: &NodeView) -> String {
     let node = &view.node;
     let description = &node.description;
     let mut text = format!(
-        "node         {} ({})\nstate        {}\nroles        {}\naddress      {}\napi          {}\nzone         {}\ntags         {}\ninstances    {}\n",
+        "node         {} ({})\nstate        {}\nroles        {}\naddress      {}\npublic       {}\napi          {}\nzone         {}\ntags         {}\ninstances    {}\n",
         node.id,
         description.name,
         variant_name(&node.state),
         roles(node),
         description.address,
+        common::network::list(node.visitor_addresses()),
         description.api,
         description.zone.as_deref().unwrap_or("-"),
         serde_json::to_string(&description.tags).unwrap_or_default(),

@@ -114,7 +114,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
             view.name,
             view.role,
             scope(view),
- connection.first_url()
+ connection.live_url()
         )
     })
 }

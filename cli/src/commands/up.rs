@@ -1,15 +1,18 @@
 //! `pm up`: turns servers into a cluster.
 //!
 //! ```text
-//! upload pm ─► inspect ─► first machine: create or restore, start ─► log in ─► others: join, start ─► names ─► report
+//! upload pm ─► software ─► first machine: create or restore ─► log in ─► others: join ─► names ─► trial ─► report
 //! ```
 //! Each step looks at what exists, and changes only what differs. So the same command repairs an interrupted run.
 //! `server` reaches a machine, on which `pm machine` carries out the steps.
 
+mod addresses;
 mod names;
 mod ports;
+mod report;
 mod restore;
 mod server;
+mod software;
 pub(crate) mod upgrade;
 
 use std::collections::BTreeSet;
@@ -27,6 +30,7 @@ use tokio::time::Instant;
 
 use self::restore::Restore;
 use self::server::{Server, Uploader};
+use super::cluster::check::CheckArguments;
 use super::cluster::init;
 use super::machine::Step;
 use crate::connection::access::{self, Access, GlobalArguments};
@@ -53,13 +57,22 @@ pub(crate) struct UpArguments {
     /// Add the servers to the cluster that you are logged in to.
     #[arg(long, conflicts_with = "restore")]
     add: bool,
+    /// Install no packages.
+    #[arg(long)]
+    minimal: bool,
+    /// The addresses at which visitors reach the server, one of each family [default: the one that `ssh` uses, and the
+    /// server's own public ones].
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    public_address: Vec<std::net::IpAddr>,
+    #[command(flatten)]
+    check: CheckArguments,
     /// The domain that generated hostnames end with; point its wildcard DNS record to the servers first.
     #[arg(long, alias = "hostname", value_name = "HOSTNAME", value_parser = value::hostname)]
     domain: Option<HostPattern>,
     /// Without --domain, the public service that resolves names such as 203-0-113-7.SERVICE to that address.
     #[arg(long, env = "PM_WILDCARD_DNS", value_name = "SERVICE", default_value = "sslip.io", value_parser = value::hostname)]
     wildcard_dns: HostPattern,
-    /// The authority of a new cluster's certificates [default: letsencrypt, or for a private address, cluster].
+    /// The authority of the certificates [default: letsencrypt, or for a private address, cluster].
     #[arg(long, value_enum, value_name = "AUTHORITY")]
     certificates: Option<names::AuthorityName>,
     /// The email address for messages from Let's Encrypt.
@@ -107,10 +120,18 @@ pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> Co
         restore.check(&servers, arguments, progress).await?;
     }
 
-    let connection = if arguments.add {
-        Connection::open(global)?
+    addresses::find(&mut servers, arguments).await?;
+    let existing = arguments
+        .add
+        .then(|| Connection::open(global))
+        .transpose()?;
+    if !arguments.minimal {
+        software::install(&servers, existing.as_ref(), restore.as_ref(), progress).await?;
+    }
+    let connection = if let Some(connection) = existing {
+        connection
     } else {
-        start_first(&mut servers, arguments, restore.as_ref(), progress).await?;
+        start_first(&mut servers, arguments, restore.as_ref(), progress)?;
         log_in(&servers, global).await?
     };
     let cluster = connection.client.cluster().await;
@@ -125,6 +146,7 @@ pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> Co
     }
     ports::check_between(&connection, &servers, &lost).await?;
     wait_for_pacemakers(&connection, &servers).await?;
+    addresses::record(&connection, &mut servers, arguments).await?;
     access::refresh(&connection.client, &connection.url).await;
 
     let hostname = names::configure(&connection, &servers[0], arguments).await?;
@@ -132,16 +154,16 @@ pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> Co
         Some(restore) => restore.recover_data(&connection, &servers).await?,
         None => true,
     };
-    advise_on_software(&servers, progress);
+    advise_on_versions(&servers, progress);
     ports::advise(&servers, &hostname, progress).await;
-    names::report(&connection, &servers[0], &hostname).await?;
+    report::print(&connection, &servers[0], &hostname, arguments).await?;
     is_complete
         .then_some(())
         .ok_or_else(CommandError::problems_found)
 }
 
 /// Starts the machines that are nodes. If there are none, the first one creates or restores the cluster.
-async fn start_first(
+fn start_first(
     servers: &mut [Server<'_>],
     arguments: &UpArguments,
     restore: Option<&Restore>,
@@ -157,7 +179,7 @@ async fn start_first(
                 restore.send_to(first)?;
             } else {
                 progress.line(&format!("{first}: creating the cluster"));
-                let hostname = names::hostname(first, arguments).await?.to_string();
+                let hostname = names::hostname(first, arguments)?.to_string();
                 first.run_step::<()>(&Step::Create { hostname })?;
             }
             first.inspect()?;
@@ -344,15 +366,8 @@ async fn wait_for_pacemakers(connection: &Connection, servers: &[Server<'_>]) ->
     Ok(())
 }
 
-/// Prints what each server's administrator should install.
-fn advise_on_software(servers: &[Server<'_>], progress: &Progress) {
-    for server in servers {
-        for (package, purpose) in &server.facts.missing {
-            progress.line(&format!(
-                "notice: install the package {package} on {server}, for {purpose}"
-            ));
-        }
-    }
+/// Names the servers that keep another `pm`.
+fn advise_on_versions(servers: &[Server<'_>], progress: &Progress) {
     for server in servers.iter().filter(|server| !server.is_up_to_date()) {
         let version = server.facts.program.version.as_deref().unwrap_or("unknown");
         progress.line(&format!(

@@ -67,7 +67,7 @@ pub(crate) struct NodeArguments {
     /// The router's public port for https, usually 443 [default: no https].
     #[arg(long, env = "PM_ROUTER_HTTPS_PORT", value_name = "PORT", value_parser = value::port)]
     pub(crate) router_https_port: Option<u16>,
-    /// The address that the router listens on [default: 0.0.0.0].
+    /// The address that the router listens on [default: all].
     #[arg(long, env = "PM_ROUTER_ADDRESS", value_name = "IP", value_parser = value::address)]
     pub(crate) router_address: Option<IpAddr>,
     /// The public port on which users run `pm` over SSH, if this node is a pacemaker [default: no SSH].

@@ -65,7 +65,7 @@ const REFRESH_LIMIT: Duration = Duration::from_secs(1);
 pub(crate) struct Access {
     /// The URL as the user knows it, for messages.
     pub(crate) url: String,
-    /// All known pacemakers, the one at `url` first.
+    /// All known pacemakers, the most promising one first.
     pub(crate) endpoints: Vec<String>,
     /// The bearer token.
     pub(crate) token: String,
@@ -106,8 +106,13 @@ impl Access {
             Some(path) => Some(read_authority(path)?),
             None => known.and_then(|login| login.authority.clone()),
         };
+        let mut endpoints = endpoints(&url, known);
+        let answered = known
+            .and_then(|login| login.answered.as_ref())
+            .filter(|_| global.url.is_none());
+        endpoints.sort_by_key(|endpoint| Some(endpoint) != answered);
         Ok(Self {
-            endpoints: endpoints(&url, known),
+            endpoints,
             url,
             token,
             authority,
@@ -193,6 +198,10 @@ pub(crate) async fn refresh(client: &Client, url: &str) {
     let Ok(mut logins) = Logins::load() else {
         return;
     };
+    let answered = Some(client.last_endpoint()).filter(|endpoint| endpoint != url);
+    let has_switched = logins
+        .get_mut(url)
+        .is_some_and(|login| std::mem::replace(&mut login.answered, answered.clone()) != answered);
     let is_fresh = logins.get(url).is_none_or(|login| {
         let is_recent = now().since(login.refreshed) < ENDPOINTS_AGE;
         // Through a router, the cluster names no pacemakers.
@@ -200,7 +209,7 @@ pub(crate) async fn refresh(client: &Client, url: &str) {
             login.endpoints.is_empty() && login.refreshed > Timestamp::default();
         login.authority.is_none() || is_through_router || (is_recent && login.endpoints.len() > 1)
     });
-    if is_fresh {
+    if is_fresh && !has_switched {
         return;
     }
     let Ok(Ok(endpoints)) = tokio::time::timeout(REFRESH_LIMIT, client.pacemakers()).await else {

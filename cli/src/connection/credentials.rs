@@ -46,6 +46,9 @@ pub(crate) struct Login {
     /// The target version of an unfinished upgrade, and the healthy instances of each type before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) upgrade: Option<(String, BTreeMap<String, usize>)>,
+    /// The pacemaker that answered last, so that commands do not wait for a dead one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) answered: Option<String>,
 }
 
 impl Login {
@@ -58,6 +61,7 @@ impl Login {
             refreshed: Timestamp::default(),
             machines: BTreeMap::new(),
             upgrade: None,
+            answered: None,
         }
     }
 }

@@ -22,12 +22,7 @@ impl Reservation {
     /// # Errors
     /// If a process listens there, or the address cannot be bound.
     pub fn new(address: SocketAddr) -> io::Result<Self> {
-        let socket = Socket::new(
-            Domain::for_address(address),
-            Type::STREAM,
-            Some(Protocol::TCP),
-        )?;
-        socket.set_reuse_address(true)?;
+        let socket = socket(address)?;
         socket.bind(&address.into())?;
         Ok(Self {
             address: socket.local_addr()?.as_socket().unwrap_or(address),
@@ -75,6 +70,53 @@ pub fn listen(port: u16) -> io::Result<TcpListener> {
         // This machine has no IPv6.
         Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)),
     }
+}
+
+/// Listens on an address, with the fallback of [`or_ipv4`].
+///
+/// # Errors
+/// If the address cannot be bound.
+pub fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
+    or_ipv4(address, |address| {
+        let socket = socket(address)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&address.into())?;
+        socket.listen(BACKLOG)?;
+        Ok(socket.into())
+    })
+}
+
+/// Binds an address. If that is `::` and fails, as on a machine without IPv6, binds `0.0.0.0` instead.
+///
+/// # Errors
+/// That of the last attempt.
+pub fn or_ipv4<T>(
+    address: SocketAddr,
+    bind: impl Fn(SocketAddr) -> io::Result<T>,
+) -> io::Result<T> {
+    match bind(address) {
+        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
+            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
+        }
+        bound => bound,
+    }
+}
+
+/// Creates a socket for a server. On `::`, it accepts IPv4 too, whatever the machine's default is.
+///
+/// # Errors
+/// If the machine lacks the family of the address.
+pub fn socket(address: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::STREAM,
+        Some(Protocol::TCP),
+    )?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_reuse_address(true)?;
+    Ok(socket)
 }
 
 fn bind_both_families(port: u16, is_reused: bool) -> io::Result<Socket> {

@@ -120,10 +120,12 @@ impl VersionSource {
         }
         let wanted =
             significant_part(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
+        let command = common::software::add_command(&[self.plugin]).filter(|_| has.is_empty());
+        let command = command
+            .map(|command| format!("{command}, or for another version than the distribution's, "))
+            .unwrap_or_default();
         let has = if has.is_empty() { "none" } else { &has };
-        draft.refuse(format!(
-            "{first_file} asks for {name} `{first}`, but the nodes have {has}: run `mise install {name}@{wanted}` there as the agent's user, and restart the agent"
-        ));
+        draft.refuse(format!("{first_file} asks for {name} `{first}`, but the nodes have {has}: run {command}`mise install {name}@{wanted}` there as the agent's user"));
         Language::latest(self.plugin, reason)
     }
 

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, Json, NoQuery};
+use crate::id::NodeId;
 
 /// List the runtimes that nodes offer.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<RuntimeView>>> = Endpoint::get(
@@ -23,4 +24,36 @@ pub struct RuntimeView {
     pub version: String,
     /// How many nodes can run it.
     pub nodes: u64,
+}
+
+/// Install software on a node. The pacemaker passes the request on to [`INSTALL_HERE`].
+pub const INSTALL: Endpoint<NodeId, NoQuery, Json<InstallRequest>, Json<Installation>> =
+    Endpoint::post(
+        "/v1/nodes/{node}/runtimes",
+        "install software on the node",
+        "Install languages or database servers on a node; repeat the request until it has finished",
+    )
+    .waits();
+
+/// The path at which a node installs software for a pacemaker.
+pub const INSTALL_HERE: &str = "/v1/node/runtimes";
+
+/// A request to install software.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InstallRequest {
+    /// The names, as for `pm runtime add`.
+    pub names: Vec<String>,
+}
+
+/// The progress of an installation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Installation {
+    /// False while the package manager is running.
+    pub is_finished: bool,
+    /// The packages that were installed; empty if the node had everything.
+    pub packages: Vec<String>,
+    /// The reason for a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }

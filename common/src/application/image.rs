@@ -65,8 +65,10 @@ impl Capability {
     pub const fn needs(self) -> &'static str {
         match self {
             Self::Images => "a newer `pm`",
-            Self::Network => "iproute2 and nftables, or passt if the agent is not root",
-            Self::Buildah => "buildah (`apt-get install buildah`) and an agent that runs as root",
+            Self::Network => {
+                "iproute2 and nftables (`pm runtime add network`), or passt if the agent is not root"
+            }
+            Self::Buildah => "buildah (`pm runtime add buildah`) and an agent that runs as root",
             Self::Apt => "apt-get and an agent that runs as root",
         }
     }

@@ -30,7 +30,7 @@ const QUIET_ENV: [(&str, &str); 4] = [
     ("npm_config_update_notifier", "false"),
     ("npm_config_fund", "false"),
 ];
-/// The headers that Node's native modules need; otherwise npm downloads them.
+/// The headers for native modules, unless the runtime has chosen a Node.js with its own; otherwise npm downloads them.
 const HEADERS: &str = "/usr/include/node/node.h";
 
 /// The cache of an application.

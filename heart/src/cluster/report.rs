@@ -46,6 +46,8 @@ pub(crate) struct Reporter {
     pub(crate) usages: watch::Receiver<Arc<Usages>>,
     /// How this node isolates applications.
     pub(crate) isolation: Isolation,
+    /// The reason why the ports of instances are open.
+    pub(crate) firewall_failure: watch::Receiver<Option<String>>,
     /// Names the managed servers whose programs are watched.
     pub(crate) assignments: Assignments,
     /// The status of each log drain, which the task of the drains updates.
@@ -84,6 +86,7 @@ impl Reporter {
                 },
             }
             sequence += 1;
+            self.isolation.firewall_failure = self.firewall_failure.borrow().clone();
             let mut snapshot = self.snapshot.borrow_and_update().clone();
             let usages = Arc::clone(&self.usages.borrow_and_update());
             let is_measured = |one: &&mut InstanceReport| {

@@ -36,6 +36,7 @@ use super::sandbox_planner::SandboxPlanner;
 use crate::builds::queue::BuildQueue;
 use crate::config::Config;
 use crate::crash_point::Crash;
+use crate::firewall::Firewall;
 use crate::machine::directories::Directories;
 use crate::metrics::Metrics;
 use crate::packages::fetch::Packages;
@@ -82,8 +83,7 @@ pub(crate) struct Shared {
     pub(crate) keep_locks: KeepLocks,
     /// The first and the last port of instances.
     pub(crate) instance_ports: (u16, u16),
-    /// Set once the machine masquerades the connections of own networks.
-    pub(crate) masquerades: std::sync::OnceLock<()>,
+    pub(crate) firewall: Arc<Firewall>,
     events: mpsc::Sender<Event>,
     tasks: TaskTracker,
     /// The instances whose processes are being killed.
@@ -133,7 +133,7 @@ impl Executor {
             attended: AttendedCommands::default(),
             keep_locks: KeepLocks::default(),
             instance_ports: (*config.ports.start(), *config.ports.end()),
-            masquerades: std::sync::OnceLock::new(),
+            firewall: Arc::new(Firewall::new(config)),
             events,
             tasks: TaskTracker::new(),
             kills: Mutex::default(),

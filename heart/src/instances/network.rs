@@ -1,21 +1,23 @@
-//! The heart's part in the own networks of instances: it plans them, tells their forwarders where peers are now, and
-//! keeps the machine masquerading their outgoing connections. `shim/network.rs` has the rest.
+//! The heart's part in the networks of instances: it tells their forwarders where peers are now, and keeps the firewall
+//! up to date. `shim/network.rs` has the rest.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use common::assignment::Assignment;
 use common::id::InstanceId;
 use common::peers::Peer;
-use rustix::process::geteuid;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::snapshot::Snapshot;
 use crate::cluster::follow::Assignments;
+use crate::firewall::{Firewall, RuleChanges};
 use crate::machine::directories::{Directories, WorkDirectory};
-use crate::process::shim::{INTERFACE_PREFIX, SUBNET, run_tool};
 use crate::sandbox::Mount;
 
 /// The machine's list of name servers.
@@ -24,8 +26,8 @@ pub(crate) const NAME_SERVERS: &str = "/etc/resolv.conf";
 /// The list of hostnames.
 pub(crate) const HOSTS: &str = "/etc/hosts";
 
-/// The time between checks whether a reload of the firewall has removed our table.
-const TABLE_INTERVAL: Duration = Duration::from_secs(2);
+/// The pause after a failure.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Writes a text to a file that all users can read, and returns its mount at `sandbox_path`.
 pub(crate) fn mount_text(
@@ -43,53 +45,30 @@ pub(crate) fn mount_text(
     Ok(Mount::read(path, sandbox_path))
 }
 
-/// Makes the machine forward the connections of own networks under its address, and none into them. Blocks.
-pub(crate) fn masquerade() -> io::Result<()> {
-    const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
-    if !geteuid().is_root() {
-        return Ok(());
-    }
-    if run_tool("nft", &["list", "chain", "ip", "paasmaker", "outgoing"], "").is_err() {
-        let table = format!(
-            "table ip paasmaker\nflush table ip paasmaker\ntable ip paasmaker {{
-                chain outgoing {{ type nat hook postrouting priority 100; ip saddr {SUBNET}/16 masquerade; }}
-                chain incoming {{ type filter hook forward priority 0; oifname \"{INTERFACE_PREFIX}*\" ct state new drop; }}
-            }}\n"
-        );
-        run_tool("nft", &["-f", "-"], &table)?;
-    }
-    if fs::read_to_string(FORWARDING)?.trim() == "0" {
-        fs::write(FORWARDING, "1")?;
-    }
-    Ok(())
-}
-
-/// Keeps the files of peers and the firewall's table up to date, until the heart shuts down.
+/// Keeps the files of peers up to date, until the heart shuts down.
 pub(crate) async fn follow(
     directories: Directories,
     mut assignments: Assignments,
     shutdown: CancellationToken,
 ) {
-    let mut ticker = host::ticker(TABLE_INTERVAL);
+    let mut ticker = host::ticker(RETRY_INTERVAL);
     let (mut written, mut last_error) = (None, None);
     loop {
-        let is_check_due = tokio::select! {
+        tokio::select! {
             () = shutdown.cancelled() => return,
-            Ok(()) = assignments.changed() => false,
-            _ = ticker.tick() => true,
-        };
+            Ok(()) = assignments.changed() => {}
+            _ = ticker.tick() => {}
+        }
         let Some(wanted) = assignments.borrow_and_update().as_deref().map(peers_of) else {
             continue;
         };
-        if wanted.is_empty() && written.as_ref() == Some(&wanted) {
+        if written.as_ref() == Some(&wanted) {
             continue;
         }
         let (directories, before) = (directories.clone(), written.take());
         let update = tokio::task::spawn_blocking(move || {
             write_peers(&directories, &wanted, before.as_ref())?;
-            if is_check_due && !wanted.is_empty() {
-                masquerade()?;
-            }
+
             Ok(wanted)
         });
         match update.await.map_err(io::Error::other).flatten() {
@@ -98,6 +77,69 @@ pub(crate) async fn follow(
                 tracing::warn!(%error, "could not update the networks of instances: trying again");
             }
             Err(_) => {}
+        }
+    }
+}
+
+/// Keeps the firewall in line with the assignment and the instances.
+#[derive(Clone)]
+pub(crate) struct FirewallKeeper {
+    pub(crate) firewall: Arc<Firewall>,
+    pub(crate) assignments: Assignments,
+    pub(crate) snapshot: watch::Receiver<Snapshot>,
+}
+
+impl FirewallKeeper {
+    /// Updates the rules once. The heart does this before it starts any process.
+    pub(crate) async fn update(&self) -> io::Result<()> {
+        let Some(assignment) = self.assignments.borrow().clone() else {
+            return Ok(());
+        };
+        let Self {
+            firewall, snapshot, ..
+        } = self.clone();
+        let update = tokio::task::spawn_blocking(move || {
+            firewall.update(&assignment, || {
+                snapshot
+                    .borrow()
+                    .instances
+                    .iter()
+                    .map(|one| (one.id, one.port))
+                    .collect()
+            });
+            if assignment.instances.iter().any(|one| one.network.is_some()) {
+                firewall.masquerade()
+            } else {
+                Ok(())
+            }
+        });
+        update.await?
+    }
+
+    /// Updates and repairs the rules until the heart shuts down.
+    pub(crate) async fn follow(mut self, shutdown: CancellationToken) {
+        let (mut ticker, changes) = (
+            host::ticker(crate::firewall::CHECK_INTERVAL),
+            RuleChanges::subscribe(),
+        );
+        let mut last_error = None;
+        loop {
+            let needs_repair = tokio::select! {
+                () = shutdown.cancelled() => return,
+                Ok(()) = self.assignments.changed() => false,
+                () = changes.next() => true,
+                _ = ticker.tick() => true,
+            };
+            let mut result = self.update().await;
+            if needs_repair {
+                let firewall = Arc::clone(&self.firewall);
+                result = result.and(host::blocking(move || firewall.repair()).await);
+            }
+            let error = result.err().map(|error| error.to_string());
+            if error.is_some() && error != last_error {
+                tracing::warn!(error, "could not update the firewall: trying again");
+            }
+            last_error = error;
         }
     }
 }

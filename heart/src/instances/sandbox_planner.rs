@@ -100,6 +100,18 @@ fn blocked_by_apparmor() -> Option<String> {
     })
 }
 
+/// The consequences of having no sandboxes.
+fn describe_exposure(reason: &str) -> String {
+    let rights = if geteuid().is_root() {
+        ", run as root, and can read the keys of the cluster"
+    } else {
+        ""
+    };
+    format!(
+        "applications can see the files and processes of each other and of this machine{rights}: {reason}"
+    )
+}
+
 /// A record that such sandboxes could be built since the machine was booted.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ProbeRecord {
@@ -174,14 +186,14 @@ impl NodeProbe<'_> {
             }
         }
         planner.files = assignment::Files::Shared;
-        let reason = blocked_by_apparmor()
+        let reason = crate::machine::kernel::too_old()
+            .or_else(blocked_by_apparmor)
             .or_else(|| reasons.pop())
             .unwrap_or_default();
         if planner.settings.isolation == config::Isolation::Require {
             return Err(reason);
         }
-        let text = "applications can see the files and processes of each other and of this machine";
-        planner.limitations.push(format!("{text}: {reason}"));
+        planner.limitations.push(describe_exposure(&reason));
         Ok(planner)
     }
 
@@ -314,6 +326,7 @@ impl SandboxPlanner {
             control_groups: groups.map(Groups::version),
             has_quotas: self.has_quotas && self.has_layers(),
             lacks: self.limitations.clone(),
+            firewall_failure: None,
         }
     }
 

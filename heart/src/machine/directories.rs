@@ -123,6 +123,11 @@ impl Directories {
         self.root.join("peers")
     }
 
+    /// The record that this heart has turned the forwarding of packets on.
+    pub(crate) fn forwarding_record(&self) -> PathBuf {
+        self.root.join("forwarding")
+    }
+
     pub(crate) fn peers_of(&self, instance: InstanceId) -> PathBuf {
         self.peers().join(instance.to_string())
     }

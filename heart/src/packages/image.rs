@@ -28,7 +28,7 @@ use serde::Deserialize;
 
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
-use crate::process::shim::find_tool;
+use crate::machine::tools::find_tool;
 use crate::sandbox::{descriptor_path, open_below};
 
 /// The directory of a package with its images.

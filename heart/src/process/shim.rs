@@ -59,7 +59,7 @@ use crate::machine::processes::ProcessIdentity;
 
 pub use crate::machine::clock::BootTime;
 pub(crate) use frozen::FrozenProcesses;
-pub(crate) use interfaces::{INTERFACE_PREFIX, SUBNET, find_tool, run_tool};
+pub(crate) use interfaces::{INTERFACE_PREFIX, SUBNET};
 pub use lease::{Lease, LeaseFile};
 pub use log::LogLimits;
 pub use orphans::{cancel, kill_tree, kill_tree_of};

@@ -3,7 +3,7 @@ fetch_node() {
     local machine npm
     machine=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
     # The machine's own npm may need another Node.js.
-    npm=$((${1%%.*} >= 22 ? 11 : ${1%%.*} >= 18 ? 10 : 6))
+    npm=$((${1%%.*} >= 22 ? 11 : ${1%%.*} >= 18 ? 10 : ${1%%.*} >= 16 ? 8 : 6))
     mkdir -p "$2/lib/node_modules/npm" &&
         npm pack --loglevel=error "node-linux-$machine@$1" "npm@$npm" &&
         tar -xzf node-*.tgz --strip-components=1 -C "$2" &&
@@ -34,7 +34,7 @@ fetch_into_package() {
     echo "no node has $1 $2: fetching it"
     rm -rf "$directory" && mkdir -p "$HOME/.runtimes"
     if ! version=$(cd "$(mktemp -d)" && "fetch_$1" "$2" "$directory"); then
-        echo "could not fetch $1 $2: run \`mise install $1@$2\` on the nodes as the agent's user, and restart the agents" >&2
+        echo "could not fetch $1 $2: run \`mise install $1@$2\` on the nodes as the agent's user" >&2
         exit 1
     fi
     echo "${version##*$'\n'}" | tee "$directory/.version"

@@ -20,6 +20,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 pub struct Language {
     /// The name of its program in the directories of the `PATH`, which a version may follow.
     pub program: &'static str,
+    /// The name of a compatible program.
+    pub fork: Option<&'static str>,
     /// Where tools install versions: absolute, or relative to the user's home directory; `*` is a version.
     pub install_roots: &'static [&'static str],
     /// Commands to put first in the `PATH`, each with its arguments for the program.
@@ -36,6 +38,7 @@ impl Language {
     /// The defaults for most languages.
     pub(crate) const DEFAULT: Self = Self {
         program: "",
+        fork: None,
         install_roots: &[],
         commands: &[],
         local_bin: "bin",
@@ -54,7 +57,7 @@ pub struct Installed {
 }
 
 /// A full version, such as `3.11.7`. Newer versions are greater.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version(Vec<u32>);
 
 impl Version {
@@ -125,6 +128,11 @@ impl Language {
     /// All installed versions on this machine. If one is installed several times, the first program wins, and the
     /// `PATH` comes first.
     pub(crate) fn installed(&self) -> Vec<Installed> {
+        self.installed_in(&self.directories())
+    }
+
+    /// The directories that may have its program.
+    pub(super) fn directories(&self) -> Vec<PathBuf> {
         let path = env::var_os("PATH").unwrap_or_default();
         let mut directories: Vec<PathBuf> = env::split_paths(&path).collect();
         let home = env::home_dir().unwrap_or_default();
@@ -133,7 +141,7 @@ impl Language {
             let versions = entries(&home.join(versions));
             directories.extend(versions.map(|version| version.join(programs)));
         }
-        self.installed_in(&directories)
+        directories
     }
 
     fn installed_in(&self, directories: &[PathBuf]) -> Vec<Installed> {
@@ -168,7 +176,10 @@ impl Language {
     fn programs(&self, directory: &Path) -> impl Iterator<Item = PathBuf> {
         let is_named = |path: &PathBuf| {
             let name = path.file_name().and_then(|name| name.to_str());
-            let version = name.and_then(|name| name.strip_prefix(self.program));
+            let version = name.and_then(|name| {
+                name.strip_prefix(self.program)
+                    .or_else(|| name.strip_prefix(self.fork?))
+            });
             version.is_some_and(|rest| rest.chars().all(|c| c.is_ascii_digit() || c == '.'))
         };
         let matching = entries(directory).filter(is_named);

@@ -93,6 +93,7 @@ impl Pacemaker {
             builds: Vec::new(),
             deleted_applications: Vec::new(),
             deleted_directories: Vec::new(),
+            admitted: Vec::new(),
             log_drains: Vec::new(),
         };
         let shared = Arc::new(Shared {

@@ -122,6 +122,12 @@ impl Client {
     pub fn endpoints(&self) -> Vec<String> {
         self.transport.endpoints()
     }
+
+    /// The URL of the pacemaker that answered last, or else the first one.
+    #[must_use]
+    pub fn last_endpoint(&self) -> String {
+        self.transport.last_endpoint()
+    }
 }
 
 #[cfg(test)]

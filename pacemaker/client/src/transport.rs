@@ -126,6 +126,10 @@ impl Transport {
         self.route.endpoints()
     }
 
+    pub(crate) fn last_endpoint(&self) -> String {
+        self.route.preferred()
+    }
+
     /// Sends a request to the endpoint that answered last, then to the others, until one answers.
     ///
     /// Calls `build` for each attempt. The answer may be an error, also 503 if all pacemakers are busy.

@@ -117,6 +117,7 @@ impl Bench {
             index: 0,
         };
         bench.apply(&Command::InitializeCluster(InitializeCluster {
+            closes_ports: false,
             id: "bench".to_owned(),
             hostname: "bench.test".to_owned(),
             tokens: BTreeMap::new(),

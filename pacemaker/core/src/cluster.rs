@@ -1,6 +1,8 @@
 //! The cluster itself: its settings, its workspaces, and the active protocol version.
 
+pub mod address_records;
 pub(crate) mod backups;
+pub(crate) mod firewall;
 
 pub(crate) mod initialize;
 pub(crate) mod policy;

@@ -60,7 +60,9 @@ commands! {
     certificates::authority { SetAuthority, #[serde(rename = "NoteAccount")] RecordAccount }
     certificates::keep { KeepCertificate, RemoveCertificate, RenewEarly, #[serde(rename = "NoteCertificateFailure")] RecordCertificateFailure }
     certificates::zones { SetDnsZone }
+    cluster::address_records { RecordAddressChange }
     cluster::backups { OrderClusterBackup, EndClusterBackups, #[serde(rename = "NoteClusterBackup")] RecordClusterBackup, #[serde(rename = "NoteClusterDownload")] RecordClusterDownload }
+    cluster::firewall { ChangeNetwork }
     cluster::initialize { InitializeCluster }
     cluster::policy { ChangeWorkspace }
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }
@@ -76,6 +78,7 @@ commands! {
     jobs::abort { AbortJob }
     jobs::run { StartRun }
     log_drains { AddLogDrain, RemoveLogDrain }
+    nodes::addresses { SetPublicAddresses }
     nodes::describe { DescribeNode, RegisterNode }
     nodes::drain { DrainNode, UndrainNode, RemoveNode }
     nodes::join { CreateJoinToken, JoinNode }
@@ -83,6 +86,7 @@ commands! {
     nodes::readmit { ReadmitNode }
     nodes::router_ports { #[serde(rename = "NoteRouterPorts")] RecordRouterPorts }
     nodes::shutdown { DrainForShutdown }
+    nodes::software { RecordInstallation }
     notifications::channels { AddChannel, RemoveChannel, SetMailServer, SetHeartbeat }
     notifications::incidents { #[serde(rename = "NoteIncidents")] RecordIncidents, #[serde(rename = "NoteDelivery")] RecordDelivery }
     users::accounts { #[serde(rename = "InvitePerson")] InviteUser, #[serde(rename = "RemovePerson")] RemoveUser, SetRole, SetProvider }

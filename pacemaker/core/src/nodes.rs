@@ -1,5 +1,6 @@
 //! Nodes: how they join, describe themselves, report, and are drained and removed.
 
+pub(crate) mod addresses;
 pub(crate) mod describe;
 pub(crate) mod drain;
 mod explain;
@@ -10,6 +11,7 @@ pub(crate) mod readmit;
 pub(crate) mod router_ports;
 pub(crate) mod shutdown;
 mod silence;
+pub(crate) mod software;
 mod stored_data;
 
 pub(crate) use self::describe::check_description;

@@ -10,6 +10,7 @@ pub mod crons;
 pub mod instances;
 pub mod jobs;
 pub mod log_drains;
+pub mod network;
 pub mod nodes;
 pub mod notifications;
 pub mod outcome;

@@ -29,6 +29,7 @@ use crate::records::crons::{CronIndex, CronRun, Shortages};
 use crate::records::instances::Instance;
 use crate::records::jobs::{DataJob, JobRecord};
 use crate::records::log_drains::LogDrains;
+use crate::records::network::ClusterNetwork;
 use crate::records::nodes::{JoinGrant, NodeRecord, NodeSummary};
 use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
@@ -165,6 +166,9 @@ pub struct State {
     /// The backups, restores and moves that are in progress.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) data_jobs: BTreeMap<JobId, DataJob>,
+    /// The firewall and the address records.
+    #[serde(default, skip_serializing_if = "ClusterNetwork::is_empty")]
+    pub(crate) network: ClusterNetwork,
 }
 
 impl State {

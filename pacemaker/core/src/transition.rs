@@ -247,6 +247,7 @@ impl<'a> Transition<'a> {
         self.snapshot_node(id);
         self.state.nodes.remove(&id);
         self.state.briefs.remove(&id);
+        self.renew_firewalls();
     }
 
     /// Updates the cached address and draining state of a node.

@@ -77,6 +77,7 @@ async fn create_cluster(
             settings: config.settings,
             join_tokens: config.join_tokens.clone(),
             founder: config.description.clone(),
+            closes_ports: config.description.is_some(),
         });
         propose(proposer, command).await?;
     }

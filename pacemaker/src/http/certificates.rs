@@ -68,6 +68,7 @@ async fn renew(
 async fn list_pacemakers(api: Arc<Api>, call: Call) -> ApiResult<Vec<String>> {
     Ok(match visitor::is_proxied(&call.headers) {
         true => Vec::new(),
+        false if call.caller.user().is_some() => with_public_urls(&api, pacemakers(&api)),
         false => pacemakers(&api),
     })
 }
@@ -133,4 +134,15 @@ pub(crate) fn pacemakers(api: &Api) -> Vec<String> {
         .filter(|node| node.description.roles.contains(&Role::Pacemaker))
         .map(|node| node.description.api.trim_end_matches('/').to_owned())
         .collect()
+}
+
+/// Puts the public URLs of these pacemakers first. The others stay, for users in the servers' own network.
+fn with_public_urls(api: &Api, mut urls: Vec<String>) -> Vec<String> {
+    let nodes = api.read(pacemaker_core::State::nodes);
+    let listed = nodes
+        .iter()
+        .filter(|node| urls.contains(&node.description.api));
+    let public: Vec<String> = listed.filter_map(common::node::Node::public_api).collect();
+    urls.retain(|url| !public.contains(url));
+    [public, urls].concat()
 }

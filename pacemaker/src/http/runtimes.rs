@@ -1,18 +1,78 @@
-//! Runtimes that nodes offer.
+//! Runtimes that nodes offer, and the installation of more.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use common::api::runtimes::{LIST, RuntimeView};
+use common::api::NoQuery;
+use common::api::runtimes::{
+    INSTALL, INSTALL_HERE, InstallRequest, Installation, LIST, RuntimeView,
+};
+use common::id::NodeId;
+use common::node::Node;
+use common::software::Software;
+use http::{Method, StatusCode};
 use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordInstallation};
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
-use crate::http::error::ApiResult;
+use crate::http::error::{ApiResult, Failure};
+use crate::http::nodes::missing;
+
+/// Longer than a node waits for its package manager, and shorter than clients wait for us.
+const NODE_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list)]
+    vec![typed(&LIST, list), typed(&INSTALL, install)]
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<RuntimeView>> {
     Ok(api.read(State::runtimes))
+}
+
+async fn install(
+    api: Arc<Api>,
+    call: Call<NodeId, NoQuery, InstallRequest>,
+) -> ApiResult<Installation> {
+    let node = api
+        .read(|state| state.node(call.path).cloned())
+        .ok_or_else(|| missing(call.path))?;
+    for name in &call.body.names {
+        Software::find(name).map_err(|reason| Failure::bad_request("software_unknown", reason))?;
+    }
+    let installation = forward(&api, &node, &call.body).await.map_err(|reason| {
+        Failure::new(
+            StatusCode::BAD_GATEWAY,
+            "node_unreachable",
+            "The node does not answer.",
+            format!("Could not ask node {}: {reason}.", node.id),
+        )
+    })?;
+    if !installation.packages.is_empty() {
+        let record = Command::RecordInstallation(RecordInstallation {
+            node: node.id,
+            packages: installation.packages.clone(),
+        });
+        if let Err(error) = api.propose(call.key.without_key().once(record)).await {
+            tracing::warn!(node = %node.id, ?error, "could not add an installation to the audit log");
+        }
+    }
+    Ok(installation)
+}
+
+async fn forward(api: &Api, node: &Node, body: &InstallRequest) -> Result<Installation, String> {
+    let request = api
+        .nodes
+        .request(node, Method::POST, INSTALL_HERE)?
+        .json(body)
+        .timeout(NODE_TIMEOUT);
+    let response = async { request.send().await?.error_for_status()?.json().await };
+    response
+        .await
+        .map_err(|error: reqwest::Error| match error.status() {
+            Some(StatusCode::NOT_FOUND) => {
+                "its pm is too old for this: run `pm cluster upgrade`".to_owned()
+            }
+            _ => host::error_chain(&error),
+        })
 }

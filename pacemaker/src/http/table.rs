@@ -5,10 +5,10 @@ use crate::http::endpoint::Route;
 use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster,
     cluster_backups, crons, disks, dns, domains, git, hostnames, imports, jobs, join, keep,
-    log_drains, log_search, moves, nodes, notifications, offers, packages, recovery, registries,
-    replicas, reports, repositories, routes, rules, runs, runtimes, second_factor, services,
-    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage, user_tokens, why,
-    workspaces,
+    log_drains, log_search, moves, network, nodes, notifications, offers, packages, recovery,
+    registries, replicas, reports, repositories, routes, rules, runs, runtimes, second_factor,
+    services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage,
+    user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -38,6 +38,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         moves::endpoints,
         notifications::endpoints,
         disks::endpoints,
+        network::endpoints,
         reports::endpoints,
         repositories::endpoints,
         join::endpoints,

@@ -88,6 +88,7 @@ async fn run_heart(client: Client, node: NodeId, ports: Ports) {
         builds: Vec::new(),
         deleted_applications: Vec::new(),
         deleted_directories: Vec::new(),
+        admitted: Vec::new(),
         log_drains: Vec::new(),
     };
     let mut sequence = 0;

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
+use socket2::TcpKeepalive;
 
 /// Connections that may wait to be accepted; the kernel lowers this to `net.core.somaxconn`.
 const BACKLOG: i32 = 4096;
@@ -73,12 +73,7 @@ pub(crate) fn take_over(
 }
 
 fn listener(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    socket.set_reuse_address(true)?;
+    let socket = host::port::socket(address)?;
     socket.set_reuse_port(true)?;
     // Accepted sockets inherit these options, which saves system calls per connection.
     socket.set_tcp_nodelay(true)?;

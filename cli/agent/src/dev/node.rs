@@ -147,11 +147,10 @@ impl Start<'_> {
             self.start_heart_and_router(node).await?;
         }
         self.pacemaker().await?;
-        let node = match (self.register().await, known) {
-            (Err(error), Some(known)) if is_storage_full(&error) => {
-                self.register_later();
-                known
-            }
+        let registered = self.register().await;
+        self.keep_registered(registered.as_ref().ok().copied());
+        let node = match (registered, known) {
+            (Err(error), Some(known)) if is_storage_full(&error) => known,
             (registered, _) => {
                 registered.map_err(|error| api_error(self.api, "register this node", error))?
             }
@@ -249,24 +248,30 @@ impl Start<'_> {
         }
     }
 
-    /// Registers the node as soon as the disk has space again. Until then, the cluster uses the previous registration.
-    fn register_later(&mut self) {
-        let (client, description) = (self.client.clone(), self.description());
-        let shutdown = self.starter.shutdown.clone();
+    /// Registers the node again when it has new programs, or as soon as a full disk has space.
+    fn keep_registered(&mut self, registered: Option<NodeId>) {
+        let (client, mut description) = (self.client.clone(), self.description());
         let registering = async move {
-            let mut interval = tokio::time::interval(REGISTER_LATER_INTERVAL);
-            while !shutdown.is_cancelled() && client.register_node(&description).await.is_err() {
-                tokio::select! {
-                    _ = interval.tick() => {}
-                    () = shutdown.cancelled() => {}
+            let (mut interval, mut is_current) =
+                (host::ticker(REGISTER_LATER_INTERVAL), registered.is_some());
+            loop {
+                if is_current {
+                    description.runtimes =
+                        crate::programs::next_change(&description.runtimes).await;
                 }
+                interval.tick().await;
+                is_current = client.register_node(&description).await.is_ok();
             }
-            // Do not return: the end of any role stops all the others.
-            shutdown.cancelled().await;
-            Ok::<(), Infallible>(())
         };
-        let roles = &mut self.starter.roles;
-        roles.watch("registration", tokio::spawn(registering));
+        let task = self
+            .starter
+            .shutdown
+            .clone()
+            .run_until_cancelled_owned(registering);
+        self.starter.roles.watch(
+            "registration",
+            tokio::spawn(async { task.await.map_or(Ok(()), Err::<(), Infallible>) }),
+        );
     }
 
     async fn register(&self) -> Result<NodeId, pacemaker_client::Error> {

@@ -3,6 +3,7 @@
 use clap::Args;
 use common::api::ClusterView;
 use common::api::cluster::{FORGET_HOSTNAME, SET_HOSTNAME};
+use common::api::network::{self, NetworkChange, NetworkView};
 use common::id::HostPattern;
 use serde_json::json;
 
@@ -22,6 +23,10 @@ pub(crate) struct HostnameArguments {
     /// Stop serving the names under this former hostname.
     #[arg(long, value_name = "HOSTNAME", value_parser = value::hostname, conflicts_with = "hostname")]
     forget: Option<HostPattern>,
+    /// Keep the hostname's wildcard pointing at the live routers, with the provider of `pm domain cert dns`. `=false` ends
+    /// that, and leaves the records.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    manage_dns: Option<bool>,
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) -> CommandResult {
@@ -37,6 +42,32 @@ pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) 
                 &format!("forget the hostname `{previous}`"),
             )
             .await?;
+    }
+    if arguments.manage_dns.is_some() {
+        let change = NetworkChange {
+            manages_records: arguments.manage_dns,
+            ..NetworkChange::default()
+        };
+        connection
+            .change(
+                &network::CHANGE,
+                (),
+                &change,
+                "change the management of address records",
+            )
+            .await?;
+    }
+    // Older clusters lack this, and not every user may read it.
+    if let Ok(NetworkView {
+        managed_name: Some(name),
+        ..
+    }) = connection
+        .get(&network::VIEW, (), network::VIEW.action)
+        .await
+    {
+        connection.inform(&format!(
+            "The address records of {name} follow the live routers."
+        ));
     }
     let view = connection.client.cluster().await;
     let ClusterView {

@@ -1,6 +1,6 @@
 //! The facts about a machine that `pm up` needs: whether it is a node, its ports, its program and its firewall.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use agent::{NodePlan, NodeSettings};
 use common::id::NodeId;
@@ -11,32 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::firewall::Firewall;
 use super::service::{self, InstalledProgram};
 use crate::configuration::{self, flags::ConfigurationArguments};
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 
 /// The file in the data directory that marks a restore as under way.
 pub(super) const RESTORING: &str = "restoring";
-/// Packages that minimal systems lack, what needs them, and files that show their presence.
-const PACKAGES: [(&str, &str, &[&str]); 3] = [
-    (
-        "ca-certificates",
-        "Let's Encrypt and buckets",
-        &[
-            "/etc/ssl/certs/ca-certificates.crt",
-            "/etc/pki/tls/certs/ca-bundle.crt",
-            "/etc/ssl/ca-bundle.pem",
-        ],
-    ),
-    (
-        "git",
-        "`git push` and repositories",
-        &["/usr/bin/git", "/usr/local/bin/git"],
-    ),
-    (
-        "tar",
-        "backups of directories",
-        &["/usr/bin/tar", "/bin/tar"],
-    ),
-];
 
 /// The state of a machine.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,8 +24,8 @@ pub(crate) struct MachineFacts {
     pub(crate) node: Option<NodeFacts>,
     pub(crate) program: InstalledProgram,
     pub(crate) firewall: Firewall,
-    /// The packages that it lacks, each with what needs it.
-    pub(crate) missing: Vec<(String, String)>,
+    /// Its addresses on its default routes.
+    pub(crate) outgoing: Vec<std::net::IpAddr>,
 }
 
 /// A machine's part in its cluster.
@@ -88,24 +66,18 @@ pub(super) fn inspect() -> CommandResult<MachineFacts> {
     service::check_settings()?;
     let (node, plan) = match stored()? {
         Some((node, plan)) => (Some(node), plan),
-        None => (None, NodePlan::new(configured()?, &[])?),
+        None => {
+            check_kernel()?;
+            (None, NodePlan::new(configured()?, &[])?)
+        }
     };
     Ok(MachineFacts {
         address: plan.advertise().host.clone(),
         node,
         program: service::installed(),
         firewall: Firewall::find(),
-        missing: missing_packages(),
+        outgoing: agent::outgoing_addresses(),
     })
-}
-
-fn missing_packages() -> Vec<(String, String)> {
-    let missing = PACKAGES
-        .iter()
-        .filter(|(.., files)| !files.iter().any(|file| Path::new(file).exists()));
-    missing
-        .map(|(name, purpose, _)| ((*name).to_owned(), (*purpose).to_owned()))
-        .collect()
 }
 
 /// This machine's node, once it has joined a cluster.
@@ -152,4 +124,17 @@ pub(super) fn configured() -> CommandResult<NodeSettings> {
 
 pub(super) fn data_directory() -> CommandResult<PathBuf> {
     Ok(configuration::data_directory(&configured()?))
+}
+
+/// Refuses a machine on which applications would run as root, unless its administrator has set `isolation`.
+fn check_kernel() -> CommandResult {
+    match heart::machine::kernel::too_old() {
+        Some(reason) if configured()?.isolation.is_none() => {
+            let reason = format!(
+                "{reason}. Applications would run as root, and could read the keys of the cluster"
+            );
+            Err(CommandError::failed("isolate applications", reason).next("use a newer system, or accept this with `isolation: none` in /etc/paasmaker/paasmaker.yml"))
+        }
+        _ => Ok(()),
+    }
 }

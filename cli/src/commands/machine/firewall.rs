@@ -96,7 +96,7 @@ fn dropping_chain(rules: &str) -> Option<String> {
         } else if let Some(name) = line.strip_prefix("chain ") {
             (chain, is_input) = (name, false);
         }
-        is_input |= line.contains("hook input");
+        is_input |= line.contains("hook input") && !table.contains("paasmaker");
         if is_input
             && line
                 .split([' ', ';'])

@@ -105,7 +105,7 @@ fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
     }
     let configured = facts::configured()?;
     let api = NodePlan::new(configured.clone(), &[])?.listen;
-    if let Err(error) = TcpListener::bind(api) {
+    if let Err(error) = host::port::listen_on(api) {
         let next =
             "stop the program that uses it, or set `advertise` in /etc/paasmaker/paasmaker.yml";
         return Err(refuse(format!("could not listen on {api}: {error}")).next(next));

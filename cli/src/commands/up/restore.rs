@@ -62,6 +62,11 @@ impl Restore {
         })
     }
 
+    /// The nodes in the backup.
+    pub(super) fn former_nodes(&self) -> Vec<common::node::Node> {
+        self.backup.nodes()
+    }
+
     /// The numbers of the nodes in the backup.
     pub(super) fn nodes(&self) -> BTreeSet<u64> {
         self.backup.nodes().iter().map(|node| node.id.0).collect()

@@ -53,6 +53,8 @@ pub(super) struct Server<'a> {
     /// The host that `ssh` connects to.
     host: Option<String>,
     pub(super) facts: MachineFacts,
+    /// The addresses at which visitors reach it, IPv4 first.
+    pub(super) public: Vec<std::net::IpAddr>,
 }
 
 impl Uploader {
@@ -111,6 +113,7 @@ impl Uploader {
         Ok(Server {
             facts: shell.run_step(&program, &Step::Inspect, io::empty())?,
             host: shell.host(),
+            public: Vec::new(),
             shell,
             program,
         })

@@ -5,6 +5,7 @@ mod health;
 use std::time::Duration;
 
 use agent::VERSION;
+use common::api::network;
 use common::id::NodeId;
 use common::launch::quoted;
 use common::node::Node;
@@ -69,6 +70,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
         }
     }
     record_progress(connection, None)?;
+    for problem in connection.get(&network::VIEW, (), ACTION).await?.problems {
+        connection.inform(&format!("notice: {problem}"));
+    }
     let nodes: Vec<NodeId> = upgraded.iter().map(|(node, _)| *node).collect();
     connection.print(&json!({ "version": VERSION, "upgraded": nodes }), |_| {
         if nodes.is_empty() {
@@ -222,10 +226,11 @@ async fn stopped(
         "The cluster has adopted a new protocol version, so its pacemakers cannot go back."
             .to_owned()
     } else {
+        // A restart would leave the ports with systemd, where an older pm cannot take them.
         // The version is compared, because the last machine may have failed before its program was replaced.
         let commands = upgraded.iter().rev().map(|(_, server)| {
             let path = server.facts.program.path.display();
-            let script = format!("{path} --version | grep -qF {VERSION} && install {PREVIOUS} {path} && systemctl restart paasmaker");
+            let script = format!("{path} --version | grep -qF {VERSION} && install {PREVIOUS} {path} && systemctl stop paasmaker && systemctl start paasmaker");
             format!("\n  on {server}, as root: sh -c {}", quoted(&script))
         });
         format!("To go back, run:{}", commands.collect::<String>())

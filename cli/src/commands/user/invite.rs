@@ -100,7 +100,7 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
         };
         format!(
             "{invitation}\n\nSend this link to `{name}`, who chooses a password there. It works once, and expires {end}:\n  {link}\nWithout a browser, enter the invitation from the first line here:\n  pm login {}{known_by} --invitation\n{roles}",
-            connection.first_url()
+            connection.live_url()
         )
     })
 }
@@ -157,7 +157,7 @@ async fn console_url(connection: &Connection, action: &str) -> CommandResult<Str
             Some(url) if public_api.is_none() && ssh_session::is_active() => url,
             _ => {
                 let api = public_api
-                    .map_or_else(|| console::local(connection.first_url()), str::to_owned);
+                    .map_or_else(|| console::local(&connection.live_url()), str::to_owned);
                 format!("{}/", api.trim_end_matches('/'))
             }
         },

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use common::application::image::VOLUMES;
 use common::application::{Program, StopSignal};
@@ -127,6 +128,11 @@ impl Executor {
             let run = launch.run;
             let check = executor.start_check(&launch.assigned, launch.port);
             let (port, has_served) = (launch.port, launch.has_served);
+            if let Some(port) = port {
+                let firewall = Arc::clone(&executor.firewall);
+                // This fails only while the process ends.
+                drop(tokio::task::spawn_blocking(move || firewall.close(instance, port)).await);
+            }
             let outcome = executor.start(launch).await;
             if let Err(failure) = &outcome
                 && failure.code != FailureCode::Aborted

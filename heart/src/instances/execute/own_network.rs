@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use super::container::ContainedProcess;
 use crate::failure::failure;
-use crate::instances::network::{HOSTS, NAME_SERVERS, masquerade, mount_text};
+use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text};
 use crate::machine::listening::PEERS;
 use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Network, PeerListener};
@@ -82,12 +82,7 @@ impl Shared {
             node,
             instance_ports: self.instance_ports,
         });
-        // From then on, `follow` checks the table.
-        if self.masquerades.get().is_none() {
-            masquerade()?;
-            self.masquerades.get_or_init(|| ());
-        }
-        Ok(())
+        self.firewall.masquerade()
     }
 
     /// Waits until the types under `after` have a ready instance.

@@ -36,8 +36,7 @@ const PROGRAMS: [&str; 2] = ["/usr/local/bin", "/usr/bin"];
 /// Often a link into the directory of the node's resolver, which has other files that it needs.
 const NAME_SERVERS: &str = "/etc/resolv.conf";
 
-/// Toolchains outside of the system. They are searched once, because an agent also looks for runtimes only when it
-/// starts.
+/// Toolchains that the system's directories link to. They are searched once, because that reads thousands of links.
 static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
     let linked = PROGRAMS
         .iter()
@@ -46,14 +45,13 @@ static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
         .filter_map(|entry| fs::canonicalize(entry.path()).ok());
     let homes: Vec<PathBuf> = env::home_dir().into_iter().collect();
     let outside = linked.filter(|program| !is_system(program));
-    let linked = outside.map(|program| match toolchain(&program, &homes) {
-        // A user's project may have a `bin` too.
-        prefix if prefix.join("lib").is_dir() && !prefix.join(".git").exists() => prefix,
-        _ => program,
-    });
-    let installed = runtimes::programs().filter(|program| !is_system(program));
-    let installed = installed.map(|program| toolchain(&program, &homes));
-    linked.chain(installed).collect()
+    outside
+        .map(|program| match toolchain(&program, &homes) {
+            // A user's project may have a `bin` too.
+            prefix if prefix.join("lib").is_dir() && !prefix.join(".git").exists() => prefix,
+            _ => program,
+        })
+        .collect()
 });
 
 /// What every sandbox shows.
@@ -61,7 +59,11 @@ pub(super) fn mounts() -> impl Iterator<Item = Mount> {
     let opt_entries = fs::read_dir(OPT_DIR).into_iter().flatten().flatten();
     let fixed = SYSTEM.iter().map(PathBuf::from);
     let all = fixed.chain(opt_entries.map(|entry| entry.path()));
-    let all = all.chain(name_servers()).chain(TOOLCHAINS.iter().cloned());
+    let homes: Vec<PathBuf> = env::home_dir().into_iter().collect();
+    let installed = runtimes::programs().filter(|program| !is_system(program));
+    let mut toolchains = TOOLCHAINS.clone();
+    toolchains.extend(installed.map(|program| toolchain(&program, &homes)));
+    let all = all.chain(name_servers()).chain(toolchains);
     let all = all.filter(|path| path.symlink_metadata().is_ok());
     let settings = Mount::read(SETTINGS, NODE_SETTINGS);
     all.map(read_only_mount).chain([settings])

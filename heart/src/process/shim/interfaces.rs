@@ -5,15 +5,14 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use rustix::thread::{
     CapabilitySet, capabilities, configure_capability_in_ambient_set, set_capabilities,
 };
 
+use crate::machine::tools::run_tool;
 use crate::sandbox::network::Network;
 
 /// The start of the names of our interfaces on the machine.
@@ -27,6 +26,11 @@ const PAIRS: u32 = 1 << 15;
 
 /// The most attempts to find a free pair. The first number depends on the shim's PID, and is nearly always free.
 const TRIES: u32 = 256;
+/// The MTU of Ethernet, which the internet does not exceed.
+const MTU_MAX: u32 = 1500;
+/// The settings of interfaces that a new network copies from the machine. With them, it would ignore the machine's ARP
+/// requests, because its rules prohibit the way back.
+const ARP_FILTERS: [&str; 3] = ["rp_filter", "arp_filter", "arp_ignore"];
 
 /// The address from which a program gets requests. It is private, so that programs trust the router's headers, but not
 /// loopback, for which some skip their login.
@@ -41,64 +45,20 @@ const PRIVATE: [&str; 5] = [
     "198.18.0.0/15",
 ];
 
-/// Finds a program of the system.
-pub(crate) fn find_tool(name: &str) -> Option<PathBuf> {
-    let directories = [
-        "/usr/local/sbin",
-        "/usr/local/bin",
-        "/usr/sbin",
-        "/usr/bin",
-        "/sbin",
-        "/bin",
-    ];
-    directories
-        .into_iter()
-        .map(|directory| Path::new(directory).join(name))
-        .find(|path| path.is_file())
-}
-
-/// Runs a program of the system with this input, in the network of the calling thread. An error has its messages.
-pub(crate) fn run_tool(name: &str, arguments: &[&str], input: &str) -> io::Result<()> {
-    let program =
-        find_tool(name).ok_or_else(|| io::Error::other(format!("`{name}` is not installed")))?;
-    // A pipe would stay open in a program that continues in the background.
-    let messages = fs::File::from(rustix::fs::memfd_create(
-        "messages",
-        rustix::fs::MemfdFlags::CLOEXEC,
-    )?);
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .env_clear()
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(messages.try_clone()?);
-    let mut child = command.spawn()?;
-    let written = child
-        .stdin
-        .take()
-        .map_or(Ok(()), |mut pipe| pipe.write_all(input.as_bytes()));
-    if child.wait()?.success() {
-        return written;
-    }
-    let messages = fs::read_to_string(crate::sandbox::descriptor_path(&messages))?;
-    let parts: Vec<&str> = messages.split_whitespace().collect();
-    Err(io::Error::other(format!("{name}: {}", parts.join(" "))))
-}
-
 /// Connects the network of a process to the machine's. Returns the commands of `ip` for the inner end.
 pub(super) fn add_veth(pid: u32) -> io::Result<String> {
+    let mtu = outgoing_mtu().unwrap_or(MTU_MAX).min(MTU_MAX);
     for number in (pid..pid + TRIES).map(|number| number % PAIRS) {
         let name = format!("{INTERFACE_PREFIX}{number}");
         let [outer, inner] =
             [0, 1].map(|end| Ipv4Addr::from_bits(SUBNET.to_bits() + 2 * number + end));
         let commands = format!(
-            "link add {name} type veth peer name eth0 netns {pid}\naddress add {outer}/31 dev {name}\nlink set {name} up\n"
+            "link add {name} mtu {mtu} type veth peer name eth0 mtu {mtu} netns {pid}\naddress add {outer}/31 dev {name}\nlink set {name} up\n"
         );
         match run_tool("ip", &["-batch", "-"], &commands) {
             Err(error) if error.to_string().contains("File exists") => continue,
             added => added?,
-        }
+        };
         // Through a link-local address, the program would bypass its rules. The file is missing without IPv6.
         fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1").ok();
         return Ok(format!(
@@ -108,12 +68,19 @@ pub(super) fn add_veth(pid: u32) -> io::Result<String> {
     Err(io::Error::other("found no free address for its interface"))
 }
 
+/// The MTU of the machine's default route. Looking it up sends nothing.
+fn outgoing_mtu() -> io::Result<u32> {
+    let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.connect("192.0.2.1:9")?;
+    Ok(rustix::net::sockopt::ip_mtu(&socket)?)
+}
+
 /// Starts `pasta`, which carries the outgoing connections of a process's network without root.
 pub(super) fn start_pasta(pid: u32) -> io::Result<()> {
     let arguments = format!(
         "--config-net --quiet --ipv4-only --no-map-gw -t none -u none -T none -U none {pid}"
     );
-    run_tool("pasta", &arguments.split(' ').collect::<Vec<_>>(), "")
+    run_tool("pasta", &arguments.split(' ').collect::<Vec<_>>(), "").map(drop)
 }
 
 /// The commands of `ip` that every own network needs.
@@ -141,12 +108,18 @@ pub(super) fn commands_inside(network: &Network) -> String {
 /// Sets up the network that the calling thread has entered.
 pub(super) fn configure(commands: &str) -> io::Result<()> {
     fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
+    for interface in fs::read_dir("/proc/sys/net/ipv4/conf")? {
+        let settings = interface?.path();
+        ARP_FILTERS
+            .iter()
+            .try_for_each(|name| fs::write(settings.join(name), "0"))?;
+    }
     // Without this, the programs that an ordinary user starts would lose the right.
     let mut sets = capabilities(None)?;
     sets.inheritable |= CapabilitySet::NET_ADMIN;
     set_capabilities(None, sets)?;
     configure_capability_in_ambient_set(CapabilitySet::NET_ADMIN, true)?;
-    run_tool("ip", &["-batch", "-"], commands)
+    run_tool("ip", &["-batch", "-"], commands).map(drop)
 }
 
 /// Leads connections to a port of an address to another port, in the network of the calling thread.
@@ -158,4 +131,29 @@ pub(super) fn redirect(address: Ipv4Addr, from: u16, to: u16) -> io::Result<()> 
         &["-f", "-"],
         &format!("table ip paasmaker {{ chain output {{ {chain}; {rule}; }}; }}\n"),
     )
+    .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::sched::{CloneFlags, unshare};
+    use testing::{need, require};
+
+    use super::*;
+
+    /// A new network copies these from the real machine, so a test server cannot pass them on.
+    #[test]
+    fn inherited_filters_are_turned_off() {
+        require(&[need::ROOT, need::IPROUTE]);
+        unshare(CloneFlags::CLONE_NEWNET).unwrap();
+        let files = ["all", "lo"].map(|name| format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"));
+        for file in &files {
+            fs::write(file, "2").unwrap();
+        }
+        configure("").unwrap();
+        assert_eq!(
+            files.map(|file| fs::read_to_string(file).unwrap()),
+            ["0\n"; 2]
+        );
+    }
 }

@@ -15,6 +15,7 @@ pub(super) const REDIS: ServerKind = ServerKind {
     runtime: "paasmaker.server.redis",
     programs: Language {
         program: "redis-server",
+        fork: Some("valkey-server"),
         ..Language::DEFAULT
     },
     run: |settings| super::execute(command(&settings)?),

@@ -71,6 +71,10 @@ impl Route {
         self.known.borrow().endpoints.to_vec()
     }
 
+    pub(crate) fn preferred(&self) -> String {
+        self.known.borrow().preferred()
+    }
+
     pub(crate) fn has_several(&self) -> bool {
         self.known.borrow().endpoints.len() > 1
     }

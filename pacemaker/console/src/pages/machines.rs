@@ -144,7 +144,8 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
             }
             dl .facts {
                 dt { "Number" } dd { (id) }
-                dt { "Address" } dd { (node.description.address) }
+                dt { "Address" } dd { (common::network::list(node.visitor_addresses())) }
+                dt { "Address for peers" } dd { (node.description.address) }
                 @if let Some(release) = &view.protocol { dt { "Protocol version" } dd { (release) } }
                 @if let Some(ends) = view.certificate_expires { dt { "Certificate expires" } dd { (time(ends)) } }
             }

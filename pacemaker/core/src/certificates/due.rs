@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use common::api::network::TRIAL_APPLICATION;
 use common::time::{Span, Timestamp};
 
 use crate::records::applications::Application;
@@ -75,7 +76,10 @@ impl State {
     #[must_use]
     pub fn router_addresses(&self) -> Vec<IpAddr> {
         let routers = self.live_routers();
-        routers.map(|node| node.node.description.address).collect()
+        routers
+            .flat_map(|node| node.node.visitor_addresses())
+            .copied()
+            .collect()
     }
 
     /// The certificates to request now, those of chosen hostnames first.
@@ -194,8 +198,16 @@ impl State {
         let is_unused = best.is_none()
             && matches!(authority, Authority::Acme(_))
             && self.is_generated_from(&name, 1);
-        let is_due =
-            authority.refusal_reason(&name).is_none() && !is_deferred && !is_served && !is_unused;
+        let owner = self
+            .claims
+            .get(&name)
+            .and_then(|owner| self.applications.get(owner));
+        let is_trial = owner.is_some_and(|owner| owner.name.as_str() == TRIAL_APPLICATION);
+        let is_due = authority.refusal_reason(&name).is_none()
+            && !is_trial
+            && !is_deferred
+            && !is_served
+            && !is_unused;
         is_due.then(|| DueCertificate {
             failures: failure.map_or(0, |failure| failure.count),
             is_generated: self.is_generated(&name),

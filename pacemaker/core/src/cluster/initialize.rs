@@ -32,6 +32,9 @@ pub struct InitializeCluster {
     /// register themselves (`pm dev`).
     #[serde(default)]
     pub founder: Option<NodeDescription>,
+    /// True if the ports of instances are closed from the start. Older clusters began with open ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closes_ports: bool,
 }
 
 impl LogCommand for InitializeCluster {
@@ -70,6 +73,7 @@ impl LogCommand for InitializeCluster {
             settings: self.settings,
             join_tokens,
         });
+        change.state.network.is_closed = self.closes_ports.then_some(true);
         change.insert_workspace(DEFAULT_WORKSPACE, &stub, &BTreeMap::new());
         match &self.founder {
             Some(founder) => change.insert_node(founder, None),

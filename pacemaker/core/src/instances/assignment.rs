@@ -50,6 +50,7 @@ impl State {
             deleted_applications: record.deleted_applications.clone(),
             deleted_directories: record.deleted_directories.clone(),
             log_drains: self.assigned_log_drains(node),
+            admitted: self.admitted_networks(),
         })
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, Generation, NodeId};
+use common::network::is_private;
 use common::node::{Node, NodeDescription, NodeState, Role};
 use serde::{Deserialize, Serialize};
 
@@ -96,12 +97,29 @@ impl Transition<'_> {
                 self.mark_lost(instance);
             }
         }
+        let known = self
+            .state
+            .node(id)
+            .map(|node| node.description.peer_addresses());
+        if known != Some(description.peer_addresses()) {
+            self.renew_firewalls();
+        }
         let now = self.now();
         for application in self.applications_on(id) {
             // The node's new address is also that of its backends.
             self.application(application);
         }
         if let Some(node) = self.node(id) {
+            // A public address that was also the one for peers moves with the machine.
+            let (old, new) = (node.node.description.address, description.address);
+            for address in node
+                .node
+                .public_addresses
+                .iter_mut()
+                .filter(|one| **one == old && is_private(old) == is_private(new))
+            {
+                *address = new;
+            }
             node.node.description = description.clone();
             node.registered = now;
             if std::mem::take(&mut node.is_shutting_down) {
@@ -130,6 +148,7 @@ impl Transition<'_> {
                 id,
                 description: description.clone(),
                 state: NodeState::Active,
+                public_addresses: Vec::new(),
             },
             registered: self.now(),
             silent: BTreeSet::new(),
@@ -163,6 +182,7 @@ impl Transition<'_> {
         // Marked as changed before it exists: its new assignment needs a generation, even if it is empty.
         self.node(id);
         self.state.nodes.insert(id, record);
+        self.renew_firewalls();
         self.place_lost_files();
         self.update_summary(id);
     }

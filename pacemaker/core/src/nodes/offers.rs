@@ -188,10 +188,7 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
         Capability::Buildah => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
     };
-    let reason = format!(
-        "no node can {action}: a node needs {}. Restart its agent after that",
-        ability.needs()
-    );
+    let reason = format!("no node can {action}: a node needs {}", ability.needs());
     Err(RejectionCode::NotOffered.with(reason))
 }
 
@@ -246,7 +243,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
         let runtime = &instance_type.runtime;
         let subject = format!("instance type `{}`", instance_type.name);
         if state.instance_nodes(Some(runtime)).next().is_none() {
-            return Err(not_offered(state, &subject, runtime));
+            return Err(not_offered(state, spec, &subject, runtime));
         }
         return Err(RejectionCode::NotOffered.with(format!(
                 "no node that offers {} version {} has {}, which {subject} requires under `placement`: change that, or what the nodes have (`pm node show N`)",
@@ -264,7 +261,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
     }
     let reason = match &prepare.runtime {
         Some(runtime) if state.instance_nodes(Some(runtime)).next().is_none() => {
-            return Err(not_offered(state, "`prepare`", runtime));
+            return Err(not_offered(state, spec, "`prepare`", runtime));
         }
         _ if state.instance_nodes(None).next().is_some() => {
             "the nodes with its language have `builds: 0`, or are unavailable (`pm node list`)"
@@ -305,19 +302,24 @@ fn no_heart(state: &State) -> String {
     )
 }
 
-fn not_offered(state: &State, subject: &str, runtime: &RuntimeSpec) -> Rejection {
+fn not_offered(
+    state: &State,
+    spec: &VersionSpec,
+    subject: &str,
+    runtime: &RuntimeSpec,
+) -> Rejection {
     let RuntimeSpec {
         plugin, version, ..
     } = runtime;
     let offered = offered_runtimes(state);
     // The runtimes of `pm` itself have one version, and cannot be installed.
     let is_builtin = [runtime::SHELL, runtime::STATIC, runtime::IMAGE].contains(&plugin.as_str());
-    let advice = match is_builtin {
-        true => "",
-        false => {
-            ". To add one, install it on a node, as a package of the system or with mise, and restart the node's agent; or request another version in the manifest, or in the project's own version file"
-        }
-    };
+    let is_absent = !offered.is_empty() && !offered.contains_key(plugin.as_str());
+    let advice = match state.install_command(spec).filter(|_| is_absent) {
+_ if is_builtin => String::new(),
+Some(command) => format!(". An administrator installs what is missing with {command}"),
+None => ". To add one, install it on a node, as a package of the system or with mise; or request another version in the manifest, or in the project's own version file".to_owned(),
+};
     let list = match offered.get(plugin.as_str()) {
         Some(versions) => {
             let versions: Vec<&str> = versions.iter().map(String::as_str).collect();

@@ -107,6 +107,14 @@ impl State {
                 }),
             );
         }
+        alerts.extend(self.problem_of_address_records().map(|problem| {
+            Alert::new(
+                Scope::Cluster,
+                "address-records".to_owned(),
+                "The cluster's DNS records are out of date",
+                &problem,
+            )
+        }));
         alerts.extend(self.problems_of_certificates(now).iter().map(|problem| {
             let (subject, _) = problem.split_once(" expires ").unwrap_or((problem, ""));
             let cause = format!("certificate/{}", truncate(subject, TITLE_BYTES));

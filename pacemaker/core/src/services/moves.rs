@@ -267,7 +267,7 @@ Err(RejectionCode::Busy.with(reason))
         }
         let title = kind.map_or("", |kind| kind.title);
         let reason = format!(
-            "the data needs {title} {version}, but {} has {title} {}: install the same version there, and restart the agent",
+            "the data needs {title} {version}, but {} has {title} {}: install the same version there",
             self.describe_node(node.node.id),
             offered.join(", "),
         );

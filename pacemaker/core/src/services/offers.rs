@@ -208,7 +208,8 @@ impl State {
         names.sort_unstable();
         names.dedup();
         let next = match managed {
-            Some(Server { title, package, .. }) => {
+            Some(Server { title, runtime, .. }) => {
+                let command = common::software::add_command(&[runtime]).unwrap_or_default();
                 let offer = match managed.is_some_and(|managed| managed.shared == plugin.as_str()) {
                     true => format!(
                         "ask an administrator to offer it (`pm service offer add {plugin} --host HOST --user USER`), or "
@@ -216,7 +217,7 @@ impl State {
                     false => String::new(),
                 };
                 format!(
-                    "{offer}install {title} on a machine with a heart (`apt-get install {package}`) and restart `pm` there, so that the cluster can run a server itself"
+                    "{offer}install {title} with {command}, so that the cluster can run a server itself"
                 )
             }
             None => format!(

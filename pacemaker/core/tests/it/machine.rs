@@ -58,6 +58,7 @@ impl Machine {
         machine.reports.elected = machine.now;
         let setup = [
             Command::InitializeCluster(InitializeCluster {
+                closes_ports: false,
                 id: "test".to_owned(),
                 hostname: CLUSTER_HOSTNAME.to_owned(),
                 tokens: BTreeMap::new(),

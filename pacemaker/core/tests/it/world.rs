@@ -126,6 +126,7 @@ impl World {
         };
         world
             .apply(&Command::InitializeCluster(InitializeCluster {
+                closes_ports: true,
                 id: "test".to_owned(),
                 hostname: CLUSTER_HOSTNAME.to_owned(),
                 tokens: BTreeMap::new(),

@@ -15,6 +15,7 @@ mod rfc2136;
 mod route53;
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -37,11 +38,11 @@ const TTL: u32 = 60;
 /// The longest wait for one response.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A TXT record.
+/// A TXT, A or AAAA record.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(crate) struct Record {
     name: String,
-    /// Letters, digits, `-` and `_`, so it needs no escaping in any format.
+    /// An address, or letters, digits, `-` and `_`, so it needs no escaping in any format.
     value: String,
 }
 
@@ -54,15 +55,35 @@ impl Record {
         }
     }
 
+    /// The record that leads a name to an address.
+    pub(crate) fn address(name: &str, address: IpAddr) -> Self {
+        Self {
+            name: name.to_owned(),
+            value: address.to_string(),
+        }
+    }
+
+    fn kind(&self) -> &'static str {
+        match self.value.parse() {
+            Ok(IpAddr::V4(_)) => "A",
+            Ok(IpAddr::V6(_)) => "AAAA",
+            Err(_) => "TXT",
+        }
+    }
+
     /// The value as a zone file has it.
-    fn quoted(&self) -> String {
-        format!("\"{}\"", self.value)
+    fn content(&self) -> String {
+        if self.kind() == "TXT" {
+            format!("\"{}\"", self.value)
+        } else {
+            self.value.clone()
+        }
     }
 }
 
 /// A change of one record. Other values under the same name stay: another ACME client may be waiting for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+pub(crate) enum Change {
     Add,
     Remove,
 }
@@ -151,7 +172,8 @@ impl Zone {
         self.change(Change::Remove, &record).await
     }
 
-    async fn change(&self, change: Change, record: &Record) -> io::Result<()> {
+    /// Adds or removes a record.
+    pub(crate) async fn change(&self, change: Change, record: &Record) -> io::Result<()> {
         let changed = match &self.provider {
             DnsProvider::Cloudflare {} => cloudflare::change(self, change, record).await,
             DnsProvider::Hetzner {} => hetzner::change(self, change, record).await,
@@ -191,11 +213,17 @@ impl Zone {
         url: String,
         body: Option<Value>,
     ) -> io::Result<(StatusCode, Value)> {
-        let mut request = self.client.request(method, url);
-        if let Some(body) = body {
-            request = request.json(&body);
-        }
-        let response = request.bearer_auth(self.secret.reveal()).send().await;
+        let response = pacemaker_client::retry::send(|| {
+            let request = self
+                .client
+                .request(method.clone(), &url)
+                .bearer_auth(self.secret.reveal());
+            match &body {
+                Some(body) => request.json(body),
+                None => request,
+            }
+        })
+        .await;
         let response = response.map_err(|error| io::Error::other(error_chain(&error)))?;
         Ok((response.status(), response.json().await.unwrap_or_default()))
     }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use common::certificate::CHECK_PATH;
+use common::network;
 use reqwest::redirect::Policy;
 
 /// The longest wait for an answer from a hostname.
@@ -96,10 +97,10 @@ async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
 impl LookupResult {
     /// What is missing for the hostname to lead to a router; none if it does.
     pub(crate) fn missing(&self, name: &str, port: u16, routers: &[IpAddr]) -> Option<String> {
-        let addresses = describe(&self.addresses);
+        let addresses = network::list(&self.addresses);
         let record = format!(
             "a DNS record that leads `{name}` to a router: {}",
-            describe(routers)
+            network::list(routers)
         );
         match &self.resolution {
             Resolution::Here(_) => None,
@@ -114,9 +115,4 @@ impl LookupResult {
             )),
         }
     }
-}
-
-fn describe(addresses: &[IpAddr]) -> String {
-    let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    addresses.join(", ")
 }

@@ -101,6 +101,7 @@ impl World {
                 .violation(format_args!("could not create the group: {result:?}"));
         }
         let command = Command::InitializeCluster(InitializeCluster {
+            closes_ports: false,
             id: "simulated".to_owned(),
             hostname: "localhost".to_owned(),
             tokens: BTreeMap::new(),

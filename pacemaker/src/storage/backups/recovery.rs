@@ -118,7 +118,7 @@ fn plan(
     let capable = state.replay_nodes(order, chain.major);
     let chosen = capable.iter().cycle().nth(failures).ok_or_else(|| {
         io::Error::other(format!(
-            "no available node has PostgreSQL {}, which the database used at that time: install it on one, and restart its agent",
+            "no available node has PostgreSQL {}, which the database used at that time: install it on one",
             chain.major
         ))
     })?;

@@ -36,7 +36,7 @@ impl Pair<'_> {
         }
         let major = self.seen.status(self.primary)?.major?;
         self.candidate(major).is_none()
-            .then(|| format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it and restart the agent"))
+            .then(|| format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it"))
     }
 
     fn server_problem(&self, role: &str, node: NodeId) -> Option<String> {

@@ -12,6 +12,7 @@ use pacemaker_core::command::{
     AdoptProtocol, ApplyContext, Command, CreateJoinToken, DescribeNode, InitializeCluster,
     JoinNode, JoinTokenRecord, Outcome, Rejection, RejectionCode, RemoveNode,
 };
+use serde_json::json;
 
 use crate::generators::node;
 use crate::world::SETTINGS;
@@ -33,6 +34,7 @@ impl Cluster {
             index: 0,
         };
         let outcome = cluster.apply(&Command::InitializeCluster(InitializeCluster {
+            closes_ports: true,
             id: "test".to_owned(),
             hostname: "cluster.test".to_owned(),
             tokens: BTreeMap::new(),
@@ -71,6 +73,12 @@ impl Cluster {
             token: hash(secret),
             description: node(number, roles),
         }))
+    }
+
+    /// Applies a command as the log stores it.
+    fn send(&mut self, command: serde_json::Value) {
+        self.apply(&serde_json::from_value(command).unwrap())
+            .unwrap();
     }
 
     fn token(&mut self, secret: &str, roles: &[Role]) {
@@ -234,4 +242,57 @@ fn hash(secret: &str) -> String {
 
 fn code(result: Result<Outcome, Rejection>) -> RejectionCode {
     result.unwrap_err().code
+}
+
+#[test]
+fn firewalls_admit_a_node_from_its_join_until_its_removal() {
+    let mut cluster = Cluster::new();
+    let address = node(2, &[Role::Heart]).address.into();
+    let admits = |cluster: &Cluster| {
+        let assignment = cluster.state.assignment(NodeId(1), 1).unwrap();
+        assert_eq!(assignment.generation, Generation(cluster.index));
+        assignment.admitted.contains(&address)
+    };
+    assert!(!admits(&cluster));
+    cluster.join("first", 2, &[Role::Heart]).unwrap();
+    assert!(admits(&cluster));
+    cluster.send(json!({ "DrainNode": { "node": 2 } }));
+    cluster.send(json!({ "RemoveNode": { "node": 2 } }));
+    assert!(!admits(&cluster));
+}
+
+#[test]
+fn address_records_follow_the_routers_but_the_last_one_stays() {
+    let mut cluster = Cluster::new();
+    cluster.send(json!({ "AdoptRelease": { "release": 4 } }));
+    for number in [2, 3] {
+        cluster.token(&number.to_string(), &[Role::Router]);
+        cluster
+            .join(&number.to_string(), number, &[Role::Router])
+            .unwrap();
+        cluster.send(json!({ "SetPublicAddresses": { "node": number, "addresses": [format!("203.0.113.{number}")] } }));
+    }
+    let zone = json!({ "provider": { "hetzner": {} }, "secret": "" });
+    cluster.send(json!({ "SetDnsZone": { "name": "cluster.test", "zone": zone } }));
+    cluster.send(json!({ "ChangeNetwork": { "change": { "manages_records": true } } }));
+    let attempt = |cluster: &mut Cluster, failure: Option<&str>| {
+        let change = cluster.state.due_address_change()?;
+        cluster.send(json!({ "RecordAddressChange": { "change": change, "failure": failure } }));
+        Some(format!("{} {}", change.address, change.is_wanted))
+    };
+    attempt(&mut cluster, Some("the token has expired"));
+    assert!(
+        cluster.state.alerts(START)[0]
+            .notification
+            .text
+            .contains("has expired")
+    );
+    assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 true");
+    assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.3 true");
+    assert!(cluster.state.alerts(START).is_empty());
+
+    cluster.send(json!({ "DrainNode": { "node": 2 } }));
+    assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 false");
+    cluster.send(json!({ "DrainNode": { "node": 3 } }));
+    assert_eq!(attempt(&mut cluster, None), None);
 }

@@ -21,7 +21,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
         io::Error::other(format!("the token has no access to a zone `{}`", zone.name))
     })?;
     let records = format!("/zones/{id}/dns_records");
-    let query = format!("{records}?type=TXT&name={}", record.name);
+    let query = format!("{records}?type={}&name={}", record.kind(), record.name);
     let found = call_api(zone, Method::GET, &query, None).await?;
     let mut found = found.as_array().into_iter().flatten();
     let existing = found.find(|one| {
@@ -30,7 +30,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     });
     match (change, existing.and_then(|one| one["id"].as_str())) {
         (Change::Add, None) => {
-            let new = json!({ "type": "TXT", "name": record.name, "content": record.quoted(), "ttl": TTL });
+            let new = json!({ "type": record.kind(), "name": record.name, "content": record.content(), "ttl": TTL });
             call_api(zone, Method::POST, &records, Some(new)).await?;
         }
         (Change::Remove, Some(id)) => {

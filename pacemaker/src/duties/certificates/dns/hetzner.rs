@@ -21,9 +21,22 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     };
     let relative = record.name.strip_suffix(&format!(".{}", zone.name));
     let name = relative.unwrap_or(&record.name);
-    let path = format!("/zones/{}/rrsets/{name}/TXT/actions/{verb}", zone.name);
-    // Without a TTL, because one that differs from that of existing values is refused.
-    let body = json!({ "records": [{ "value": record.quoted() }] });
+    let set = format!("/zones/{}/rrsets/{name}/{}", zone.name, record.kind());
+    // An administrator may have made the same change by hand.
+    let (status, found) = zone.request(Method::GET, zone.url(API, &set), None).await?;
+    let mut values = found["rrset"]["records"].as_array().into_iter().flatten();
+    let is_new_set = status == http::StatusCode::NOT_FOUND;
+    if (status.is_success() || is_new_set)
+        && values.any(|one| one["value"] == record.content()) == matches!(change, Change::Add)
+    {
+        return Ok(());
+    }
+    let path = format!("{set}/actions/{verb}");
+    let mut body = json!({ "records": [{ "value": record.content() }] });
+    // A TTL that differs from that of existing values is refused.
+    if is_new_set {
+        body["ttl"] = super::TTL.into();
+    }
     let mut action = call_api(zone, Method::POST, &path, Some(body)).await?;
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     for _ in 0..POLLS_MAX {

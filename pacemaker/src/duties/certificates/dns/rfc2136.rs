@@ -35,9 +35,12 @@ pub(super) async fn change(
     change: Change,
     record: &Record,
 ) -> io::Result<()> {
-    let data = RData::TXT(
-        TXT::try_new(std::iter::once(record.value.as_bytes())).map_err(io::Error::other)?,
-    );
+    let data = match record.value.parse::<std::net::IpAddr>() {
+        Ok(address) => address.into(),
+        Err(_) => RData::TXT(
+            TXT::try_new(std::iter::once(record.value.as_bytes())).map_err(io::Error::other)?,
+        ),
+    };
     let set = RecordSet::from(rr::Record::from_rdata(name(&record.name)?, TTL, data));
     let mut update = match change {
         Change::Add => append(set, name(&zone.name)?, false, false),

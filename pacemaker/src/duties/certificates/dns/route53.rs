@@ -36,7 +36,11 @@ pub(super) async fn change(
     let id = public_zone(&zones, &zone.name).ok_or_else(|| {
         io::Error::other(format!("the account has no public zone `{}`", zone.name))
     })?;
-    let record_query = format!("{id}/rrset?maxitems=1&name={}&type=TXT", record.name);
+    let record_query = format!(
+        "{id}/rrset?maxitems=1&name={}&type={}",
+        record.name.replace('*', "%2A"),
+        record.kind()
+    );
     let existing = call_api(Method::GET, record_query, String::new()).await?;
     match change_request(&existing, change, record) {
         Some(body) => call_api(Method::POST, format!("{id}/rrset/"), body)
@@ -60,22 +64,23 @@ fn public_zone(list: &str, name: &str) -> Option<String> {
 
 /// The request that changes a record, if it needs one. `list` has its values, or else the next record of the zone.
 fn change_request(list: &str, change: Change, record: &Record) -> Option<String> {
-    let exists =
-        texts(list, "Name") == [format!("{}.", record.name)] && texts(list, "Type") == ["TXT"];
+    // Responses have an escape code in place of `*`.
+    let name = texts(list, "Name").concat().replace("\\052", "*");
+    let exists = name == format!("{}.", record.name) && texts(list, "Type") == [record.kind()];
     let old = if exists {
         texts(list, "Value")
     } else {
         Vec::new()
     };
     let ttl = texts(list, "TTL").pop().filter(|_| exists);
-    let quoted = record.quoted();
-    let (action, values) = match (change, old.contains(&quoted)) {
+    let content = record.content();
+    let (action, values) = match (change, old.contains(&content)) {
         (Change::Add, true) | (Change::Remove, false) => return None,
-        (Change::Add, false) => ("UPSERT", [old, vec![quoted]].concat()),
+        (Change::Add, false) => ("UPSERT", [old, vec![content]].concat()),
         (Change::Remove, true) if old.len() == 1 => ("DELETE", old),
         (Change::Remove, true) => (
             "UPSERT",
-            old.into_iter().filter(|one| *one != quoted).collect(),
+            old.into_iter().filter(|one| *one != content).collect(),
         ),
     };
     let value = |value| {
@@ -86,10 +91,11 @@ fn change_request(list: &str, change: Change, record: &Record) -> Option<String>
     };
     Some(format!(
         "<ChangeResourceRecordSetsRequest xmlns=\"{API}/doc/{VERSION}/\"><ChangeBatch><Changes><Change>\
-         <Action>{action}</Action><ResourceRecordSet><Name>{}.</Name><Type>TXT</Type><TTL>{}</TTL>\
+         <Action>{action}</Action><ResourceRecordSet><Name>{}.</Name><Type>{}</Type><TTL>{}</TTL>\
          <ResourceRecords>{}</ResourceRecords></ResourceRecordSet></Change></Changes></ChangeBatch>\
          </ChangeResourceRecordSetsRequest>",
         record.name,
+        record.kind(),
         ttl.unwrap_or_else(|| TTL.to_string()),
         values.into_iter().map(value).collect::<String>(),
     ))

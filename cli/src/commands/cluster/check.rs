@@ -1,0 +1,255 @@
+//! `pm cluster check`: deploys a trial application, examines its instances from inside and outside, and deletes it.
+//!
+//! It is an ordinary application, so it meets the same unit, sandbox, firewall and router as those of users.
+
+mod outside;
+mod trial;
+
+use clap::Args;
+use common::api::network::VIEW;
+use common::application::image::Capability;
+use common::assignment::Files;
+use common::id::NodeId;
+use common::node::{Node, NodeState, Role};
+use futures_util::future::join_all;
+use pacemaker_client::LogPosition;
+use serde::Serialize;
+
+use self::trial::{ACTION, MEMORY_BYTES, Trial};
+use crate::connection::Connection;
+use crate::error::{CommandError, CommandResult};
+
+/// Arguments of `pm cluster check`.
+#[derive(Debug, Args)]
+pub(crate) struct CheckArguments {
+    /// The server that trial instances look up and connect to. They send nothing.
+    #[arg(
+        long,
+        env = "PM_CHECK_TARGET",
+        value_name = "HOST:PORT",
+        default_value = "example.com:443"
+    )]
+    check_target: agent::Endpoint,
+}
+
+/// The result of one check.
+#[derive(Debug, Serialize)]
+pub(crate) struct Finding {
+    /// The node; none for the trial as a whole.
+    node: Option<NodeId>,
+    /// The expectation, to complete "a trial instance …".
+    check: &'static str,
+    /// The failure with its fix.
+    problem: Option<String>,
+}
+
+impl Finding {
+    fn new(node: &Node, check: &'static str, problem: Option<String>) -> Self {
+        Self {
+            node: Some(node.id),
+            check,
+            problem,
+        }
+    }
+}
+
+pub(super) async fn run(connection: &Connection, arguments: &CheckArguments) -> CommandResult {
+    let findings = findings(connection, arguments).await?;
+    connection.print(&findings, |findings| human(findings))?;
+    findings
+        .iter()
+        .all(|one| one.problem.is_none())
+        .then_some(())
+        .ok_or_else(CommandError::problems_found)
+}
+
+/// Runs all checks.
+pub(crate) async fn findings(
+    connection: &Connection,
+    arguments: &CheckArguments,
+) -> CommandResult<Vec<Finding>> {
+    let mut nodes = connection
+        .client
+        .nodes()
+        .await
+        .map_err(connection.failed(ACTION))?;
+    nodes.retain(|node| node.state == NodeState::Active);
+    let hearts = nodes.iter().filter(|node| {
+        node.description.roles.contains(&Role::Heart) && !node.description.builds.is_reserved
+    });
+    connection.progress.spin("running a trial instance …");
+    let trial = Trial::deploy(connection, hearts.clone().count(), &arguments.check_target).await;
+    let mut findings = Vec::new();
+    for node in hearts {
+        findings.extend(sandbox(connection, node).await);
+    }
+    match &trial {
+        Ok(trial) => findings.extend(examine(connection, trial, &nodes, arguments).await),
+        Err(error) => findings.push(Finding {
+            node: None,
+            check: "starts",
+            problem: Some(error.human()),
+        }),
+    }
+    if let Err(error) = trial::delete(connection).await {
+        findings.push(Finding {
+            node: None,
+            check: "is deleted",
+            problem: Some(error.human()),
+        });
+    }
+    connection.progress.clear();
+    Ok(findings)
+}
+
+/// The features of sandboxes that a node lacks by its own account.
+async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
+    let isolation = connection.client.node(node.id).await.ok()?.isolation?;
+    let problem = if isolation.files == Files::Shared || !isolation.has_users {
+        format!(
+            "{}. Run its agent as root on Linux 5.12 or later, without `isolation: none`",
+            isolation
+                .lacks
+                .last()
+                .map_or("it has no sandboxes", String::as_str)
+        )
+    } else if node
+        .description
+        .runtimes
+        .values()
+        .flatten()
+        .all(|version| version != Capability::Network.version())
+    {
+        format!(
+            "images and standbys need own networks, for which it needs {}",
+            Capability::Network.needs()
+        )
+    } else {
+        return None;
+    };
+    Some(Finding::new(node, "is isolated", Some(problem)))
+}
+
+async fn examine(
+    connection: &Connection,
+    trial: &Trial,
+    nodes: &[Node],
+    arguments: &CheckArguments,
+) -> Vec<Finding> {
+    // Older clusters have no firewall.
+    let firewall = connection.get(&VIEW, (), VIEW.action).await.ok();
+    let checks = nodes.iter().map(async |node| {
+        let mut findings = Vec::new();
+        let instance = trial
+            .instances
+            .iter()
+            .find(|instance| instance.node == node.id);
+        if let Some(instance) = instance {
+            match connection
+                .client
+                .instance_log(instance.id, LogPosition::After(0), false)
+                .await
+            {
+                Ok(log) => findings.extend(inside(
+                    node,
+                    &String::from_utf8_lossy(&log.bytes),
+                    &arguments.check_target,
+                )),
+                Err(error) => findings.push(Finding::new(
+                    node,
+                    "has a log",
+                    Some(host::error_chain(&error)),
+                )),
+            }
+        } else if node.description.roles.contains(&Role::Heart) {
+            connection.inform(&format!("notice: node {} got no trial instance", node.id));
+        }
+        if node.description.roles.contains(&Role::Router) {
+            findings.push(Finding::new(
+                node,
+                "answers through the router",
+                outside::request(node, &trial.url).await.err(),
+            ));
+        }
+        if let Some(port) = instance.and_then(|instance| instance.port) {
+            let (check, problem) = outside::bypass(node, port, nodes, firewall.as_ref()).await;
+            findings.push(Finding::new(node, check, problem));
+        }
+        findings
+    });
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// Interprets the lines that `trial.sh` has printed.
+fn inside(node: &Node, log: &str, target: &agent::Endpoint) -> Vec<Finding> {
+    let id = node.id;
+    let expect = |line: &str, check, fix: String| {
+        Finding::new(
+            node,
+            check,
+            (!log.lines().any(|one| one == line)).then_some(fix),
+        )
+    };
+    let mut findings = vec![
+        expect(
+            "isolated",
+            "is isolated",
+            format!(
+                "it is root, or sees the files or processes of the machine: `pm node show {id}` says what the machine lacks"
+            ),
+        ),
+        expect(
+            &format!("memory {MEMORY_BYTES}"),
+            "reads its memory limit",
+            format!(
+                "its control group does not show the limit. The kernel needs the memory controller (boot with `cgroup_enable=memory`), and the agent must be allowed to use it: see `pm node show {id}`"
+            ),
+        ),
+        expect(
+            "resolves",
+            "resolves names",
+            format!(
+                "it found no address for {}. Check the name servers in /etc/resolv.conf, and that the firewall lets the interfaces pm-veth* reach them. Without internet, name another server with --check-target",
+                target.host
+            ),
+        ),
+    ];
+    if log.lines().any(|line| line == "resolves") {
+        findings.push(expect("connects", "connects out", format!("it could not connect to {target}. If the machine itself can, a rule in `nft list ruleset` drops the forwarded packets of the interfaces pm-veth*: accept them there")));
+    }
+    findings
+}
+
+/// A line for each check, followed by its failures.
+pub(crate) fn human(findings: &[Finding]) -> String {
+    let mut text = "A trial instance …\n".to_owned();
+    let mut seen = std::collections::BTreeSet::new();
+    for check in findings
+        .iter()
+        .map(|one| one.check)
+        .filter(|check| seen.insert(*check))
+    {
+        let problems = findings
+            .iter()
+            .filter(|one| one.check == check)
+            .filter_map(|one| {
+                let node = one
+                    .node
+                    .map(|node| format!("node {node}: "))
+                    .unwrap_or_default();
+                Some(format!(
+                    "          {node}{}\n",
+                    one.problem
+                        .as_ref()?
+                        .trim_end()
+                        .replace('\n', "\n          ")
+                ))
+            });
+        let problems: String = problems.collect();
+        text += &format!(
+            "  {:<8}{check}\n{problems}",
+            if problems.is_empty() { "ok" } else { "FAILED" }
+        );
+    }
+    text
+}

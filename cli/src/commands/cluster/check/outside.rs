@@ -1,0 +1,141 @@
+//! Tries the public addresses of a node from this computer, as a visitor would.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use common::api::network::NetworkView;
+use common::node::Node;
+use futures_util::future::join_all;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::trial::TYPE;
+
+/// The time after which a connection counts as dropped: enough to send its first packet twice.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The limit for a whole request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The node's public addresses to which this computer has a route, each with the local address of that route.
+fn routes(node: &Node) -> Vec<(IpAddr, IpAddr)> {
+    let source = |address: IpAddr| {
+        let socket = UdpSocket::bind(if address.is_ipv4() {
+            "0.0.0.0:0"
+        } else {
+            "[::]:0"
+        })
+        .ok()?;
+        socket.connect((address, 9)).ok()?;
+        Some((address, socket.local_addr().ok()?.ip()))
+    };
+    node.visitor_addresses()
+        .iter()
+        .copied()
+        .filter_map(source)
+        .collect()
+}
+
+/// Requests the trial's page from the node's router, at each of its addresses.
+pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
+    let url = reqwest::Url::parse(url).map_err(|error| format!("its URL is invalid: {error}"))?;
+    let (routes, port) = (
+        routes(node),
+        url.port_or_known_default().unwrap_or_default(),
+    );
+    let correct = format!(
+        "correct its public addresses with `pm node address {}`",
+        node.id
+    );
+    if routes.is_empty() {
+        return Err(format!("this computer has no route to the node: {correct}"));
+    }
+    for address in routes
+        .into_iter()
+        .map(|(address, _)| SocketAddr::new(address, port))
+    {
+        // The page is public, and the cluster may sign its certificates itself.
+        let client = reqwest::Client::builder()
+            .no_proxy()
+            .tls_danger_accept_invalid_certs(true)
+            .resolve(url.host_str().unwrap_or_default(), address);
+        let client = client
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(REQUEST_TIMEOUT)
+            .build();
+        match async { client?.get(url.clone()).send().await }.await {
+            // A workspace may ask for a password, or for HTTPS.
+            Ok(response)
+                if response.headers().contains_key("x-pm-router-error")
+                    && [401, 403].contains(&response.status().as_u16()) => {}
+            Ok(response) => {
+                let status = response.status();
+                if !response.text().await.is_ok_and(|text| text == TYPE) {
+                    return Err(format!(
+                        "{address} responded with {status} instead of the page. If another web server has that port, `pm up` prints its configuration; otherwise, see `pm cluster status`"
+                    ));
+                }
+            }
+            Err(_) => {
+                let restart = if address.is_ipv6() {
+                    ". After an upgrade, IPv6 needs `systemctl stop paasmaker; systemctl start paasmaker`"
+                } else {
+                    ""
+                };
+                return Err(format!(
+                    "{address} does not respond. Open that port in the firewalls of the machine and its provider, or {correct}{restart}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Connects to the port of an instance. Returns the name of the check that was possible from here, and its failure.
+pub(super) async fn bypass(
+    node: &Node,
+    port: u16,
+    nodes: &[Node],
+    firewall: Option<&NetworkView>,
+) -> (&'static str, Option<String>) {
+    let allowed = firewall.map_or(&[][..], |view| &view.allowed);
+    let is_admitted = |source: IpAddr| {
+        allowed.iter().any(|network| network.contains(source))
+            || nodes.iter().any(|one| {
+                one.description.peer_addresses().contains(&source)
+                    || one.public_addresses.contains(&source)
+            })
+    };
+    let known = match firewall {
+        None => Some("the cluster is too old for a firewall: run `pm cluster upgrade`".to_owned()),
+        Some(view) if !view.is_closed => {
+            Some("the cluster's firewall is open: run `pm cluster firewall close`".to_owned())
+        }
+        Some(view) => view
+            .problems
+            .iter()
+            .find(|problem| problem.contains(&format!("node {} (", node.id)))
+            .cloned(),
+    };
+    let mut routes = routes(node);
+    routes.retain(|(_, source)| !is_admitted(*source));
+    if routes.is_empty() {
+        return (
+            "has a closed port, by its node's account: this computer is no outsider",
+            known.filter(|_| !node.description.address.is_loopback()),
+        );
+    }
+    let attempts = routes.iter().map(async |(address, _)| {
+        timeout(CONNECT_TIMEOUT, TcpStream::connect((*address, port)))
+            .await
+            .ok()?
+            .ok()?
+            .peer_addr()
+            .ok()
+    });
+    let open = join_all(attempts).await.into_iter().flatten().next();
+    let unknown = "if this computer is not in a network that `pm cluster firewall` lists, a proxy or NAT gives visitors an admitted address: close the port there";
+    (
+        "cannot be reached around the router",
+        open.map(|address| format!("{address} is open; {}", known.as_deref().unwrap_or(unknown))),
+    )
+}

@@ -1,0 +1,96 @@
+//! Deploys and deletes the trial application.
+
+use std::fs;
+
+use common::api::InstanceView;
+use common::api::applications::DELETE;
+use common::api::network::TRIAL_APPLICATION;
+use serde_json::json;
+
+use crate::commands::deploy::{self, DeployArguments};
+use crate::connection::Connection;
+use crate::connection::follow::follow;
+use crate::error::{CommandError, CommandResult};
+
+pub(super) const ACTION: &str = "run a trial instance";
+/// Its limit of memory.
+pub(super) const MEMORY_BYTES: u64 = 128 << 20;
+/// The name of its only type, and the text of its page.
+pub(super) const TYPE: &str = "trial";
+
+/// The running application.
+pub(super) struct Trial {
+    pub(super) url: String,
+    pub(super) instances: Vec<InstanceView>,
+}
+
+impl Trial {
+    /// Starts this many instances, which the cluster spreads over its nodes.
+    pub(super) async fn deploy(
+        connection: &Connection,
+        quantity: usize,
+        target: &agent::Endpoint,
+    ) -> CommandResult<Self> {
+        // An interrupted check leaves its application behind.
+        delete(connection).await?;
+        // With `port`, it gets an own network, which depends on more of the machine.
+        let manifest = json!({
+            "manifest": { "format": 1 },
+            "application": { "name": TRIAL_APPLICATION, "env": { "TARGET_HOST": target.host, "TARGET_PORT": target.port.to_string() } },
+            "instances": [{
+                "name": TYPE, "quantity": quantity.max(1), "port": 8080, "limits": { "memory": format!("{}M", MEMORY_BYTES >> 20) },
+                "runtime": { "plugin": common::manifest::runtime::SHELL, "version": 1, "parameters": { "launch_command": "bash trial.sh" } },
+            }],
+        });
+        let failed = |error| CommandError::file(ACTION, &error);
+        let directory = tempfile::tempdir().map_err(failed)?;
+        for (name, text) in [
+            ("manifest.yml", manifest.to_string().as_str()),
+            ("trial.sh", include_str!("trial.sh")),
+            ("index.html", TYPE),
+        ] {
+            fs::write(directory.path().join(name), text).map_err(failed)?;
+        }
+        let arguments = DeployArguments {
+            directory: directory.path().to_owned(),
+            ..DeployArguments::default()
+        };
+        let deployed = deploy::deploy(&connection.silent(), &arguments).await?;
+        let versions = connection
+            .application(&deployed.application)
+            .await?
+            .versions
+            .into_iter();
+        Ok(Self {
+            url: deployed.urls.into_iter().next().unwrap_or_default(),
+            instances: versions
+                .flat_map(|version| version.instance_types)
+                .flat_map(|one| one.instances)
+                .collect(),
+        })
+    }
+}
+
+/// Deletes the application, if it exists and is ours.
+pub(super) async fn delete(connection: &Connection) -> CommandResult {
+    let Some(application) = connection.application_if_any(TRIAL_APPLICATION).await? else {
+        return Ok(());
+    };
+    let mut types = application
+        .versions
+        .iter()
+        .flat_map(|version| &version.instance_types);
+    if !application.services.is_empty() || types.any(|one| one.name.as_str() != TYPE) {
+        return Err(CommandError::failed(
+            ACTION,
+            format!("another application is called `{TRIAL_APPLICATION}`"),
+        )
+        .next("choose another --workspace"));
+    }
+    let started = connection
+        .change(&DELETE, application.id, &(), ACTION)
+        .await?;
+    follow(&connection.silent(), started.job, ACTION)
+        .await
+        .map(drop)
+}

@@ -1,0 +1,218 @@
+//! The closing report of `pm up`: what works, what is left to do, and the link to the console.
+
+use std::time::Duration;
+
+use common::network::{self, is_private};
+use common::node::{Node, NodeState, Role};
+use common::public_url::RouterPorts;
+use common::routing_table::API_LABEL;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::addresses::{LOOKUP_TIMEOUT, resolve};
+use super::names::{self, certificates};
+use super::server::Server;
+use super::{ACTION, POLL_INTERVAL, UpArguments};
+use crate::commands::cluster::check;
+use crate::commands::user::invite::first_administrator_link;
+use crate::connection::Connection;
+use crate::error::CommandResult;
+
+/// The longest wait for the first certificate. Let's Encrypt usually takes ten seconds.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Runs the trial instances, and prints the report.
+pub(super) async fn print(
+    connection: &Connection,
+    first: &Server<'_>,
+    hostname: &str,
+    arguments: &UpArguments,
+) -> CommandResult {
+    let checks = check::findings(connection, &arguments.check).await?;
+    let node = first.facts.node.as_ref();
+    let ports = RouterPorts {
+        http: node.map_or(80, |node| node.http_port),
+        https: node.and_then(|node| node.https_port),
+    };
+    let name = format!("{API_LABEL}.{hostname}");
+    let (has_certificate, mut https) = https(connection, &name).await?;
+    let reached = reach(first, &name, ports.http).await;
+    if has_certificate && reached.is_err() {
+        "has a certificate, and will work when HTTP does".clone_into(&mut https);
+    }
+    let nodes = connection
+        .client
+        .nodes()
+        .await
+        .map_err(connection.failed(ACTION))?;
+    let pacemaker = nodes
+        .iter()
+        .find(|one| node.is_some_and(|node| node.id == one.id && node.is_pacemaker()));
+    // Signing in needs HTTPS, which the API's own port always has.
+    let console = if has_certificate && reached.is_ok() && ports.https.is_some() {
+        ports.url(&name, true)
+    } else {
+        format!(
+            "{}/",
+            pacemaker
+                .and_then(Node::public_api)
+                .unwrap_or_else(|| connection.live_url())
+        )
+    };
+    let http = reached.map_or_else(|reason| reason, |()| "works".to_owned());
+    let ssh = pacemaker
+        .and(node)
+        .and_then(|node| node.ssh_port)
+        .zip(first.public.first());
+    let ssh = ssh.map(|(port, address)| format!("ssh -p {port} pm@{address}"));
+    let advice = advice(first, &nodes, hostname, arguments).await;
+    let invitation = first_administrator_link(connection, &console).await?;
+    let result = json!({
+        "url": connection.url, "console": console, "hostname": hostname, "http": http, "https": https, "ssh": ssh,
+        "nodes": nodes.len(), "checks": checks, "advice": advice, "invitation": invitation,
+    });
+    connection.print(&result, |_| {
+        let ssh = ssh.map(|command| format!("SSH      {command}, after `pm user key add`\n"));
+        let link = invitation
+            .map(|link| format!(" This link creates your account `admin` in the console:\n{link}"));
+        format!(
+            "{}\nThe cluster is up, with {} {}, and you are logged in.\n\n\
+             Console  {console}\nNames    *.{hostname}\nHTTP     {http}\nHTTPS    {https}\n{}\n\
+             {}Next: `pm deploy` in a project.{}",
+            check::human(&checks),
+            nodes.len(),
+            if nodes.len() == 1 {
+                "machine"
+            } else {
+                "machines"
+            },
+            ssh.unwrap_or_default(),
+            advice
+                .iter()
+                .map(|text| text.clone() + "\n\n")
+                .collect::<String>(),
+            link.unwrap_or_default(),
+        )
+    })
+}
+
+/// The steps that visitors still need: to reach the cluster at all, and after the loss of a server.
+async fn advice(
+    first: &Server<'_>,
+    nodes: &[Node],
+    hostname: &str,
+    arguments: &UpArguments,
+) -> Vec<String> {
+    let mut advice = Vec::new();
+    if first.destination().is_none() && first.public.first().copied().is_some_and(is_private) {
+        advice.push("This was checked from the server itself, at a private address. If visitors use another one, run `pm up --public-address ADDRESS --certificates letsencrypt`.".to_owned());
+    }
+    let routers = nodes.iter().filter(|node| {
+        node.description.roles.contains(&Role::Router) && node.state != NodeState::Down
+    });
+    let addresses: Vec<_> = routers.clone().flat_map(Node::visitor_addresses).collect();
+    let targets = resolve(&format!("{API_LABEL}.{hostname}")).await;
+    let is_generated = hostname.ends_with(&format!(".{}", arguments.wildcard_dns));
+    if is_generated
+        && !targets.is_empty()
+        && !targets.iter().any(|one| addresses.contains(&one))
+        && let Ok(new) = names::hostname(first, arguments)
+    {
+        advice.push(format!("The names under {hostname} lead to no live router: `pm cluster hostname {new}` moves them to {first}."));
+    }
+    if routers.count() > 1 {
+        let domain = if is_generated {
+            "Without a domain, all names lead to one server: set one with `pm cluster hostname`. "
+        } else {
+            ""
+        };
+        advice.push(format!(
+            "Visitors survive the loss of a server only if your names lead to the others. {domain}Put a load balancer in front of {}, or let the cluster keep its DNS records up to date: `pm domain cert dns`, then `pm cluster hostname --manage-dns`.",
+            network::list(&addresses)
+        ));
+    }
+    advice
+}
+
+/// Waits for the console's certificate. Returns whether it has one, and a sentence about HTTPS.
+async fn https(connection: &Connection, name: &str) -> CommandResult<(bool, String)> {
+    let wildcard = name.replacen(API_LABEL, "*", 1);
+    let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
+    connection
+        .progress
+        .spin("waiting for the first certificate …");
+    let state = loop {
+        let view = certificates(connection).await?;
+        let mut names = view.certificates.iter().flat_map(|one| &one.names);
+        let directory = view.authority.as_ref().map(|one| one.directory.as_deref());
+        let missing = view
+            .missing
+            .iter()
+            .find(|one| one.name == name || directory == Some(Some(&one.name)));
+        // The routers need a moment to receive a new account.
+        let missing = missing
+            .filter(|one| Instant::now() >= deadline || !one.why.contains("have not received"));
+        match (
+            names.any(|one| one == name || *one == wildcard),
+            directory,
+            missing,
+        ) {
+            (true, Some(None), _) => {
+                break (
+                    true,
+                    "works, but browsers warn until they trust the output of `pm domain cert root`"
+                        .to_owned(),
+                );
+            }
+            (true, ..) => break (true, "works".to_owned()),
+            (false, None, _) => {
+                break (
+                    false,
+                    "is off: `pm domain cert authority` turns it on".to_owned(),
+                );
+            }
+            (false, _, Some(missing)) => {
+                break (
+                    false,
+                    format!(
+                        "does not work yet: {}. See `pm domain cert list`",
+                        missing.why
+                    ),
+                );
+            }
+            (false, ..) if Instant::now() >= deadline => {
+                break (
+                    false,
+                    "does not work yet: `pm domain cert list` says why".to_owned(),
+                );
+            }
+            (false, ..) => tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await,
+        }
+    };
+    connection.progress.clear();
+    Ok(state)
+}
+
+/// Requests a page from a router, as a visitor would. An error is a sentence about HTTP.
+async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String> {
+    if resolve(name).await.is_empty() {
+        return Err(format!("needs the DNS: {name} has no address from here"));
+    }
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .timeout(LOOKUP_TIMEOUT)
+        .build();
+    let probe = async {
+        client?
+            .get(format!("http://{name}:{port}/readyz"))
+            .send()
+            .await?
+            .error_for_status()
+    };
+    probe.await.map(drop).map_err(|_| {
+        format!(
+            "does not work from here: check that {name} leads to port {port} of {}",
+            network::list(&server.public)
+        )
+    })
+}

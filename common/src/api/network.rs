@@ -1,0 +1,73 @@
+//! The cluster as outsiders see it: its firewall, the public addresses of its nodes, and its records in the DNS.
+
+use std::net::IpAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Endpoint, Json, NoQuery};
+use crate::id::NodeId;
+use crate::network::Network;
+
+/// Show the firewall and the address records.
+pub const VIEW: Endpoint<(), NoQuery, (), Json<NetworkView>> = Endpoint::get(
+    "/v1/cluster/network",
+    "read the settings of the network",
+    "Show the firewall and the address records",
+)
+.fresh();
+
+/// Change the firewall or the address records.
+pub const CHANGE: Endpoint<(), NoQuery, Json<NetworkChange>, ()> = Endpoint::post(
+    "/v1/cluster/network",
+    "change the settings of the network",
+    "Change the firewall or the address records",
+)
+.answers(204);
+
+/// Set the addresses at which visitors and users reach a node.
+pub const SET_ADDRESSES: Endpoint<NodeId, NoQuery, Json<PublicAddresses>, ()> = Endpoint::put(
+    "/v1/nodes/{node}/addresses",
+    "set the public addresses of the node",
+    "Set the addresses at which visitors and users reach a node",
+)
+.answers(204);
+
+/// The application that `pm cluster check` deploys for a moment. It gets no certificate.
+pub const TRIAL_APPLICATION: &str = "paasmaker-check";
+
+/// The firewall and the address records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NetworkView {
+    /// True if only nodes and the allowed networks may reach the ports of instances and databases.
+    pub is_closed: bool,
+    /// The allowed networks.
+    pub allowed: Vec<Network>,
+    /// The wildcard whose address records follow the live routers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub managed_name: Option<String>,
+    /// The problems, one sentence each.
+    pub problems: Vec<String>,
+}
+
+/// A change of the firewall or the address records. Omitted settings stay as they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct NetworkChange {
+    /// Closes or opens the ports of instances and databases.
+    pub is_closed: Option<bool>,
+    /// Networks that may reach them from now on.
+    pub allow: Vec<Network>,
+    /// Networks that no longer may.
+    pub remove: Vec<Network>,
+    /// Whether the address records of the cluster's hostname follow the live routers.
+    pub manages_records: Option<bool>,
+}
+
+/// The public addresses of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PublicAddresses {
+    /// At most one of each family. Without any, the address for its peers is used.
+    pub addresses: Vec<IpAddr>,
+}

@@ -1,0 +1,213 @@
+//! The heart's rules in the machine's firewall: they close the ports of instances, and let own networks out.
+//!
+//! The rules are in place before a process starts, and outlive the agent. The kernel reports each change of nftables,
+//! so they return at once if a reload of the machine's firewall removes them. `tables` has our rules, and
+//! `other_firewalls` the exceptions that ufw, Docker and firewalld need.
+
+mod other_firewalls;
+mod tables;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io};
+
+use common::assignment::Assignment;
+use common::id::InstanceId;
+use common::network::Network;
+use nix::unistd::geteuid;
+use parking_lot::Mutex;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
+use tokio::net::UdpSocket;
+use tokio::sync::watch;
+
+use self::tables::Table;
+use crate::config::Config;
+use crate::machine::directories::Directories;
+use crate::machine::processes::ProcessIdentity;
+use crate::machine::tools::find_tool;
+use crate::process::shim::INTERFACE_PREFIX;
+
+const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
+/// The bit of `NFNLGRP_NFTABLES`.
+const NFTABLES_GROUP: u32 = 1 << 6;
+/// The time between two checks without a reported change: the kernel reports none for sysctls and the old iptables.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The rules of one heart. All methods but `failure` block.
+#[derive(Debug)]
+pub(crate) struct Firewall {
+    /// The name of the table for ports; none if the node is only for its own machine, as in `pm dev`.
+    ports_table: Option<String>,
+    /// The file with the boot ID and the machine's interfaces, if this heart has turned forwarding on.
+    forwarding_record: PathBuf,
+    state: Mutex<FirewallState>,
+    failure: watch::Sender<Option<String>>,
+}
+
+#[derive(Debug, Default)]
+struct FirewallState {
+    admitted: Vec<Network>,
+    /// Only these are closed, because other programs, even `sshd`, may listen in the same range.
+    ports: BTreeMap<InstanceId, u16>,
+    /// The table that was last seen in the kernel.
+    installed: Option<Table>,
+    has_own_networks: bool,
+}
+
+impl Firewall {
+    pub(crate) fn new(config: &Config) -> Self {
+        // Several agents on one machine have different ranges.
+        let name = format!("inet paasmaker-ports-{}", config.ports.start());
+        Self {
+            ports_table: (!config.instance_address.is_loopback()).then_some(name),
+            forwarding_record: Directories::new(config.data_dir.clone()).forwarding_record(),
+            state: Mutex::default(),
+            failure: watch::Sender::default(),
+        }
+    }
+
+    /// The reason why the ports are not as the cluster wants them. Instances run anyway.
+    pub(crate) fn failure(&self) -> watch::Receiver<Option<String>> {
+        self.failure.subscribe()
+    }
+
+    /// Closes the port of an instance that is about to start.
+    pub(crate) fn close(&self, instance: InstanceId, port: u16) {
+        let mut state = self.state.lock();
+        state.ports.insert(instance, port);
+        self.apply_ports(&mut state);
+    }
+
+    /// Follows a new assignment, and forgets the ports of removed instances. `instances` lists the present ones; it is
+    /// called under the lock, so that it includes all that [`close`](Self::close) has seen.
+    pub(crate) fn update(
+        &self,
+        assignment: &Assignment,
+        instances: impl FnOnce() -> BTreeMap<InstanceId, Option<u16>>,
+    ) {
+        let mut state = self.state.lock();
+        let ports = instances()
+            .into_iter()
+            .filter_map(|(id, port)| Some((id, state.ports.get(&id).copied().or(port)?)));
+        state.ports = ports.collect();
+        state.admitted.clone_from(&assignment.admitted);
+        self.apply_ports(&mut state);
+    }
+
+    /// Lets own networks out, from now on.
+    pub(crate) fn masquerade(&self) -> io::Result<()> {
+        let mut state = self.state.lock();
+        if !state.has_own_networks && geteuid().is_root() {
+            self.apply_forwarding()?;
+            state.has_own_networks = true;
+        }
+        Ok(())
+    }
+
+    /// Restores the rules that another program has removed.
+    pub(crate) fn repair(&self) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.installed.take_if(|table| !table.is_empty());
+        self.apply_ports(&mut state);
+        if state.has_own_networks {
+            self.apply_forwarding()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn apply_ports(&self, state: &mut FirewallState) {
+        let Some(name) = &self.ports_table else {
+            return;
+        };
+        let obstacle = if !geteuid().is_root() {
+            Some(
+                "its agent is not root: close them with another firewall, and run `pm cluster firewall open`",
+            )
+        } else {
+            find_tool("nft")
+                .is_none()
+                .then_some("it lacks nftables: run `pm runtime add network`")
+        };
+        let table = Table::ports(
+            name,
+            state.ports.values().copied().collect(),
+            &state.admitted,
+        );
+        let failure = match obstacle {
+            Some(obstacle) => Some(obstacle.to_owned()),
+            None if state.installed.as_ref() == Some(&table) => None,
+            None => table.install().err().map(|error| error.to_string()),
+        };
+        state.installed = failure.is_none().then_some(table);
+        self.failure
+            .send_replace(failure.filter(|_| !state.admitted.is_empty()));
+    }
+
+    fn apply_forwarding(&self) -> io::Result<()> {
+        Table::own_networks().install()?;
+        let boot_id = ProcessIdentity::current()?.boot_id;
+        let is_off = fs::read_to_string(FORWARDING)?.trim() == "0";
+        if is_off {
+            fs::write(
+                &self.forwarding_record,
+                format!("{boot_id} {}", interfaces()?.join(" ")),
+            )?;
+        }
+        let record = fs::read_to_string(&self.forwarding_record).unwrap_or_default();
+        if let Some(interfaces) = record.strip_prefix(&boot_id) {
+            Table::no_transit(&interfaces.split_whitespace().collect::<Vec<_>>()).install()?;
+        }
+        if is_off {
+            fs::write(FORWARDING, "1")?;
+        }
+        if let Err(error) = other_firewalls::allow_own_networks() {
+            tracing::warn!(%error, "could not let own networks pass the machine's firewall");
+        }
+        Ok(())
+    }
+}
+
+/// The machine's own interfaces.
+fn interfaces() -> io::Result<Vec<String>> {
+    let entries = fs::read_dir("/proc/sys/net/ipv4/conf")?.flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    Ok(names
+        .filter(|name| {
+            !["all", "default", "lo"].contains(&name.as_str())
+                && !name.starts_with(INTERFACE_PREFIX)
+        })
+        .collect())
+}
+
+/// The kernel's reports of changes in nftables. Without root, there are none.
+pub(crate) struct RuleChanges(Option<UdpSocket>);
+
+impl RuleChanges {
+    pub(crate) fn subscribe() -> Self {
+        let open = || {
+            let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+            let socket = rustix::net::socket_with(
+                AddressFamily::NETLINK,
+                SocketType::RAW,
+                flags,
+                Some(netlink::NETFILTER),
+            )?;
+            rustix::net::bind(&socket, &netlink::SocketAddrNetlink::new(0, NFTABLES_GROUP))?;
+            // To the runtime, it is a socket for datagrams like any other.
+            UdpSocket::from_std(socket.into())
+        };
+        Self(open().inspect_err(|error| tracing::debug!(%error, "could not watch the firewall: checking it at intervals")).ok())
+    }
+
+    /// Waits for a change, and discards all reports so far.
+    pub(crate) async fn next(&self) {
+        let Some(socket) = &self.0 else {
+            return std::future::pending().await;
+        };
+        // An error means that reports were lost, which is a change too.
+        socket.recv(&mut [0]).await.ok();
+        while socket.try_recv(&mut [0]).is_ok() {}
+    }
+}

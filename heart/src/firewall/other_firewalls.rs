@@ -1,0 +1,89 @@
+//! Exceptions for own networks in firewalls that drop forwarded packets. A packet must pass every table, so a rule in
+//! ours would not do.
+//!
+//! They concern only our interfaces, and are never saved. They come last, so that an administrator's rules win.
+
+use std::io;
+
+use serde_json::Value;
+
+use crate::machine::tools::{find_tool, run_tool};
+use crate::process::shim::INTERFACE_PREFIX;
+
+/// Adds the exceptions that are missing.
+pub(super) fn allow_own_networks() -> io::Result<()> {
+    let has_iptables = find_tool("iptables").is_some();
+    let mut result = if has_iptables { iptables() } else { Ok(()) };
+    let listing: Value =
+        serde_json::from_str(&run_tool("nft", &["--json", "list", "chains"], "")?)?;
+    let chains = listing["nftables"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|entry| &entry["chain"]);
+    for chain in chains.filter(|chain| chain["hook"] == "forward") {
+        let allowed = match ["family", "table", "name", "policy"]
+            .map(|key| chain[key].as_str().unwrap_or_default())
+        {
+            ["inet", "firewalld", ..] => firewalld(),
+            // iptables refuses to work with a chain that nft has changed.
+            ["ip", "filter", "FORWARD", _] if has_iptables => Ok(()),
+            [family @ ("ip" | "inet"), table, name, "drop"] => {
+                nftables(&format!("{family} {table} {name}"))
+            }
+            _ => Ok(()),
+        };
+        result = result.and(allowed);
+    }
+    result
+}
+
+/// For ufw and Docker.
+fn iptables() -> io::Result<()> {
+    let rules = run_tool("iptables", &["-w", "5", "-S", "FORWARD"], "")?;
+    let mut listed = rules
+        .lines()
+        .filter_map(|line| line.strip_prefix("-A FORWARD "));
+    let position = match listed.position(|rule| rule.starts_with("-j REJECT") || rule == "-j DROP")
+    {
+        Some(index) => format!("-I FORWARD {}", index + 1),
+        None if rules.contains("-P FORWARD DROP") => "-A FORWARD".to_owned(),
+        None => return Ok(()),
+    };
+    // Our own table drops new connections into the interfaces.
+    let wanted = ["-i", "-o"].map(|direction| format!("{direction} {INTERFACE_PREFIX}+ -j ACCEPT"));
+    for rule in wanted.iter().filter(|rule| !rules.contains(*rule)) {
+        run_tool(
+            "iptables",
+            &format!("-w 5 {position} {rule}")
+                .split(' ')
+                .collect::<Vec<_>>(),
+            "",
+        )?;
+    }
+    Ok(())
+}
+
+fn firewalld() -> io::Result<()> {
+    if !run_tool("nft", &["--terse", "list table inet firewalld"], "")?.contains(INTERFACE_PREFIX) {
+        run_tool(
+            "firewall-cmd",
+            &[
+                "--zone=trusted",
+                &format!("--add-interface={INTERFACE_PREFIX}+"),
+            ],
+            "",
+        )?;
+    }
+    Ok(())
+}
+
+fn nftables(chain: &str) -> io::Result<()> {
+    let rules = run_tool("nft", &[&format!("list chain {chain}")], "")?;
+    let wanted = ["iifname", "oifname"]
+        .map(|direction| format!("{direction} \"{INTERFACE_PREFIX}*\" accept"));
+    for rule in wanted.iter().filter(|rule| !rules.contains(*rule)) {
+        run_tool("nft", &[&format!("add rule {chain} {rule}")], "")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,62 @@
+//! The route at which pacemakers have software installed on this node.
+//!
+//! An installation takes minutes, so it runs in the background, and callers repeat their request until it has finished.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use common::api::runtimes::{INSTALL_HERE, InstallRequest, Installation};
+use tokio::sync::Mutex;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use crate::machine::software;
+
+/// The longest wait before a response.
+const WAIT: Duration = Duration::from_secs(5);
+
+/// The installation whose result no caller has received yet.
+type Current = Arc<Mutex<Option<(InstallRequest, JoinHandle<io::Result<Vec<String>>>)>>>;
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route(INSTALL_HERE, post(install))
+        .with_state(Current::default())
+}
+
+async fn install(
+    State(current): State<Current>,
+    Json(request): Json<InstallRequest>,
+) -> Json<Installation> {
+    let finishing = async {
+        let mut current = current.lock().await;
+        let names = request.names.clone();
+        let (_, task) = current.get_or_insert_with(|| {
+            (
+                request.clone(),
+                spawn_blocking(move || software::install(&names)),
+            )
+        });
+        let result = task.await.map_err(io::Error::other).flatten();
+        tracing::info!(?result, "an installation of software has ended");
+        // If it was that of another caller, the next request starts ours.
+        current
+            .take()
+            .filter(|(ended, _)| *ended == request)
+            .map(|_| Installation {
+                is_finished: true,
+                failure: result.as_ref().err().map(ToString::to_string),
+                packages: result.unwrap_or_default(),
+            })
+    };
+    Json(
+        tokio::time::timeout(WAIT, finishing)
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or_default(),
+    )
+}

@@ -1,0 +1,140 @@
+//! Decides which A and AAAA records the cluster's hostname needs, so that visitors reach only live routers.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::records::network::AddressRecords;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// A record to add or to remove.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressChange {
+    /// The wildcard.
+    pub name: String,
+    /// The address.
+    pub address: IpAddr,
+    /// True to add it.
+    pub is_wanted: bool,
+}
+
+/// Records an attempt to change a record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordAddressChange {
+    /// The change.
+    pub change: AddressChange,
+    /// The reason why it failed.
+    pub failure: Option<String>,
+}
+
+impl LogCommand for RecordAddressChange {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NETWORK)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let AddressChange {
+            name,
+            address,
+            is_wanted,
+        } = &self.change;
+        let verb = if *is_wanted { "added" } else { "removed" };
+        self.failure.is_none().then(|| {
+            AuditMessage::cluster(format!("{verb} the DNS record from {name} to {address}"))
+        })
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let AddressChange {
+            name,
+            address,
+            is_wanted,
+        } = &self.change;
+        if let Some(records) = change
+            .state
+            .network
+            .records
+            .as_mut()
+            .filter(|records| records.name == *name)
+        {
+            records.failure = self
+                .failure
+                .as_ref()
+                .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+            if self.failure.is_none() {
+                records.published.retain(|one| one != address);
+                records.published.extend(is_wanted.then_some(address));
+            }
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The records of the cluster's present hostname, if it has a DNS provider.
+    pub(super) fn records_to_manage(&self) -> Result<AddressRecords, Rejection> {
+        let name = format!("*.{}", self.cluster().unwrap_or_default().1);
+        if self.dns_zone_of(&name).is_none() {
+            return Err(RejectionCode::Invalid.with(format!(
+                "`{name}` has no DNS provider: choose one with `pm domain cert dns`"
+            )));
+        }
+        let known = self
+            .network
+            .records
+            .clone()
+            .filter(|records| records.name == name);
+        Ok(known.unwrap_or(AddressRecords {
+            name,
+            published: BTreeSet::new(),
+            failure: None,
+        }))
+    }
+
+    /// The next change of the records. Additions come first, and the last address of a family is never removed while a
+    /// router has it: a cluster that is cut off must not make its name vanish.
+    #[must_use]
+    pub fn due_address_change(&self) -> Option<AddressChange> {
+        let AddressRecords {
+            name, published, ..
+        } = self.network.records.as_ref()?;
+        let routers = self.live_routers().filter(|router| !router.is_draining);
+        let wanted: BTreeSet<IpAddr> = routers
+            .flat_map(|router| router.node.visitor_addresses())
+            .copied()
+            .collect();
+        let is_replaced = |old: &&IpAddr| {
+            let is_gone = self
+                .nodes
+                .values()
+                .all(|one| !one.node.visitor_addresses().contains(old));
+            wanted
+                .iter()
+                .any(|new| is_gone || new.is_ipv4() == old.is_ipv4())
+        };
+        let address = *wanted
+            .difference(published)
+            .chain(published.difference(&wanted).filter(is_replaced))
+            .next()?;
+        Some(AddressChange {
+            name: name.clone(),
+            address,
+            is_wanted: wanted.contains(&address),
+        })
+    }
+
+    /// The failure of a change that is still due, as a sentence.
+    pub(crate) fn problem_of_address_records(&self) -> Option<String> {
+        let reason = self.network.records.as_ref()?.failure.as_ref()?;
+        let name = self.due_address_change()?.name;
+        Some(format!(
+            "Could not update the address records of {name}: {reason}. The cluster keeps trying; `pm domain cert dns` sets the provider and its secret."
+        ))
+    }
+}

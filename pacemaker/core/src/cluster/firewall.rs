@@ -1,0 +1,175 @@
+//! Decides who may reach the ports of instances and databases. Each heart enforces it on its machine.
+
+use common::api::network::{NetworkChange, NetworkView};
+use common::network::{self, Network};
+use common::protocol::ProtocolVersion;
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::node_reports::NodeReports;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// The most allowed networks. Each is a rule on every node.
+const ALLOWED_MAX: usize = 256;
+
+/// Changes the firewall, or whether the cluster manages its address records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeNetwork {
+    /// The change.
+    pub change: NetworkChange,
+}
+
+impl LogCommand for ChangeNetwork {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NETWORK)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let NetworkChange {
+            is_closed,
+            allow,
+            remove,
+            manages_records,
+        } = &self.change;
+        let networks = |verb, all: &[Network]| {
+            (!all.is_empty()).then(|| format!("{verb} {} in the firewall", network::list(all)))
+        };
+        let parts = [
+            is_closed.map(|is_closed| {
+                format!(
+                    "{} the ports of instances",
+                    if is_closed { "closed" } else { "opened" }
+                )
+            }),
+            networks("allowed", allow),
+            networks("removed", remove),
+            manages_records.map(|is_on| {
+                format!(
+                    "turned managed address records {}",
+                    if is_on { "on" } else { "off" }
+                )
+            }),
+        ];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        (!parts.is_empty()).then(|| AuditMessage::cluster(parts.join(", ")))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let NetworkChange {
+            is_closed,
+            allow,
+            remove,
+            manages_records,
+        } = &self.change;
+        let mut new = change.state.network.clone();
+        if let Some(unknown) = remove.iter().find(|one| !new.allowed.contains(one)) {
+            return Err(RejectionCode::Invalid.with(format!(
+                "{unknown} is not among the allowed networks: `pm cluster firewall` lists them"
+            )));
+        }
+        new.allowed.retain(|one| !remove.contains(one));
+        for one in allow {
+            if !new.allowed.contains(one) {
+                new.allowed.push(*one);
+            }
+            if new.allowed.len() > ALLOWED_MAX {
+                return Err(RejectionCode::LimitExceeded.with(format!(
+                    "the firewall allows at most {ALLOWED_MAX} networks"
+                )));
+            }
+        }
+        new.is_closed = is_closed.or(new.is_closed);
+        if let Some(is_on) = manages_records {
+            new.records = is_on
+                .then(|| change.state.records_to_manage())
+                .transpose()?;
+        }
+        // Hearts must hear of it if the ports are closed before or after.
+        change.renew_firewalls();
+        change.state.network = new;
+        change.renew_firewalls();
+        Ok(Outcome::Done)
+    }
+}
+
+impl Transition<'_> {
+    /// Renews all assignments after a change of the admitted networks, unless the ports are open.
+    pub(crate) fn renew_firewalls(&mut self) {
+        if !self.state.has_closed_ports() {
+            return;
+        }
+        let (index, nodes) = (self.index(), self.state.nodes.keys().copied());
+        for node in nodes.collect::<Vec<_>>() {
+            if let Some(node) = self.node(node) {
+                node.assignment_generation = index;
+            }
+        }
+    }
+}
+
+impl State {
+    fn has_closed_ports(&self) -> bool {
+        self.network.is_closed == Some(true)
+    }
+
+    /// The networks that may reach instances; empty if all may. Public addresses are not among them: behind NAT, strangers may share those.
+    pub(crate) fn admitted_networks(&self) -> Vec<Network> {
+        if !self.has_closed_ports() {
+            return Vec::new();
+        }
+        let nodes = self
+            .nodes
+            .values()
+            .flat_map(|node| node.node.description.peer_addresses());
+        nodes
+            .map(Network::from)
+            .chain(self.network.allowed.iter().copied())
+            .collect()
+    }
+
+    /// The firewall and the address records, with their problems.
+    #[must_use]
+    pub fn network_view(&self, reports: &NodeReports) -> NetworkView {
+        let mut problems = self.open_ports(reports);
+        problems.extend(self.problem_of_address_records());
+        NetworkView {
+            is_closed: self.has_closed_ports(),
+            allowed: self.network.allowed.clone(),
+            managed_name: self
+                .network
+                .records
+                .as_ref()
+                .map(|records| records.name.clone()),
+            problems,
+        }
+    }
+
+    /// Describes the ports that are open although no administrator has chosen that.
+    fn open_ports(&self, reports: &NodeReports) -> Vec<String> {
+        let nodes = self.nodes.values().map(|record| &record.node);
+        let mut exposed = nodes.filter(|node| !node.description.address.is_loopback());
+        if self.network.is_closed.is_none()
+            && self.protocol >= ProtocolVersion::FOURTH
+            && exposed.next().is_some()
+        {
+            return vec!["The ports of instances and databases are open to everyone who reaches the machines, past the passwords at the routers. `pm cluster firewall close` admits only the nodes; if another firewall does that, `pm cluster firewall open` ends this message.".to_owned()];
+        }
+        let failures = exposed
+            .filter(|_| self.has_closed_ports())
+            .filter_map(|node| {
+                let report = &reports.hearts.get(&node.id)?.report;
+                let reason = if report.protocol < ProtocolVersion::FOURTH {
+                    "its pm is too old to close them: run `pm cluster upgrade`"
+                } else {
+                    report.isolation.as_ref()?.firewall_failure.as_ref()?
+                };
+                Some(format!(
+                    "The ports of instances on {} are open: {reason}.",
+                    self.describe_node(node.id)
+                ))
+            });
+        failures.collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! Software that a version needs but no node has, and its installation in the audit log.
+
+use common::application::VersionSpec;
+use common::id::NodeId;
+use common::manifest::service::server;
+use common::software;
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Adds the installation of software to the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordInstallation {
+    /// The node.
+    pub node: NodeId,
+    /// The packages.
+    pub packages: Vec<String>,
+}
+
+impl LogCommand for RecordInstallation {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::fourth("installing software"))
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::cluster(format!(
+            "installed {} on {}",
+            self.packages.join(" "),
+            state.describe_node(self.node)
+        )))
+    }
+
+    fn apply(&self, _change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The one command that installs all missing languages and database servers of a version.
+    pub(super) fn install_command(&self, spec: &VersionSpec) -> Option<String> {
+        let types = spec.instance_types.iter().map(|one| &one.runtime);
+        let languages = types.chain(spec.prepare.iter().flat_map(|prepare| &prepare.runtime));
+        let languages =
+            languages.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
+        let mut plugins: Vec<&str> = languages.map(|runtime| runtime.plugin.as_str()).collect();
+        for service in spec
+            .services
+            .iter()
+            .filter(|service| !self.offers.contains_key(&service.plugin))
+        {
+            plugins.extend(server(service.plugin.as_str()).map(|server| server.runtime));
+        }
+        let offered = self.runtimes();
+        plugins.retain(|plugin| offered.iter().all(|one| one.plugin != *plugin));
+        software::add_command(&plugins)
+    }
+}
