@@ -92,8 +92,14 @@ pub const TIME_ZONES: Need = new("time zones", "apt-get install tzdata", || {
 });
 /// The root file system of an empty server.
 pub const DEBIAN_SERVER: Need = new("an empty Debian server", INSTALL, || {
-    cached("debian-server")
+    cached("server-bookworm")
 });
+/// The same with Debian 13.
+pub const DEBIAN_13_SERVER: Need = new(
+    "an empty server with Debian 13",
+    "scripts/install-test-tools --soak",
+    || cached("server-trixie"),
+);
 /// The programs of a server with buckets, accounts and DNS zones.
 pub const MOTO: Need = new("moto", INSTALL, || cached("moto/bin"));
 /// The program that writes a client from the API's document.

@@ -1,6 +1,7 @@
 //! `pm up`, `pm cluster upgrade` and `pm cluster backup`, on servers that have nothing but systemd and `sshd`.
 
 mod disasters;
+mod rented;
 mod servers;
 
 use std::fs;
@@ -56,7 +57,9 @@ async fn close_firewall(servers: &Servers, server: &str, open: &str) -> Result<(
          iif lo accept; ct state established accept; tcp dport {{ {open} }} accept; }}; }}"
     );
     servers
-        .run(&format!("echo '{rules}' | ssh {server} nft -f -"))
+        .run(&format!(
+            "echo '{rules}' | ssh {server} 'apt-get -qq install nftables </dev/null; nft -f -'"
+        ))
         .await
         .map(drop)
 }
@@ -75,7 +78,7 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
     let generated = format!("web.hello.default.{}", servers.hostname(1));
 
     let started = Instant::now();
-    let output = servers.run("pm up one").await?;
+    let output = servers.run("pm up --minimal one").await?;
     servers.run(&format!("pm deploy {HELLO}")).await?;
     servers.serves(1, (&generated, "/"), "Hello").await?;
     println!(
@@ -87,7 +90,7 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
         &output,
         &[
             &console,
-            "package git on one",
+            "`pm runtime add network`",
             "HTTP     works",
             "HTTPS    works, but browsers warn",
         ],
@@ -95,11 +98,13 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
 
     let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
     let before = servers.run(state).await?;
-    let again = servers.run("pm up one").await?;
+    let again = servers.run("pm up --minimal one").await?;
     ensure!(!again.contains("one: "), "{again}");
     ensure!(servers.run(state).await? == before);
     ensure_contains(
-        &servers.run("ssh one 'pm up && pm status'").await?,
+        &servers
+            .run("ssh one 'pm up --minimal && pm status'")
+            .await?,
         &["hello"],
     )?;
 
@@ -144,13 +149,13 @@ async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() 
     // Each run is killed, with its `ssh`, as soon as it has begun a step.
     for step in ["uploading", "creating"] {
         let line = format!(
-            "setsid pm up one 2>log & until grep -qs {step} log; do kill -0 $!; done; kill -9 -- -$!; rm log"
+            "setsid pm up --minimal one 2>log & until grep -qs {step} log; do kill -0 $!; done; kill -9 -- -$!; rm log"
         );
         servers.run(&line).await?;
     }
     for blocked in ["one", "one", "two"] {
         let error = servers
-            .try_run("pm up one two three")
+            .try_run("pm up --minimal one two three")
             .await?
             .failure()?
             .stderr;
@@ -165,7 +170,7 @@ async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() 
         )
         .await?;
     }
-    let output = servers.run("pm up one two three").await?;
+    let output = servers.run("pm up --minimal one two three").await?;
 
     let members = status(&servers).await?.members;
     ensure!(
@@ -194,7 +199,37 @@ async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() 
     for machine in 1..=3 {
         servers.serves(machine, (&host, "/"), "Hello").await?;
     }
-    Ok(())
+    ensure_contains(&output, &["Visitors survive the loss of a server only if"])?;
+    first_server_is_forgotten(&servers).await
+}
+
+/// After its death, commands neither wait for the first server nor print its address.
+async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
+    servers.network.cut_power(&[1])?;
+    servers
+        .run("until pm node list | grep down; do :; done")
+        .await?;
+    let login = servers.run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer | grep 'pm login'").await?;
+    ensure!(
+        !login.contains(&servers.port(1, 4250).to_string()),
+        "{login}"
+    );
+    let advice = format!("`pm cluster hostname {}`", servers.hostname(2));
+    ensure_contains(
+        &servers.run("pm up --minimal two three").await?,
+        &[&advice, "will work when HTTP does"],
+    )
+}
+
+async fn upgraded_ports_close_on_request(servers: &Servers) -> Result<()> {
+    let connect = format!(
+        "timeout 2 bash -c ': </dev/tcp/{}/20000'",
+        servers.network.address(2)
+    );
+    let line = format!(
+        "pm runtime add network; {connect}; pm cluster firewall close; while {connect}; do :; done"
+    );
+    servers.run(&line).await.map(drop)
 }
 
 /// Upgrades three machines while each gets requests, of which none may fail.
@@ -258,6 +293,8 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
     let expected = format!("node {leader} from 0.1.0 to 0.1.0+");
     ensure_contains(last.unwrap_or_default(), &[&expected])?;
     ensure!(status(&servers).await?.protocol > before.protocol);
+    ensure_contains(&output, &["`pm cluster firewall close`"])?;
+    upgraded_ports_close_on_request(&servers).await?;
     ensure_contains(&servers.run("pm cluster upgrade").await?, &["already runs"])?;
 
     for _ in 0..rounds(0, 0, 4) {
@@ -268,7 +305,10 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
         .await?;
     }
 
-    ensure_contains(&servers.run("pm up --add four").await?, &["4 machines"])?;
+    ensure_contains(
+        &servers.run("pm up --minimal --add four").await?,
+        &["4 machines"],
+    )?;
     ensure!(status(&servers).await?.members.len() == 3);
     servers
         .serves(4, ("web.hello.default.example.test", "/"), "Hello")
@@ -281,7 +321,7 @@ async fn soak_upgrade_stops_at_a_machine_that_stays_down_and_explains_how_to_rev
     let servers = Servers::boot(2).await?;
     servers
         .run(&format!(
-            "pm up one two; pm deploy {HELLO}; echo newer >>bin/pm"
+            "pm up --minimal one two; pm deploy {HELLO}; echo newer >>bin/pm"
         ))
         .await?;
     let state = "ssh one sha256sum /usr/local/bin/pm";
@@ -292,7 +332,7 @@ async fn soak_upgrade_stops_at_a_machine_that_stays_down_and_explains_how_to_rev
     let units = "/etc/systemd/system/paasmaker.service.d";
     servers
         .run(&format!(
-            "printf '{refusal}' | ssh two 'mkdir {units}; cat >{units}/refusal.conf'"
+            "printf '{refusal}' | ssh two 'mkdir -p {units}; cat >{units}/refusal.conf'"
         ))
         .await?;
 
@@ -334,7 +374,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
     let bucket = serve_at(&directory.join("buckets"), servers.network.observer()).await?;
     let output = servers
         .run(&format!(
-            r#"pm up one
+            r#"pm up --minimal one
             pm deploy notes
             echo hush-4711 | pm env set notes TOKEN
             pm run notes -- sh -c 'echo remember >/data/files/note'
@@ -362,17 +402,20 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
         ],
     )?;
     for (line, reason) in [
-        ("pm up two --restore cluster.tar --yes", "still running"),
         (
-            "pm up one --restore cluster.tar --yes",
+            "pm up --minimal two --restore cluster.tar --yes",
+            "still running",
+        ),
+        (
+            "pm up --minimal one --restore cluster.tar --yes",
             "may have newer data",
         ),
         (
-            "head -c -2000 cluster.tar >half.tar; pm up two --restore half.tar --yes",
+            "head -c -2000 cluster.tar >half.tar; pm up --minimal two --restore half.tar --yes",
             "incomplete",
         ),
         (
-            "echo 'another passphrase' | pm up two --restore locked.tar --yes",
+            "echo 'another passphrase' | pm up --minimal two --restore locked.tar --yes",
             "passphrase is wrong",
         ),
     ] {
@@ -380,7 +423,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
     }
     servers.network.cut_power(&[1])?;
 
-    let restore = "echo 'a long passphrase' | pm up two three --restore locked.tar --yes";
+    let restore = "echo 'a long passphrase' | pm up --minimal two three --restore locked.tar --yes";
     let output = servers.run(restore).await?;
 
     ensure_contains(
@@ -408,7 +451,9 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
         &servers.try_run(restore).await?.failure()?.stderr,
         &["may have newer data"],
     )?;
-    servers.run("pm up two three; pm restart notes").await?;
+    servers
+        .run("pm up --minimal two three; pm restart notes")
+        .await?;
     let mut connection = Connection::open(servers.port(2, 80)).await?;
     ensure_contains(
         &connection.get(&host, "/note.txt").await?.text(),

@@ -63,6 +63,11 @@ def cloudflare_change(id: str | None = None):
     return {"success": True, "result": {}}
 
 
+@app.get(f"/zones/{ZONE}/rrsets/_acme-challenge/TXT")
+def hetzner_records():
+    return {"rrset": {"records": [{"value": value} for value in hetzner]}}
+
+
 @app.post("/zones/<zone>/rrsets/_acme-challenge/TXT/actions/<verb>")
 def hetzner_change(zone: str, verb: str):
     if zone != ZONE:

@@ -45,7 +45,7 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
         need::BUSYBOX,
     ]);
     let servers = &Servers::boot_with(4, System::WithPrograms).await?;
-    servers.run("pm up one two three").await?;
+    servers.run("pm up --minimal one two three").await?;
     let deployments = stream::iter(rows)
         .take(rounds(3, 3, 8))
         .map(|row| Counter::deploy(servers, row, ""));
@@ -290,7 +290,7 @@ async fn lose_all(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
 
     servers.network.cut_power(&[1, 2])?;
     let restored = servers
-        .run("pm up four --restore cluster.tar --yes")
+        .run("pm up --minimal four --restore cluster.tar --yes")
         .await?;
 
     for one in all {

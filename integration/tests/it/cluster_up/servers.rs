@@ -19,7 +19,8 @@ pub(super) const WILDCARD_DNS: &str = "wildcard.test";
 /// Servers that are called `one`, `two` and so on, and the computer of their administrator.
 pub(super) struct Servers {
     pub(super) network: Network,
-    _machines: Vec<Child>,
+    system: System,
+    machines: Vec<Child>,
     directory: TempDir,
 }
 
@@ -29,6 +30,8 @@ pub(super) enum System {
     Empty,
     /// It also has the programs of this machine, such as database servers.
     WithPrograms,
+    /// Empty, with the next release of Debian.
+    Debian13,
 }
 
 impl Servers {
@@ -39,7 +42,8 @@ impl Servers {
 
     pub(super) async fn boot_with(count: u8, system: System) -> Result<Self> {
         require(&[need::ROOT, need::NSPAWN, need::SSH]);
-        let (debian, network) = (need::DEBIAN_SERVER.path(), Network::build(count)?);
+        // Two more namespaces are for what tests put around the servers.
+        let network = Network::build(count + 2)?;
         let directory = tempfile::tempdir()?;
         let dir = directory.path();
         let (mut config, mut hosts) = (String::new(), String::new());
@@ -60,10 +64,26 @@ impl Servers {
         );
         typed(Command::new("bash"), dir, &line).await?.success()?;
 
-        let mut machines = Vec::new();
-        for machine in 1..=count {
-            let (namespace, gateway) = (network.namespace(machine), network.observer());
-            let route = format!("ip -n {namespace} route add default via {gateway}");
+        let mut servers = Self {
+            network,
+            system,
+            machines: Vec::new(),
+            directory,
+        };
+        servers.switch_on(&Vec::from_iter(1..=count)).await?;
+        Ok(servers)
+    }
+
+    /// Boots machines from their disks, and waits for their `sshd`.
+    pub(super) async fn switch_on(&mut self, machines: &[u8]) -> Result<()> {
+        let (dir, network) = (self.directory.path(), &self.network);
+        let debian = match self.system {
+            System::Debian13 => need::DEBIAN_13_SERVER.path(),
+            System::Empty | System::WithPrograms => need::DEBIAN_SERVER.path(),
+        };
+        for machine in machines {
+            let (namespace, gateway) = (network.namespace(*machine), network.observer());
+            let route = format!("ip -n {namespace} route replace default via {gateway}");
             typed(Command::new("bash"), dir, &route).await?.success()?;
             let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cluster_up/boot.sh");
             let mut boot = Command::new("unshare");
@@ -71,27 +91,23 @@ impl Servers {
                 .args([&script, &debian, &dir.join(&namespace)]);
             boot.arg(&namespace)
                 .arg(dir.join("key.pub"))
-                .arg(format!("{system:?}"));
+                .arg(format!("{:?}", self.system));
             let log = File::create(dir.join(format!("{namespace}.log")))?;
-            machines.push(
+            self.machines.push(
                 boot.stdin(Stdio::null())
                     .stdout(log)
                     .kill_on_drop(true)
                     .spawn()?,
             );
         }
-        for machine in 1..=count {
-            let sshd = (network.address(machine), 22);
+        for machine in machines {
+            let sshd = (network.address(*machine), 22);
             eventually("sshd listens", || async {
                 tokio::net::TcpStream::connect(sshd).await.ok()
             })
             .await?;
         }
-        Ok(Self {
-            network,
-            _machines: machines,
-            directory,
-        })
+        Ok(())
     }
 
     /// The administrator's working directory.
@@ -113,7 +129,8 @@ impl Servers {
         );
         command
             .env("PM_SSH_CONFIG", dir.join("ssh_config"))
-            .env("PM_WILDCARD_DNS", WILDCARD_DNS);
+            .env("PM_WILDCARD_DNS", WILDCARD_DNS)
+            .env("PM_CHECK_TARGET", "ns.example.test:53");
         let prelude =
             r#"mount --bind hosts /etc/hosts; ssh() { command ssh -F "$PM_SSH_CONFIG" "$@"; }"#;
         typed(command, dir, &format!("{prelude}\n{line}")).await
