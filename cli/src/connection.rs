@@ -101,9 +101,23 @@ impl Connection {
         })
     }
 
-    /// The URL of the pacemaker that answered last, for commands and links that are printed.
-    pub(crate) fn live_url(&self) -> String {
-        self.client.last_endpoint()
+    /// The URL for commands and links that others will use: that of a live pacemaker, and not a private one if possible.
+    pub(crate) async fn public_url(&self) -> String {
+        // Without a response, the last URL is still the best guess.
+        let public = self
+            .client
+            .cluster()
+            .await
+            .ok()
+            .and_then(|cluster| cluster.public_api);
+        let used = self.client.last_endpoint();
+        let address = used
+            .parse::<agent::Endpoint>()
+            .ok()
+            .and_then(|endpoint| endpoint.host.parse().ok());
+        public
+            .filter(|_| address.is_some_and(common::network::is_private))
+            .unwrap_or(used)
     }
 
     /// The same connection without progress.

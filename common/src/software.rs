@@ -18,7 +18,7 @@ pub struct Software {
 /// Packages that are installed unless a machine has their program, from whatever source.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Programs or absolute paths, of which one shows its presence. They are separated by spaces, and may contain `*`.
+    /// Programs or absolute paths, of which one shows its presence. They are separated by spaces, and may be patterns.
     pub markers: &'static str,
     /// The packages on Debian and Ubuntu.
     pub apt: &'static str,
@@ -58,8 +58,9 @@ pub const ALL: &[Software] = &[
         part("/usr/include/postgresql/libpq-fe.h /usr/include/libpq-fe.h", "libpq-dev", "libpq-devel"),
     ] },
     Software { names: &["python", "python3"], runtime: Some(runtime::PYTHON), parts: &[
-        part("/usr/lib*/python3*/ensurepip/__init__.py", "python3-venv", "python3"),
-        part("/usr/include/python3*/Python.h", "python3-dev", "python3-devel"),
+        // The default of RHEL 9 is too old for today's frameworks.
+        part("/usr/lib*/python3.??/ensurepip/__init__.py", "python3-venv", "python3.12"),
+        part("/usr/include/python3.??/Python.h", "python3-dev", "python3-devel python3.12-devel"),
     ] },
     Software { names: &["node", "nodejs"], runtime: Some(runtime::NODE), parts: &[
         part("node", "nodejs", "nodejs"),
@@ -77,7 +78,8 @@ pub const ALL: &[Software] = &[
         part("composer", "composer", "composer"),
     ] },
     Software { names: &["ruby"], runtime: Some(runtime::RUBY), parts: &[
-        part("bundle", "ruby-dev ruby-bundler libyaml-dev", "ruby-devel rubygem-bundler libyaml-devel"),
+        part("bundle", "ruby-dev ruby-bundler", "ruby-devel rubygem-bundler"),
+        part("/usr/include/yaml.h", "libyaml-dev", "libyaml-devel"),
     ] },
     Software { names: &["go", "golang"], runtime: Some(runtime::GO), parts: &[
         part("go", "golang-go", "golang"),
@@ -90,7 +92,8 @@ pub const ALL: &[Software] = &[
         part("postgres /usr/lib/postgresql/*/bin/postgres /usr/pgsql-*/bin/postgres", "postgresql", "postgresql-server postgresql-contrib"),
     ] },
     Software { names: &["mariadb", "mysql"], runtime: Some("paasmaker.server.mariadb"), parts: &[
-        part("mariadbd /usr/libexec/mariadbd", "mariadb-server", "mariadb-server"),
+        // The scripts of Debian's `mariadb-server` would take over an existing /var/lib/mysql.
+        part("mariadbd /usr/libexec/mariadbd", "mariadb-server-core mariadb-client", "mariadb-server"),
     ] },
     Software { names: &["redis", "valkey"], runtime: Some("paasmaker.server.redis"), parts: &[
         part("redis-server valkey-server", "redis-server", "redis valkey"),

@@ -26,7 +26,6 @@ use crate::config::Config;
 use crate::machine::directories::Directories;
 use crate::machine::processes::ProcessIdentity;
 use crate::machine::tools::find_tool;
-use crate::process::shim::INTERFACE_PREFIX;
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 /// The bit of `NFNLGRP_NFTABLES`.
@@ -42,6 +41,8 @@ pub(crate) struct Firewall {
     /// The file with the boot ID and the machine's interfaces, if this heart has turned forwarding on.
     forwarding_record: PathBuf,
     state: Mutex<FirewallState>,
+    /// A separate lock, so that a slow `firewall-cmd` does not delay ordinary instances.
+    has_own_networks: Mutex<bool>,
     failure: watch::Sender<Option<String>>,
 }
 
@@ -52,7 +53,6 @@ struct FirewallState {
     ports: BTreeMap<InstanceId, u16>,
     /// The table that was last seen in the kernel.
     installed: Option<Table>,
-    has_own_networks: bool,
 }
 
 impl Firewall {
@@ -63,6 +63,7 @@ impl Firewall {
             ports_table: (!config.instance_address.is_loopback()).then_some(name),
             forwarding_record: Directories::new(config.data_dir.clone()).forwarding_record(),
             state: Mutex::default(),
+            has_own_networks: Mutex::default(),
             failure: watch::Sender::default(),
         }
     }
@@ -97,10 +98,10 @@ impl Firewall {
 
     /// Lets own networks out, from now on.
     pub(crate) fn masquerade(&self) -> io::Result<()> {
-        let mut state = self.state.lock();
-        if !state.has_own_networks && geteuid().is_root() {
+        let mut has_own_networks = self.has_own_networks.lock();
+        if !*has_own_networks && geteuid().is_root() {
             self.apply_forwarding()?;
-            state.has_own_networks = true;
+            *has_own_networks = true;
         }
         Ok(())
     }
@@ -110,7 +111,9 @@ impl Firewall {
         let mut state = self.state.lock();
         state.installed.take_if(|table| !table.is_empty());
         self.apply_ports(&mut state);
-        if state.has_own_networks {
+        drop(state);
+        let has_own_networks = *self.has_own_networks.lock();
+        if has_own_networks {
             self.apply_forwarding()
         } else {
             Ok(())
@@ -169,14 +172,15 @@ impl Firewall {
     }
 }
 
-/// The machine's own interfaces.
+/// The machine's network cards, without the bridges and tunnels of programs that may need forwarding themselves.
 fn interfaces() -> io::Result<Vec<String>> {
     let entries = fs::read_dir("/proc/sys/net/ipv4/conf")?.flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     Ok(names
         .filter(|name| {
-            !["all", "default", "lo"].contains(&name.as_str())
-                && !name.starts_with(INTERFACE_PREFIX)
+            ["en", "eth", "bond", "vlan", "wl"]
+                .iter()
+                .any(|prefix| name.starts_with(prefix))
         })
         .collect())
 }

@@ -257,8 +257,8 @@ mod tests {
         let plan = NodePlan::new(settings("127.0.0.7:4999"), &[]).unwrap();
 
         assert_eq!(plan.api(), "https://127.0.0.7:4999");
-        assert_eq!(plan.listen, "0.0.0.0:4999".parse().unwrap());
-        assert_eq!(plan.router, "0.0.0.0:4253".parse().unwrap());
+        assert_eq!(plan.listen, "[::]:4999".parse().unwrap());
+        assert_eq!(plan.router, "[::]:4253".parse().unwrap());
         assert_eq!(
             plan.advertised.instances,
             "127.0.0.7".parse::<IpAddr>().unwrap()

@@ -108,13 +108,13 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
     };
     let view = connection.change(&CREATE, (), &request, &action).await?;
     let created = TokenOutput { token, view };
+    let url = connection.public_url().await;
     connection.print(&created, |TokenOutput { token, view }| {
         format!(
-            "{token}\n\nThis is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {} --token-stdin\n",
+            "{token}\n\nThis is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {url} --token-stdin\n",
             view.name,
             view.role,
             scope(view),
- connection.live_url()
         )
     })
 }

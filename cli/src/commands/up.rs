@@ -125,6 +125,7 @@ pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> Co
         .add
         .then(|| Connection::open(global))
         .transpose()?;
+    check_cluster(&servers, existing.as_ref()).await?;
     if !arguments.minimal {
         software::install(&servers, existing.as_ref(), restore.as_ref(), progress).await?;
     }
@@ -134,8 +135,7 @@ pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> Co
         start_first(&mut servers, arguments, restore.as_ref(), progress)?;
         log_in(&servers, global).await?
     };
-    let cluster = connection.client.cluster().await;
-    check_cluster(&servers, &cluster.map_err(connection.failed(ACTION))?.id)?;
+
     let lost = restore.as_ref().map(Restore::nodes).unwrap_or_default();
     for server in &mut servers {
         if server.facts.node.is_none() {
@@ -169,21 +169,18 @@ fn start_first(
     restore: Option<&Restore>,
     progress: &Progress,
 ) -> CommandResult {
-    match servers.iter().find_map(|server| server.facts.node.as_ref()) {
-        Some(node) => check_cluster(servers, &node.cluster)?,
-        None => {
-            let first = &mut servers[0];
-            first.install()?;
-            if let Some(restore) = restore {
-                progress.line(&format!("{first}: restoring the cluster"));
-                restore.send_to(first)?;
-            } else {
-                progress.line(&format!("{first}: creating the cluster"));
-                let hostname = names::hostname(first, arguments)?.to_string();
-                first.run_step::<()>(&Step::Create { hostname })?;
-            }
-            first.inspect()?;
+    if servers.iter().all(|server| server.facts.node.is_none()) {
+        let first = &mut servers[0];
+        first.install()?;
+        if let Some(restore) = restore {
+            progress.line(&format!("{first}: restoring the cluster"));
+            restore.send_to(first)?;
+        } else {
+            progress.line(&format!("{first}: creating the cluster"));
+            let hostname = names::hostname(first, arguments)?.to_string();
+            first.run_step::<()>(&Step::Create { hostname })?;
         }
+        first.inspect()?;
     }
     let mut nodes = servers
         .iter_mut()
@@ -192,7 +189,22 @@ fn start_first(
 }
 
 /// Refuses machines of other clusters.
-fn check_cluster(servers: &[Server<'_>], cluster: &str) -> CommandResult {
+async fn check_cluster(servers: &[Server<'_>], existing: Option<&Connection>) -> CommandResult {
+    let cluster = match existing {
+        Some(connection) => Some(
+            connection
+                .client
+                .cluster()
+                .await
+                .map_err(connection.failed(ACTION))?
+                .id,
+        ),
+        None => servers
+            .iter()
+            .find_map(|server| Some(server.facts.node.as_ref()?.cluster.clone())),
+    };
+    let cluster = cluster.unwrap_or_default();
+
     for server in servers {
         if let Some(node) = server
             .facts

@@ -87,7 +87,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         // Without these lists, Composer would replace all packages.
         draft.prepare("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php");
     } else if composer.get("require").is_some() {
-        draft.require("composer", "apt install composer", FILE);
+        draft.require("composer", "pm runtime add php", FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
         let install = match source.has("composer.lock") {
             true => format!("cached vendor composer.lock {FILE} -- {install}"),

@@ -99,6 +99,9 @@ pub struct ClusterView {
     /// The console's URL at the routers: with HTTPS if its hostname has a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub console_url: Option<String>,
+    /// The URL of the answering pacemaker at its public address, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_api: Option<String>,
     /// The node of the leader, if known.
     pub leader: Option<NodeId>,
     /// The Raft term.

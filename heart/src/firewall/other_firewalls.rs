@@ -22,17 +22,16 @@ pub(super) fn allow_own_networks() -> io::Result<()> {
         .flatten()
         .map(|entry| &entry["chain"]);
     for chain in chains.filter(|chain| chain["hook"] == "forward") {
-        let allowed = match ["family", "table", "name", "policy"]
-            .map(|key| chain[key].as_str().unwrap_or_default())
-        {
-            ["inet", "firewalld", ..] => firewalld(),
-            // iptables refuses to work with a chain that nft has changed.
-            ["ip", "filter", "FORWARD", _] if has_iptables => Ok(()),
-            [family @ ("ip" | "inet"), table, name, "drop"] => {
-                nftables(&format!("{family} {table} {name}"))
-            }
-            _ => Ok(()),
-        };
+        let allowed =
+            match ["family", "table", "name"].map(|key| chain[key].as_str().unwrap_or_default()) {
+                ["inet", "firewalld", ..] => firewalld(),
+                // iptables refuses to work with a chain that nft has changed.
+                ["ip", "filter", "FORWARD"] if has_iptables => Ok(()),
+                [family @ ("ip" | "inet"), table, name] if !table.starts_with("paasmaker") => {
+                    nftables(&format!("{family} {table} {name}"))
+                }
+                _ => Ok(()),
+            };
         result = result.and(allowed);
     }
     result
@@ -79,11 +78,31 @@ fn firewalld() -> io::Result<()> {
 }
 
 fn nftables(chain: &str) -> io::Result<()> {
-    let rules = run_tool("nft", &[&format!("list chain {chain}")], "")?;
+    let rules = run_tool("nft", &["--handle", &format!("list chain {chain}")], "")?;
+    let position = match final_refusal(&rules) {
+        Some(handle) => format!("insert rule {chain} handle {handle}"),
+        None if rules.contains("policy drop") => format!("add rule {chain}"),
+        None => return Ok(()),
+    };
     let wanted = ["iifname", "oifname"]
         .map(|direction| format!("{direction} \"{INTERFACE_PREFIX}*\" accept"));
     for rule in wanted.iter().filter(|rule| !rules.contains(*rule)) {
-        run_tool("nft", &[&format!("add rule {chain} {rule}")], "")?;
+        run_tool("nft", &[&format!("{position} {rule}")], "")?;
     }
     Ok(())
+}
+
+/// The handle of the first rule that refuses all packets.
+fn final_refusal(rules: &str) -> Option<&str> {
+    rules.lines().find_map(|line| {
+        let (rule, handle) = line.trim().rsplit_once(" # handle ")?;
+        let has_no_condition = ["counter", "log", "drop", "reject"]
+            .iter()
+            .any(|word| rule.starts_with(word));
+        (has_no_condition
+            && rule
+                .split(' ')
+                .any(|word| word == "drop" || word == "reject"))
+        .then_some(handle)
+    })
 }

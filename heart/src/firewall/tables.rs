@@ -61,8 +61,7 @@ impl Table {
         }
     }
 
-    /// Keeps the machine from routing between the interfaces that it had before forwarding was turned on. Those that
-    /// Docker or a VPN adds later are not affected.
+    /// Keeps the machine from routing between these interfaces.
     pub(super) fn no_transit(interfaces: &[&str]) -> Self {
         let quoted: Vec<String> = interfaces
             .iter()

@@ -4,7 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::routing::post;
@@ -18,8 +18,18 @@ use crate::machine::software;
 /// The longest wait before a response.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// The installation whose result no caller has received yet.
-type Current = Arc<Mutex<Option<(InstallRequest, JoinHandle<io::Result<Vec<String>>>)>>>;
+/// The age at which a result is discarded, because its caller has gone.
+const RESULT_TTL: Duration = Duration::from_secs(10);
+
+/// The installation whose result no caller has received yet. Its task also returns the time of its end.
+type Current = Arc<
+    Mutex<
+        Option<(
+            InstallRequest,
+            JoinHandle<(io::Result<Vec<String>>, Instant)>,
+        )>,
+    >,
+>;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -37,15 +47,17 @@ async fn install(
         let (_, task) = current.get_or_insert_with(|| {
             (
                 request.clone(),
-                spawn_blocking(move || software::install(&names)),
+                spawn_blocking(move || (software::install(&names), Instant::now())),
             )
         });
-        let result = task.await.map_err(io::Error::other).flatten();
+        let (result, end) = task
+            .await
+            .unwrap_or_else(|error| (Err(error.into()), Instant::now()));
         tracing::info!(?result, "an installation of software has ended");
         // If it was that of another caller, the next request starts ours.
         current
             .take()
-            .filter(|(ended, _)| *ended == request)
+            .filter(|(ended, _)| *ended == request && end.elapsed() < RESULT_TTL)
             .map(|_| Installation {
                 is_finished: true,
                 failure: result.as_ref().err().map(ToString::to_string),

@@ -26,6 +26,8 @@ pub(crate) const NAME_SERVERS: &str = "/etc/resolv.conf";
 /// The list of hostnames.
 pub(crate) const HOSTS: &str = "/etc/hosts";
 
+/// The shortest time between two updates of the firewall. Programs such as fail2ban change it constantly.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -123,6 +125,7 @@ impl FirewallKeeper {
             RuleChanges::subscribe(),
         );
         let mut last_error = None;
+        let mut pace = host::ticker(UPDATE_INTERVAL);
         loop {
             let needs_repair = tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -140,6 +143,7 @@ impl FirewallKeeper {
                 tracing::warn!(error, "could not update the firewall: trying again");
             }
             last_error = error;
+            pace.tick().await;
         }
     }
 }

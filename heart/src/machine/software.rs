@@ -63,7 +63,10 @@ pub fn install(names: &[String]) -> io::Result<Vec<String>> {
         .map_err(|error| failed(&packages, error.to_string().trim_start_matches("sh: ")))?;
     match missing_packages(names)?.as_slice() {
         [] => Ok(packages),
-        rest => Err(failed(rest, "its repositories lack them")),
+        rest => Err(failed(
+            rest,
+            "its repositories lack them; on RHEL, enable EPEL and CRB",
+        )),
     }
 }
 

@@ -65,6 +65,9 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
             id: id.to_owned(),
             hostname: hostname.to_owned(),
             console_url: state.console_url(api.routers),
+            public_api: state
+                .node_by_key(&api.node_key)
+                .and_then(|node| state.node(node)?.public_api()),
             former_hostnames: state.old_hostnames().map(str::to_owned).collect(),
             leader: status
                 .leader

@@ -90,6 +90,7 @@ impl ReadyClient {
         read: Vec<u8>,
     ) -> Box<Self> {
         let address = remote.ip().to_canonical();
+        let remote = SocketAddr::new(address, remote.port());
         let client = Client {
             remote,
             scheme,

@@ -28,18 +28,13 @@ pub(super) async fn find(servers: &mut [Server<'_>], arguments: &UpArguments) ->
         );
     }
     for server in servers {
-        let mut found = arguments.public_address.clone();
-        let own = resolve(&server.facts.address).await;
-        if server.destination().is_some() {
-            // A forwarded port, as to a virtual machine, says nothing about the server.
-            found.extend(
-                resolve(server.host())
-                    .await
-                    .into_iter()
-                    .filter(|address| !address.is_loopback()),
-            );
+        let mut found = resolve(server.host()).await;
+        // A forwarded port, as to a virtual machine, says nothing about the server.
+        found.retain(|address| !address.is_loopback());
+        let is_guess = found.is_empty() || server.destination().is_none();
+        if found.is_empty() {
+            found = resolve(&server.facts.address).await;
         }
-        let is_known = !found.is_empty() || server.facts.node.is_some();
         found.extend(
             server
                 .facts
@@ -47,21 +42,32 @@ pub(super) async fn find(servers: &mut [Server<'_>], arguments: &UpArguments) ->
                 .iter()
                 .filter(|address| !is_private(**address)),
         );
-        if let Some(own) = own
+        server.public = choose(&arguments.public_address, found);
+        let may_ask =
+            is_guess && server.facts.node.is_none() && arguments.public_address.is_empty();
+        if let Some(own) = server
+            .public
             .first()
-            .filter(|own| found.iter().all(|one| one.is_ipv4() != own.is_ipv4()))
+            .filter(|own| may_ask && is_private(**own))
         {
-            match (is_known, found.is_empty()) {
-                (false, _) if is_private(*own) && !arguments.yes => found.insert(0, ask(*own)?),
-                (true, false) if server.destination().is_some() => {}
-                _ => found.push(*own),
-            }
+            server.public = choose(&[ask(*own)?], server.public.clone());
         }
-        found.sort_by_key(IpAddr::is_ipv6);
-        found.dedup_by_key(|address| address.is_ipv6());
-        server.public = found;
     }
     Ok(())
+}
+
+/// The best address of each family, IPv4 first: a given one, or else a public one. `ssh` may use a VPN.
+fn choose(given: &[IpAddr], mut found: Vec<IpAddr>) -> Vec<IpAddr> {
+    found.extend(given);
+    found.sort_by_key(|address| {
+        (
+            address.is_ipv6(),
+            !given.contains(address),
+            is_private(*address),
+        )
+    });
+    found.dedup_by_key(|address| address.is_ipv6());
+    found
 }
 
 /// Asks for the public address of a machine that may be behind NAT.
@@ -126,4 +132,17 @@ pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
         .flatten()
         .map(|address| address.ip())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn given_addresses_come_before_public_ones_and_those_before_a_vpn() {
+        let [vpn, ipv6, public, given] = ["100.64.0.1", "2001:db8::7", "203.0.113.7", "10.0.0.1"]
+            .map(|text| text.parse().unwrap());
+        assert_eq!(choose(&[], vec![vpn, ipv6, public]), [public, ipv6]);
+        assert_eq!(choose(&[given], vec![vpn, ipv6, public]), [given, ipv6]);
+    }
 }

@@ -51,8 +51,14 @@ pub(super) async fn configure(
         .await
         .map_err(connection.failed(ACTION))?
         .hostname;
+    let is_alone = client
+        .nodes()
+        .await
+        .map_err(connection.failed(ACTION))?
+        .len()
+        == 1;
     let has_moved = (arguments.restore.is_some()
-        || !arguments.add && !arguments.public_address.is_empty())
+        || is_alone && !arguments.public_address.is_empty())
         && current.ends_with(&format!(".{}", arguments.wildcard_dns));
     if arguments.domain.is_some() || has_moved {
         let wanted = hostname(first, arguments)?;

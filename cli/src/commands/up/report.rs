@@ -45,23 +45,16 @@ pub(super) async fn print(
         .nodes()
         .await
         .map_err(connection.failed(ACTION))?;
-    let pacemaker = nodes
-        .iter()
-        .find(|one| node.is_some_and(|node| node.id == one.id && node.is_pacemaker()));
+
     // Signing in needs HTTPS, which the API's own port always has.
     let console = if has_certificate && reached.is_ok() && ports.https.is_some() {
         ports.url(&name, true)
     } else {
-        format!(
-            "{}/",
-            pacemaker
-                .and_then(Node::public_api)
-                .unwrap_or_else(|| connection.live_url())
-        )
+        connection.public_url().await + "/"
     };
     let http = reached.map_or_else(|reason| reason, |()| "works".to_owned());
-    let ssh = pacemaker
-        .and(node)
+    let ssh = node
+        .filter(|node| node.is_pacemaker())
         .and_then(|node| node.ssh_port)
         .zip(first.public.first());
     let ssh = ssh.map(|(port, address)| format!("ssh -p {port} pm@{address}"));
@@ -105,7 +98,12 @@ async fn advice(
 ) -> Vec<String> {
     let mut advice = Vec::new();
     if first.destination().is_none() && first.public.first().copied().is_some_and(is_private) {
-        advice.push("This was checked from the server itself, at a private address. If visitors use another one, run `pm up --public-address ADDRESS --certificates letsencrypt`.".to_owned());
+        let command = if nodes.len() == 1 {
+            "pm up --public-address ADDRESS --certificates letsencrypt"
+        } else {
+            "pm node address NODE ADDRESS"
+        };
+        advice.push(format!("This was checked from the server itself, at a private address. If visitors use another one, run `{command}`."));
     }
     let routers = nodes.iter().filter(|node| {
         node.description.roles.contains(&Role::Router) && node.state != NodeState::Down

@@ -155,7 +155,7 @@ fn connect_all<'a>(
 fn default_destination(node: &Node) -> Option<String> {
     let address = node.description.address;
     let is_local = std::net::UdpSocket::bind((address, 0)).is_ok();
-    (!is_local).then(|| format!("root@{address}"))
+    (!is_local).then(|| format!("root@{}", node.public_addresses.first().unwrap_or(&address)))
 }
 
 /// Refuses to install an older program by mistake.

@@ -87,6 +87,7 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
         .or_else(|| std::env::var("PM_CA").ok())
         .and_then(|text| fingerprint(&text).ok());
     let known_by = authority.map_or_else(String::new, |one| format!(" --fingerprint {one}"));
+    let url = connection.public_url().await;
     let invited = InviteOutput {
         link: link(&console_url, &invitation),
         invitation,
@@ -99,8 +100,7 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
             false => String::new(),
         };
         format!(
-            "{invitation}\n\nSend this link to `{name}`, who chooses a password there. It works once, and expires {end}:\n  {link}\nWithout a browser, enter the invitation from the first line here:\n  pm login {}{known_by} --invitation\n{roles}",
-            connection.live_url()
+            "{invitation}\n\nSend this link to `{name}`, who chooses a password there. It works once, and expires {end}:\n  {link}\nWithout a browser, enter the invitation from the first line here:\n  pm login {url}{known_by} --invitation\n{roles}"
         )
     })
 }
@@ -150,16 +150,13 @@ fn link(console_url: &str, invitation: &str) -> String {
 /// The URL at which the invited user can sign in. It ends with `/`.
 async fn console_url(connection: &Connection, action: &str) -> CommandResult<String> {
     let cluster = connection.client.cluster().await;
-    let public_api = connection.url.split(',').find(|url| !is_loopback(url));
+    let api = connection.public_url().await;
     Ok(
         match cluster.map_err(connection.failed(action))?.console_url {
             Some(url) if url.starts_with("https://") => url,
-            Some(url) if public_api.is_none() && ssh_session::is_active() => url,
-            _ => {
-                let api = public_api
-                    .map_or_else(|| console::local(&connection.live_url()), str::to_owned);
-                format!("{}/", api.trim_end_matches('/'))
-            }
+            Some(url) if is_loopback(&api) && ssh_session::is_active() => url,
+            _ if is_loopback(&api) => format!("{}/", console::local(&api).trim_end_matches('/')),
+            _ => api + "/",
         },
     )
 }

@@ -69,6 +69,9 @@ sign_in() {
     link=$(tail -1 up)
     visit -H 'Sec-Fetch-Site: same-origin' -d "invitation=${link#*#}&password=four+green+words&again=four+green+words" "${link%%#*}"
     visit "${link%%invitation#*}account" | grep -o 'title="My account">admin<'
+    pm user key add key.pub --user admin
+    ssh -p 2222 pm@one user invite laura | has "pm login https://$public:4250"
+    ssh one 'cat /var/lib/paasmaker/router/access*' | fails grep ::ffff:
 }
 
 # Tries every port on which something listens, over both families.
@@ -83,7 +86,10 @@ only_public_ports_are_open() {
 }
 
 add_more_runtimes() {
+    existing='ls -lR /var/lib/mysql*'
+    before=$(ssh one "mkdir /var/lib/mysql; touch /var/lib/mysql/undo_001; $existing")
     pm runtime add php ruby mariadb
+    equal "$(ssh one "$existing")" "$before"
     for name in php ruby mariadb; do pm runtime list | grep -F ".$name "; done
     ssh one 'mkdir -p /etc/apparmor.d; touch /etc/apparmor.d/mariadbd'
     pm service create shop orders --plugin mysql
@@ -138,7 +144,7 @@ own_network_works() {
 }
 
 reload_firewall() {
-    load_firewall 1
+    on 1 nft 'flush ruleset; table inet filter { chain forward { type filter hook forward priority 0; counter drop; }; }'
     until on 1 nft list chain inet filter forward | grep -c oifname >/dev/null; do pause; done
 }
 
@@ -151,11 +157,11 @@ allow_a_network() {
 
 # The second server is behind a private interface of the first, through which a neighbor tries to reach it.
 no_transit() {
-    on 1 ip link add private type veth peer name private netns "pmt$number-2"
-    for server in 1 2; do on $server ip address add 10.9.0.$server/24 dev private && on $server ip link set private up; done
+    on 1 ip link add eth1 type veth peer name eth1 netns "pmt$number-2"
+    for server in 1 2; do on $server ip address add 10.9.0.$server/24 dev eth1 && on $server ip link set eth1 up; done
     on $outside ip route add 10.9.0.0/24 via $net.1
     on 1 nft delete table inet filter
-    # An interface that came after forwarding was turned on, like that of a VPN, is left alone.
+    # An interface that came after forwarding was turned on is left alone.
     connects 10.9.0.2 22
     on 1 sysctl -q net.ipv4.ip_forward=0
     on 1 nft flush ruleset

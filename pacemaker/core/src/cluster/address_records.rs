@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use common::network::is_private;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MESSAGE_MAX_BYTES;
@@ -97,7 +98,7 @@ impl State {
         }))
     }
 
-    /// The next change of the records. Additions come first, and the last address of a family is never removed while a
+    /// The next change of the records. The last address of a family is never removed while a
     /// router has it: a cluster that is cut off must not make its name vanish.
     #[must_use]
     pub fn due_address_change(&self) -> Option<AddressChange> {
@@ -105,22 +106,30 @@ impl State {
             name, published, ..
         } = self.network.records.as_ref()?;
         let routers = self.live_routers().filter(|router| !router.is_draining);
-        let wanted: BTreeSet<IpAddr> = routers
+        let mut wanted: BTreeSet<IpAddr> = routers
             .flat_map(|router| router.node.visitor_addresses())
             .copied()
             .collect();
+        // A node that has just joined a public cluster may not have its public address yet.
+        if wanted
+            .union(published)
+            .any(|one| one.is_ipv4() && !is_private(*one))
+        {
+            wanted.retain(|one| !is_private(*one));
+        }
         let is_replaced = |old: &&IpAddr| {
             let is_gone = self
                 .nodes
                 .values()
                 .all(|one| !one.node.visitor_addresses().contains(old));
             wanted
-                .iter()
+                .intersection(published)
                 .any(|new| is_gone || new.is_ipv4() == old.is_ipv4())
         };
-        let address = *wanted
-            .difference(published)
-            .chain(published.difference(&wanted).filter(is_replaced))
+        let address = *published
+            .difference(&wanted)
+            .filter(is_replaced)
+            .chain(wanted.difference(published))
             .next()?;
         Some(AddressChange {
             name: name.clone(),

@@ -115,6 +115,7 @@ impl State {
                 &problem,
             )
         }));
+        alerts.extend(self.refused_certificate());
         alerts.extend(self.problems_of_certificates(now).iter().map(|problem| {
             let (subject, _) = problem.split_once(" expires ").unwrap_or((problem, ""));
             let cause = format!("certificate/{}", truncate(subject, TITLE_BYTES));
@@ -422,4 +423,23 @@ fn first_node(sentence: &str) -> Option<NodeId> {
     numbers
         .find_map(|(number, _)| number.parse().ok())
         .map(NodeId)
+}
+
+impl State {
+    /// One alert while the authority keeps refusing hostnames, or limits their rate, which lasts hours or days.
+    fn refused_certificate(&self) -> Option<Alert> {
+        let (name, failure) = self.certificates.failures.iter().find(|(name, failure)| {
+            (failure.count > 1 || failure.why.contains("rateLimited")) && self.is_certified(name)
+        })?;
+        let text = format!(
+            "`{name}`: {}\n`pm domain cert list` shows all hostnames that wait.",
+            failure.why
+        );
+        Some(Alert::new(
+            Scope::Cluster,
+            "refused-certificates".to_owned(),
+            "The authority refuses a certificate",
+            &text,
+        ))
+    }
 }

@@ -63,7 +63,7 @@ pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
             .timeout(REQUEST_TIMEOUT)
             .build();
         match async { client?.get(url.clone()).send().await }.await {
-            // A workspace may ask for a password, or for HTTPS.
+            // A workspace may ask for a password.
             Ok(response)
                 if response.headers().contains_key("x-pm-router-error")
                     && [401, 403].contains(&response.status().as_u16()) => {}
@@ -71,7 +71,7 @@ pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
                 let status = response.status();
                 if !response.text().await.is_ok_and(|text| text == TYPE) {
                     return Err(format!(
-                        "{address} responded with {status} instead of the page. If another web server has that port, `pm up` prints its configuration; otherwise, see `pm cluster status`"
+                        "{address} responded with {status} instead of the page. If another web server has that port, `pm up` prints its configuration; if nodes connect from addresses that they do not advertise, `pm cluster firewall allow` them"
                     ));
                 }
             }
@@ -114,7 +114,7 @@ pub(super) async fn bypass(
             .problems
             .iter()
             .find(|problem| problem.contains(&format!("node {} (", node.id)))
-            .cloned(),
+            .and_then(|problem| Some(problem.split_once(" are open: ")?.1.to_owned())),
     };
     let mut routes = routes(node);
     routes.retain(|(_, source)| !is_admitted(*source));
@@ -134,8 +134,11 @@ pub(super) async fn bypass(
     });
     let open = join_all(attempts).await.into_iter().flatten().next();
     let unknown = "if this computer is not in a network that `pm cluster firewall` lists, a proxy or NAT gives visitors an admitted address: close the port there";
+    let problem =
+        open.map(|address| format!("{address} is open; {}", known.as_deref().unwrap_or(unknown)));
+    // This computer's own network may block high ports.
     (
         "cannot be reached around the router",
-        open.map(|address| format!("{address} is open; {}", known.as_deref().unwrap_or(unknown))),
+        problem.or_else(|| known.filter(|_| firewall.is_some_and(|view| view.is_closed))),
     )
 }

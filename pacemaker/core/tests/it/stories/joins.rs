@@ -294,5 +294,19 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
     cluster.send(json!({ "DrainNode": { "node": 2 } }));
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 false");
     cluster.send(json!({ "DrainNode": { "node": 3 } }));
+    // A router without a public address is no replacement.
+    cluster.token("4", &[Role::Router]);
+    cluster.join("4", 4, &[Role::Router]).unwrap();
     assert_eq!(attempt(&mut cluster, None), None);
+}
+
+#[test]
+fn second_refusal_of_a_certificate_is_an_alert() {
+    let mut cluster = Cluster::new();
+    cluster.send(json!({ "AdoptRelease": { "release": 4 } }));
+    for alerts in [0, 1] {
+        let failure = json!({ "name": "paasmaker.cluster.test", "why": "no", "again": 0, "is_refusal": true });
+        cluster.send(json!({ "NoteCertificateFailure": failure }));
+        assert_eq!(cluster.state.alerts(START).len(), alerts);
+    }
 }

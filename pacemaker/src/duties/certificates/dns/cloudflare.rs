@@ -23,6 +23,8 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     let records = format!("/zones/{id}/dns_records");
     let query = format!("{records}?type={}&name={}", record.kind(), record.name);
     let found = call_api(zone, Method::GET, &query, None).await?;
+    // An address next to one behind Cloudflare's proxy must not expose the server.
+    let is_proxied = found[0]["proxied"] == true;
     let mut found = found.as_array().into_iter().flatten();
     let existing = found.find(|one| {
         let content = one["content"].as_str().unwrap_or_default();
@@ -30,7 +32,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     });
     match (change, existing.and_then(|one| one["id"].as_str())) {
         (Change::Add, None) => {
-            let new = json!({ "type": record.kind(), "name": record.name, "content": record.content(), "ttl": TTL });
+            let new = json!({ "type": record.kind(), "name": record.name, "content": record.content(), "ttl": TTL, "proxied": is_proxied });
             call_api(zone, Method::POST, &records, Some(new)).await?;
         }
         (Change::Remove, Some(id)) => {
