@@ -10,8 +10,7 @@ use std::os::fd::AsFd as _;
 use std::path::Path;
 
 use common::api::sessions::WHOAMI;
-use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
-use common::id::ApplicationName;
+use common::api::ssh_keys::SESSION_COMMAND;
 use common::rights::UserRole;
 use nix::poll::{PollFd, PollFlags, poll};
 
@@ -24,23 +23,12 @@ use crate::commands::{init, new, validate};
 use crate::error::{CommandError, CommandResult};
 use crate::projects::source::is_repository;
 use crate::terminal::output::Output;
+use crate::terminal::session::application_name;
 use crate::terminal::value::STANDARD_STREAM;
 
 const ACTION: &str = "run the command over SSH";
 /// The longest wait for a dying agent to close the rest of its pipes after the first.
 const PIPE_CLOSE_WAIT_MS: u16 = 100;
-
-/// True if this process runs the command of an SSH session.
-pub(crate) fn is_active() -> bool {
-    std::env::args_os()
-        .nth(1)
-        .is_some_and(|verb| verb == SESSION_VERB)
-}
-
-/// True if splitting the session's command line removed quotes or backslashes from within `value`.
-pub(crate) fn has_lost_quotes(value: &str) -> bool {
-    is_active() && std::env::var(SESSION_COMMAND).is_ok_and(|line| !line.contains(value))
-}
 
 /// The command line of the session. No shell sees it.
 pub(crate) fn words() -> CommandResult<Vec<OsString>> {
@@ -174,13 +162,6 @@ fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
     deploy.name = Some(name);
     deploy.directory = Path::new(STANDARD_STREAM).to_owned();
     Ok(())
-}
-
-/// The name that a session gives in place of a directory.
-pub(crate) fn application_name(typed: &str) -> Option<ApplicationName> {
-    ApplicationName::parse(typed)
-        .ok()
-        .filter(|_| ![".", STANDARD_STREAM].contains(&typed))
 }
 
 /// Refuses viewers before a command fetches or unpacks anything for them.

@@ -75,7 +75,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
 pub(crate) fn print(arguments: &InitArguments, output: Output) -> CommandResult {
     let action = "create a manifest";
     let typed = arguments.directory.to_string_lossy();
-    let name = crate::ssh_session::application_name(&typed).ok_or_else(|| {
+    let name = crate::terminal::session::application_name(&typed).ok_or_else(|| {
         CommandError::usage(action, "`init` needs the name of the application")
             .next("git archive HEAD | ssh … init APP > manifest.yml")
     })?;

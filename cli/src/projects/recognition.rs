@@ -35,7 +35,7 @@ pub(crate) fn recognise(
     // A compose file can name any path, but a session may read only what its user sent.
     let locate = |path: &str| {
         let path = directory.join(path).canonicalize().ok()?;
-        (path.starts_with(&absolute) || !crate::ssh_session::is_active()).then_some(path)
+        (path.starts_with(&absolute) || !crate::terminal::session::is_active()).then_some(path)
     };
     let read = |path: &str| {
         let mut bytes = Vec::new();

@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 use crate::commands::service::{FORWARDED_PORT, Tunnel, output_of};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
-use crate::ssh_session;
+use crate::terminal::session;
 use crate::terminal::value;
 
 /// The first line of the file. Only a file that starts with it is replaced.
@@ -57,7 +57,7 @@ pub(super) async fn run(
         file.display()
     );
     let failed = |reason: String| CommandError::failed(&action, reason);
-    let is_session = ssh_session::is_active();
+    let is_session = session::is_active();
     if !is_session
         && file.exists()
         && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEADER.as_bytes()))

@@ -11,7 +11,7 @@ use super::{SettingTarget, change};
 use crate::commands::login::Secrets;
 use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, CommandResult};
-use crate::ssh_session;
+use crate::terminal::session;
 use crate::terminal::suggestion::with_workspace;
 
 /// Arguments of `pm env set`.
@@ -100,7 +100,7 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
                         with_workspace(arguments.application.as_str(), &connection.workspace)
                     ));
                 }
-                if ssh_session::has_lost_quotes(value) {
+                if session::has_lost_quotes(value) {
                     connection.inform(&format!(
                         "quotes or backslashes were removed from the value of `{name}`; check it with `env list`, and to keep them, quote twice or send the value on standard input"
                     ));

@@ -19,8 +19,8 @@ use crate::commands::token::PREFIX;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::CommandResult;
-use crate::ssh_session;
 use crate::terminal::output::until;
+use crate::terminal::session;
 use crate::terminal::value::Time;
 
 /// The user that `pm up` invites.
@@ -154,7 +154,7 @@ async fn console_url(connection: &Connection, action: &str) -> CommandResult<Str
     Ok(
         match cluster.map_err(connection.failed(action))?.console_url {
             Some(url) if url.starts_with("https://") => url,
-            Some(url) if is_loopback(&api) && ssh_session::is_active() => url,
+            Some(url) if is_loopback(&api) && session::is_active() => url,
             _ if is_loopback(&api) => format!("{}/", console::local(&api).trim_end_matches('/')),
             _ => api + "/",
         },
