@@ -106,6 +106,7 @@ impl Members {
         tokio::select! {
             () = self.run_membership(&stop) => {}
             () = self.watch_links() => {}
+            () = self.proposer.pause_ticks_while_alone() => {}
         }
     }
 

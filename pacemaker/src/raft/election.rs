@@ -46,6 +46,22 @@ impl Group {
 }
 
 impl Proposer {
+    /// Stops Raft's timer while this pacemaker leads a group without other members. It fires every 10 ms, only for
+    /// heartbeats and elections, and would be most of an idle agent's work. Never returns.
+    pub(crate) async fn pause_ticks_while_alone(&self) {
+        let mut changes = self.raft.server_metrics();
+        loop {
+            let server = changes.borrow_watched().clone();
+            let is_alone =
+                server.state.is_leader() && server.membership_config.nodes().count() == 1;
+            self.raft.runtime_config().tick(!is_alone);
+            if changes.changed().await.is_err() {
+                // `failed` reports the end of Raft.
+                return std::future::pending().await;
+            }
+        }
+    }
+
     /// Keeps links to the members of the group, and stands for election if the leader's process has ended.
     pub(crate) async fn watch_peers(
         self,
