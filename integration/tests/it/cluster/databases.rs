@@ -12,6 +12,17 @@ use crate::databases::{COUNT_IN_POSTGRES, POSTGRES, application};
 /// Room for a PostgreSQL, which begins with forty, and its log.
 const MEBIBYTES: u64 = 640;
 
+/// A cluster whose databases the test itself may reach.
+async fn start() -> Result<NamespaceCluster> {
+    let cluster = NamespaceCluster::start_realistic(&THREE, 3, MEBIBYTES).await?;
+    let observer = cluster.network.observer().to_string();
+    cluster
+        .pm(&["cluster", "firewall", "allow", &observer])
+        .await?
+        .success()?;
+    Ok(cluster)
+}
+
 /// Where the server runs, and how it is reached.
 async fn server_location(cluster: &NamespaceCluster) -> Result<(u8, String)> {
     let instances = cluster.instances("db.shop").await?;
@@ -54,7 +65,7 @@ async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
 #[tokio::test]
 async fn database_survives_power_loss_and_is_restored_after_losing_its_machine() -> Result<()> {
     require(&[need::POSTGRES]);
-    let mut cluster = NamespaceCluster::start_realistic(&THREE, 3, MEBIBYTES).await?;
+    let mut cluster = start().await?;
     cluster
         .deploy(&application("shop", POSTGRES, COUNT_IN_POSTGRES)?)
         .await?;
@@ -123,7 +134,7 @@ async fn database_survives_power_loss_and_is_restored_after_losing_its_machine()
 #[tokio::test]
 async fn soak_database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
     require(&[need::POSTGRES]);
-    let mut cluster = NamespaceCluster::start_realistic(&THREE, 3, MEBIBYTES).await?;
+    let mut cluster = start().await?;
     cluster
         .deploy(&application("shop", POSTGRES, "true")?)
         .await?;
