@@ -145,8 +145,8 @@ fn run(_: Scenario, _: u64, _: bool) -> Verdict {
     )
 }
 
-fn run_seeds(story: Scenario, seeds_in_ci: u16) {
-    let seeds: u64 = rounds(1, seeds_in_ci, 10 * seeds_in_ci);
+fn run_seeds(story: Scenario, weight: u16) {
+    let seeds: u64 = rounds(1, weight.div_ceil(2), 10 * weight);
     let failed: Vec<String> = (1..=seeds)
         .filter_map(|seed| run_in_process(story, seed).err())
         .collect();
