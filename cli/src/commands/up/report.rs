@@ -97,7 +97,10 @@ async fn advice(
     arguments: &UpArguments,
 ) -> Vec<String> {
     let mut advice = Vec::new();
-    if first.destination().is_none() && first.public.first().copied().is_some_and(is_private) {
+    if first.destination().is_none()
+        && arguments.public_address.is_empty()
+        && first.public.first().copied().is_some_and(is_private)
+    {
         let command = if nodes.len() == 1 {
             "pm up --public-address ADDRESS --certificates letsencrypt"
         } else {

@@ -8,17 +8,21 @@ export REGISTRY_AUTH_FILE=/dev/shm/auth.json CONTAINERS_REGISTRIES_CONF=/dev/shm
 printf %s "$PM_LOGINS" > "$REGISTRY_AUTH_FILE"
 printf %s "$PM_REGISTRIES" > "$CONTAINERS_REGISTRIES_CONF"
 
-# buildah writes to /var, and changes flags of /dev that are locked in the sandbox's own mount.
+# buildah writes to /var and /run/lock, and changes flags of /dev that are locked in the sandbox's own mount.
 mount -t tmpfs tmpfs /var
-mkdir /var/tmp /var/dev
+mkdir -p /var/tmp /var/dev /var/run/lock /var/helpers
 mount --rbind /tmp /var/tmp
 mount -t tmpfs -o mode=755 tmpfs /var/dev
-for entry in /dev/*; do
-    if [ -L "$entry" ]; then cp -P "$entry" /var/dev; continue; fi
-    if [ -d "$entry" ]; then mkdir "/var$entry"; else touch "/var$entry"; fi
+for entry in /dev/* /run/*; do
+    if [ -L "$entry" ]; then cp -P "$entry" "/var$entry"; continue; fi
+    if [ -d "$entry" ]; then mkdir -p "/var$entry"; else touch "/var$entry"; fi
     mount --rbind "$entry" "/var$entry"
 done
 mount --rbind /var/dev /dev
+mount --rbind /var/run /run
+# Version 1.39 looks for netavark, which a build in the sandbox's network never runs, and its pivot_root fails here.
+ln -s /bin/false /var/helpers/netavark
+export CONTAINERS_HELPER_BINARY_DIR=/var/helpers BUILDAH_NOPIVOT=true
 
 # Some file systems and kernels do not support overlays in a user namespace. Without them, each step is a full copy.
 driver=vfs

@@ -6,15 +6,15 @@ use anyhow::Result;
 use integration::Load;
 use testing::{need, require};
 
+use super::PACKAGING;
 use super::servers::{Servers, System};
-use super::{HELLO, PACKAGING};
 
 /// Runs each of these functions of `rented.sh`.
 async fn run(servers: &Servers, steps: &str) -> Result<()> {
     let network = &servers.network;
     let [_, _, number, _] = network.observer().octets();
     let variables = format!(
-        "number={number} count={} hello={HELLO} packaging={PACKAGING}",
+        "number={number} count={} packaging={PACKAGING}",
         network.machines() - 2
     );
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster_up/rented.sh");
@@ -29,7 +29,7 @@ async fn run(servers: &Servers, steps: &str) -> Result<()> {
 }
 
 async fn rent(count: u8, system: System) -> Result<Servers> {
-    require(&[need::KNOT, need::KDIG]);
+    require(&[need::KNOT, need::KDIG, need::BUSYBOX]);
     let servers = Servers::boot_with(count, system).await?;
     run(&servers, "rent").await?;
     Ok(servers)
@@ -47,7 +47,7 @@ async fn soak_three_commands_work_on_minimal_debian_12() -> Result<()> {
     let servers = rent(1, System::Empty).await?;
     run(
         &servers,
-        &format!("{README} add_more_runtimes next_to_ufw next_to_firewalld"),
+        &format!("{README} build_an_image add_more_runtimes next_to_ufw next_to_firewalld"),
     )
     .await
 }
@@ -56,7 +56,7 @@ async fn soak_three_commands_work_on_minimal_debian_12() -> Result<()> {
 async fn soak_three_commands_work_on_minimal_debian_13() -> Result<()> {
     run(
         &rent(1, System::Debian13).await?,
-        &format!("{README} add_more_runtimes"),
+        &format!("{README} build_an_image add_more_runtimes"),
     )
     .await
 }

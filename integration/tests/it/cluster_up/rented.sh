@@ -94,8 +94,17 @@ add_more_runtimes() {
     ssh one 'mkdir -p /etc/apparmor.d; touch /etc/apparmor.d/mariadbd'
     pm service create shop orders --plugin mysql
     echo 'select 6 * 7' | pm service shell shop orders | has 42
+    pm service backup shop orders
+    pm service restore shop orders --yes
     ssh one 'grep -la ^/tmp/mariadbd /proc/*/cmdline; true' | has cmdline
     only_public_ports_are_open
+}
+
+build_an_image() {
+    mkdir image && cp "$(command -v busybox)" image
+    printf '%s\n' 'FROM scratch' 'COPY busybox /' 'RUN ["/busybox", "sh", "-c", "echo built >index.html"]' 'EXPOSE 80' \
+        'CMD ["/busybox", "httpd", "-f"]' >image/Dockerfile
+    visit -L "$(pm deploy image | tail -1)" | has built
 }
 
 next_to_ufw() {
