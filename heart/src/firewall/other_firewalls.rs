@@ -25,6 +25,8 @@ pub(super) fn allow_own_networks() -> io::Result<()> {
         let allowed =
             match ["family", "table", "name"].map(|key| chain[key].as_str().unwrap_or_default()) {
                 ["inet", "firewalld", ..] => firewalld(),
+                // It blocks everything on purpose, during a reload or in its panic mode.
+                [_, table, _] if table.starts_with("firewalld") => Ok(()),
                 // iptables refuses to work with a chain that nft has changed.
                 ["ip", "filter", "FORWARD"] if has_iptables => Ok(()),
                 [family @ ("ip" | "inet"), table, name] if !table.starts_with("paasmaker") => {

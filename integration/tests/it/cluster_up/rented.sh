@@ -118,6 +118,7 @@ next_to_ufw() {
 next_to_firewalld() {
     ssh one 'apt-get -qq install --no-install-recommends firewalld >/dev/null && systemctl start firewalld &&
         firewall-cmd --permanent --add-port={80,443,4250}/tcp && firewall-cmd --reload'
+    until on 1 nft list table inet firewalld | grep -c pm-veth >/dev/null; do pause; done
     pm cluster check
 }
 
