@@ -35,7 +35,7 @@ pub struct Endpoint<P, Q, B, A> {
     pub is_fresh: bool,
     /// True if it may wait or stream, and enforces its own time limits.
     pub waits: bool,
-    /// How long clients wait for the response to a change, if their default is too short.
+    /// The timeout of clients for a change, if their default is too short.
     pub timeout: Option<Duration>,
     /// True if it accepts an `Idempotency-Key`. Other endpoints can be repeated safely, because the request states the
     /// intended result: a member is removed, a package exists, a piece of a log is at its offset.

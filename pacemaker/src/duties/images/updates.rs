@@ -47,7 +47,7 @@ pub(crate) struct ImageUpdates {
 #[derive(Debug)]
 struct LastCheck {
     at: Instant,
-    /// How many checks in a row have failed.
+    /// The number of consecutive failed checks.
     failures: u32,
     reason: Option<String>,
 }
