@@ -114,6 +114,10 @@ fn mask(length: u32) -> u128 {
 /// routers of all releases remove a client's `Connection`, so a visitor cannot forge that.
 pub const VISITOR_HEADER: &str = "x-forwarded-visitor";
 
+/// The option in a response's `Connection` with which `pm static` lets routers cache a file. Routers of all releases
+/// remove that header, so visitors never see it.
+pub const CACHEABLE: &str = "pm-cacheable";
+
 /// The address in an entry of `X-Forwarded-For`. Some proxies add a port.
 #[must_use]
 pub fn forwarded_address(entry: &str) -> Option<IpAddr> {

@@ -69,7 +69,9 @@ impl Connection {
     /// # Errors
     /// When the connection breaks before the end of the answer, or the answer is no HTTP.
     pub async fn get(&mut self, host: &str, path: &str) -> Result<HttpResponse> {
-        self.send(&format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n"))
+        // The router's cache of static files would hide a dead instance.
+        let headers = format!("host: {host}\r\ncache-control: no-cache");
+        self.send(&format!("GET {path} HTTP/1.1\r\n{headers}\r\n\r\n"))
             .await
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod answer;
 pub(crate) mod body;
 pub(crate) mod borrowed;
 pub(crate) mod bypass;
+pub(crate) mod file_cache;
 pub(crate) mod headers;
 pub(crate) mod host;
 pub(crate) mod intake;

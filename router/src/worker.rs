@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::connections::activity::{ClientTimeouts, Clock};
 use crate::connections::client::{Scheme, WatchedConnection};
 use crate::connections::tls::Tls;
+use crate::http::file_cache::FileCache;
 use crate::random::Random;
 use crate::statistics::WorkerStatistics;
 use crate::statistics::access_log::{AccessLog, Lines};
@@ -86,6 +87,7 @@ pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
     table: RefCell<Cache<Arc<ArcSwap<CompiledTable>>, Arc<CompiledTable>>>,
     pub(crate) pool: Pool,
+    pub(crate) file_cache: Rc<FileCache>,
     pub(crate) random: Random,
     pub(crate) clock: Arc<Clock>,
     pub(crate) connections: Connections,
@@ -106,6 +108,7 @@ impl Worker {
             index,
             table: RefCell::new(Cache::new(Arc::clone(&shared.tables.current))),
             pool: Pool::default(),
+            file_cache: Rc::default(),
             random: Random::seeded(),
             clock: Arc::new(Clock::new()),
             connections: Connections::default(),

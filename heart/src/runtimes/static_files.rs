@@ -3,6 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use common::application::Program;
+use common::assignment::AssignedInstance;
 use common::instance::{Failure, FailureCode};
 use common::manifest::runtime;
 use common::manifest::service::DIRECTORIES;
@@ -53,7 +54,18 @@ pub(super) fn arguments(start: &Start<'_>, document_root: &str) -> Result<Vec<St
     if !start.assigned.directories.is_empty() && start.pm == Path::new(PM) {
         arguments.extend(["--data".to_owned(), DIRECTORIES.to_owned()]);
     }
+    if is_immutable(start.assigned) {
+        arguments.extend(["--files", "immutable"].map(str::to_owned));
+    }
     Ok(arguments)
+}
+
+/// True if an instance has no kept or written files, but only those of its package.
+fn is_immutable(assigned: &AssignedInstance) -> bool {
+    assigned.startup.is_empty()
+        && assigned.keep.is_none()
+        && assigned.directories.is_empty()
+        && assigned.shared_directories.is_empty()
 }
 
 /// `path` below `root`, unless its text or a link in it leads outside.
@@ -75,7 +87,23 @@ fn escapes_root(root: &Path, path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use common::application::ShellScript;
+
     use super::*;
+
+    #[test]
+    fn site_with_kept_or_written_files_is_not_immutable() {
+        let [plain, mut kept, mut started, mut stored] = [1, 2, 3, 4].map(crate::samples::instance);
+
+        kept.keep = serde_json::from_str(r#"{"directory": "kept", "paths": []}"#).unwrap();
+        started.startup.push(ShellScript {
+            commands: vec!["date >index.html".to_owned()],
+        });
+        stored.directories.push("uploads".to_owned());
+
+        assert!(is_immutable(&plain));
+        assert!(![kept, started, stored].iter().any(is_immutable));
+    }
 
     #[test]
     fn document_root_must_be_inside_the_application() {

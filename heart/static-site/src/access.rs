@@ -73,6 +73,11 @@ impl Access {
             || outcome(&self.rules_along(root, requested), requested) != RewriteOutcome::Refused
     }
 
+    /// True once an `.htaccess` file has applied to any request.
+    pub(super) fn has_found_rules(&self) -> bool {
+        !self.cache.is_empty()
+    }
+
     /// The files that apply to a path, the outermost first, with their directories.
     fn rules_along<'a>(&mut self, root: &Root, path: &'a str) -> Vec<(&'a str, Rc<Htaccess>)> {
         let ends = path.match_indices('/').map(|(end, _)| end);

@@ -32,7 +32,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
+use common::network::CACHEABLE;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -85,6 +87,8 @@ pub struct Site {
     pub php: Option<PathBuf>,
     /// Directories to serve instead of the root, each below the beginning of a URL's path.
     pub mounts: Vec<(String, PathBuf)>,
+    /// True if all files are those of the package, so that routers may cache them. Ignored with PHP and mounts.
+    pub is_immutable: bool,
 }
 
 impl Site {
@@ -103,6 +107,7 @@ impl Site {
             data: None,
             php: None,
             mounts: Vec::new(),
+            is_immutable: false,
         }
     }
 
@@ -148,7 +153,8 @@ pub enum Error {
     Runtime(#[source] io::Error),
 }
 
-/// The body of `pm static --root DIR [--package DIGEST] [--data DIRECTORY] [--php PROGRAM]`: serves on `PM_PORT` until SIGTERM.
+/// The body of `pm static --root DIR [--package DIGEST] [--data DIRECTORY] [--php PROGRAM] [--files immutable]`:
+/// serves on `PM_PORT` until SIGTERM.
 ///
 /// An error is the last line of the output, where the instance's log shows it.
 #[must_use]
@@ -156,7 +162,7 @@ pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(2).collect();
     let Some(site) = site(&arguments) else {
         return fail(
-            "usage: pm static --root DIRECTORY [--package DIGEST] [--data DIRECTORY] [--php PROGRAM]",
+            "usage: pm static --root DIRECTORY [--package DIGEST] [--data DIRECTORY] [--php PROGRAM] [--files immutable]",
         );
     };
     let port = std::env::var("PM_PORT")
@@ -189,6 +195,7 @@ fn site(arguments: &[OsString]) -> Option<Site> {
             }
             [flag, data] if flag == "--data" => site.data = Some(data.into()),
             [flag, program] if flag == "--php" => site.php = Some(program.into()),
+            [flag, files] if flag == "--files" => site.is_immutable = files == "immutable",
             [flag, mount] if flag == mounts::OPTION => {
                 let (prefix, directory) = mount.to_str()?.split_once('=')?;
                 site.mounts.push((prefix.to_owned(), directory.into()));
@@ -266,6 +273,7 @@ struct Pages {
     files: RefCell<Files>,
     php: Option<Php>,
     mounts: Option<Mounts>,
+    is_immutable: bool,
 }
 
 impl Server {
@@ -290,6 +298,7 @@ impl Server {
             files: RefCell::new(Files::new(root).map_err(Error::Rules)?),
             php: php.transpose().map_err(Error::Php)?,
             mounts: Mounts::open(site)?,
+            is_immutable: site.is_immutable && site.php.is_none(),
         };
         Ok(Self {
             pages: Rc::new(pages),
@@ -335,6 +344,13 @@ impl Pages {
                 .borrow()
                 .rules()
                 .add_headers_of_url(&path.names, response.headers_mut());
+        }
+        if self.is_immutable
+            && response.status() == StatusCode::OK
+            && self.files.borrow().is_public()
+        {
+            let mark = HeaderValue::from_static(CACHEABLE);
+            response.headers_mut().append(CONNECTION, mark);
         }
         response
     }

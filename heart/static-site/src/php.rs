@@ -266,6 +266,7 @@ mod tests {
             data: None,
             php: None,
             mounts: Vec::new(),
+            is_immutable: false,
         });
         let root = root.unwrap();
         let resolve = |path| script(&root, path).map(|script| (script.file, script.rest));

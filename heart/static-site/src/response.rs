@@ -43,6 +43,11 @@ impl Files {
         &self.rules
     }
 
+    /// True if no response so far, including the latest, could depend on its visitor.
+    pub(super) fn is_public(&self) -> bool {
+        !self.rules.has_logins() && !self.access.has_found_rules()
+    }
+
     /// The response if a visitor may not access a file or page, because it needs a password or is forbidden.
     pub(super) fn refusal(
         &mut self,

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::{Instant, Sleep};
 
+use crate::http::file_cache::PartialFile;
 use crate::http::record::Record;
 use crate::rules::compression::Compressor;
 use crate::upstream::exchange::BackendConnection;
@@ -54,6 +55,8 @@ enum Content {
         connection: Option<BackendConnection>,
         has_ended: bool,
         timeout: Option<BodyTimeout>,
+        /// The copy for the cache.
+        copy: Option<Box<PartialFile>>,
     },
 }
 
@@ -96,7 +99,7 @@ impl BodyTimeout {
 }
 
 impl ResponseBody {
-    /// A body that the router generates.
+    /// A body that the router generates, or has cached.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
         Self {
             content: Content::Text(text.into()),
@@ -112,6 +115,7 @@ impl ResponseBody {
         incoming: Incoming,
         connection: BackendConnection,
         idle_limit: Option<Duration>,
+        copy: Option<Box<PartialFile>>,
     ) -> Self {
         Self {
             content: Content::Backend {
@@ -119,6 +123,7 @@ impl ResponseBody {
                 connection: Some(connection),
                 has_ended: false,
                 timeout: idle_limit.map(BodyTimeout::new),
+                copy,
             },
             record: None,
             failure: None,
@@ -191,6 +196,7 @@ impl Body for ResponseBody {
                 connection,
                 has_ended,
                 timeout,
+                copy,
             } => {
                 let polled = match connection {
                     Some(connection) => connection.poll_body(incoming, ctx),
@@ -205,6 +211,9 @@ impl Body for ResponseBody {
                     }
                     polled => polled.map_err(BodyError::Backend),
                 };
+                if let Poll::Ready(Some(Ok(frame))) = &polled {
+                    *copy = copy.take().and_then(|file| file.append(frame.data_ref()?));
+                }
                 *has_ended |= matches!(polled, Poll::Ready(None));
                 match timeout {
                     None => polled,
@@ -261,7 +270,7 @@ impl Drop for ResponseBody {
                 incoming,
                 connection,
                 has_ended,
-                timeout: _,
+                ..
             } => {
                 if *has_ended || incoming.is_end_stream() {
                     record.mark_complete();

@@ -189,7 +189,7 @@ pub(crate) fn wants_close(headers: &HeaderMap) -> bool {
 }
 
 /// True if `Connection` contains this option, given in lower case.
-fn names(headers: &HeaderMap, option: &[u8]) -> bool {
+pub(crate) fn names(headers: &HeaderMap, option: &[u8]) -> bool {
     headers
         .get_all(CONNECTION)
         .iter()

@@ -21,6 +21,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use common::time::Span;
 use http::header::{CONNECTION, STRICT_TRANSPORT_SECURITY};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
@@ -29,6 +30,7 @@ use hyper::body::Incoming;
 use crate::connections::client::Client;
 use crate::http::body::ResponseBody;
 use crate::http::borrowed::{BodyRegistry, ClientBody};
+use crate::http::file_cache::PartialFile;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
 use crate::http::{answer, headers};
@@ -152,7 +154,7 @@ fn into_hyper(
 type FinalResponse = (Response<ResponseBody>, Option<Tunnel>);
 
 fn finalize(
-    answer: BackendResponse,
+    answer: ResponseSource,
     record: &Record,
     prepared: &mut Result<PreparedRequest, Refusal>,
 ) -> Result<FinalResponse, Refusal> {
@@ -160,24 +162,34 @@ fn finalize(
         Ok(prepared) => prepared,
         Err(refusal) => return Err(*refusal),
     };
-    match prepared.upgrade.take() {
-        Some(client_side) if answer.response.status() == StatusCode::SWITCHING_PROTOCOLS => {
+    let mut response = match (answer, prepared.upgrade.take()) {
+        (ResponseSource::Backend(answer, _), Some(client_side))
+            if answer.response.status() == StatusCode::SWITCHING_PROTOCOLS =>
+        {
             if record.is_uploading() {
                 return Err(Refusal::BackendProtocol);
             }
             let (response, tunnel) = tunnel::accept(answer, client_side)?;
-            Ok((response, Some(tunnel)))
+            return Ok((response, Some(tunnel)));
         }
-        Some(_) | None => {
+        (ResponseSource::Backend(answer, copy), _) => {
             let idle_limit = record.timeouts().idle.map(Span::duration);
-            let mut response = respond(answer, &prepared.outgoing, idle_limit)?;
-            if let Some(hsts) = record.hsts().filter(|_| prepared.is_secure) {
-                let headers = response.headers_mut().entry(STRICT_TRANSPORT_SECURITY);
-                headers.or_insert_with(|| hsts.clone());
-            }
-            Ok((response, None))
+            respond(answer, &prepared.outgoing, idle_limit, copy)?
         }
+        (ResponseSource::Cache(response), _) => response.map(ResponseBody::text),
+    };
+    if let Some(hsts) = record.hsts().filter(|_| prepared.is_secure) {
+        let headers = response.headers_mut().entry(STRICT_TRANSPORT_SECURITY);
+        headers.or_insert_with(|| hsts.clone());
     }
+    Ok((response, None))
+}
+
+/// Where the response to a forwarded request comes from.
+enum ResponseSource {
+    /// With the copy that its body fills, if it is cacheable.
+    Backend(BackendResponse, Option<Box<PartialFile>>),
+    Cache(Response<Bytes>),
 }
 
 /// A response's head, and the connection that delivers its body.
@@ -191,7 +203,7 @@ async fn exchange(
     worker: &Rc<Worker>,
     record: &mut Record,
     prepared: &mut PreparedRequest,
-) -> Result<BackendResponse, Refusal> {
+) -> Result<ResponseSource, Refusal> {
     let mut failed = FailedAttempts::default();
     let mut last = None;
     for retries in 0..=RETRIES_MAX {
@@ -208,11 +220,22 @@ async fn exchange(
             Box::pin(chosen.backend.wake()).await;
             chosen.at = Instant::now();
         }
+        let key = || prepared.outgoing.file_key(record);
+        if let Some(response) = worker.file_cache.get(chosen.backend.number, chosen.at, key) {
+            record.on_cached_response();
+            return Ok(ResponseSource::Cache(response));
+        }
         if let Some(proxy_secret) = record.proxy_secret() {
             prepared.outgoing.add_proxy_secret(proxy_secret.clone());
         }
         match attempt(worker, record, &chosen, prepared, &mut failed).await {
-            Ok(answer) => return Ok(answer),
+            Ok(answer) => {
+                let key = || prepared.outgoing.file_key(record);
+                let copy = worker
+                    .file_cache
+                    .begin(chosen.backend.number, &answer.response, key);
+                return Ok(ResponseSource::Backend(answer, copy));
+            }
             Err(Attempt::Final(refusal)) => return Err(refusal),
             Err(Attempt::Retry(refusal)) => last = Some(refusal),
         }
@@ -359,6 +382,7 @@ fn respond(
     answer: BackendResponse,
     outgoing: &OutgoingRequest,
     idle_limit: Option<Duration>,
+    copy: Option<Box<PartialFile>>,
 ) -> Result<Response<ResponseBody>, Refusal> {
     let BackendResponse {
         response,
@@ -386,6 +410,6 @@ fn respond(
     parts.version = Version::HTTP_11;
     Ok(Response::from_parts(
         parts,
-        ResponseBody::backend(body, connection, idle_limit),
+        ResponseBody::backend(body, connection, idle_limit, copy),
     ))
 }

@@ -226,6 +226,11 @@ impl Record {
         self.upstream = Some(upstream);
     }
 
+    /// Called if the response comes from the cache instead of the chosen backend.
+    pub(crate) fn on_cached_response(&mut self) {
+        self.status = Some(StatusCode::OK);
+    }
+
     /// When the request's head was read.
     pub(crate) fn started(&self) -> Instant {
         self.started

@@ -191,7 +191,7 @@ pub(crate) fn table(generation: Generation, routes: &[(&str, Route)]) -> Routing
             .collect(),
         api: None,
         former_apis: Vec::new(),
-        has_rules: false,
+        has_rules: routes.iter().any(|(_, route)| route.has_rules()),
         pages: [].into(),
     }
 }

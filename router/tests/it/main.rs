@@ -11,6 +11,8 @@ mod ejection;
 #[cfg(test)]
 mod faults;
 #[cfg(test)]
+mod file_cache;
+#[cfg(test)]
 mod forwarding;
 #[cfg(test)]
 mod harness;

@@ -160,6 +160,7 @@ fn serves(text: &str, path: &str, uri: &str) -> bool {
         data: None,
         php: None,
         mounts: Vec::new(),
+        is_immutable: false,
     });
     let visitor = Visitor {
         address: "10.1.2.3".parse().unwrap(),

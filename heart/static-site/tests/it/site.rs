@@ -49,6 +49,37 @@ async fn files_directories_and_types_are_served() {
 }
 
 #[tokio::test]
+async fn only_immutable_files_without_access_rules_are_cacheable() {
+    for (is_immutable, file, content, expected) in [
+        (true, "other", "", true),
+        (false, "other", "", false),
+        (true, "docs/.htaccess", "Require ip 127.0.0.1\n", false),
+        (true, "_headers", "/*\n  Basic-Auth: a:b\n", false),
+    ] {
+        let root = sample();
+        fs::write(root.path().join(file), content).unwrap();
+        let site = static_site::Site {
+            project: root.path().to_owned(),
+            document_root: "".into(),
+            package: None,
+            data: None,
+            php: None,
+            mounts: Vec::new(),
+            is_immutable,
+        };
+        let site = Site::serve(root, site).await;
+
+        let login = [(reqwest::header::AUTHORIZATION, "Basic YTpi")];
+        let response = site.get_with("/docs/", &login).await;
+
+        assert_eq!(response.status(), StatusCode::OK, "{file}");
+        let mark = response.headers().get("connection");
+        let is_marked = mark.is_some_and(|mark| mark == common::network::CACHEABLE);
+        assert_eq!(is_marked, expected, "{file}");
+    }
+}
+
+#[tokio::test]
 async fn missing_and_private_files_return_404() {
     let site = Site::start().await;
 
@@ -358,6 +389,7 @@ async fn links_are_followed_inside_the_application_only() {
         data: None,
         php: None,
         mounts: Vec::new(),
+        is_immutable: false,
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let refused = static_site::serve(&refused, listener, CancellationToken::new()).await;
@@ -491,6 +523,7 @@ impl Site {
             data: None,
             php: None,
             mounts: Vec::new(),
+            is_immutable: false,
         };
         Self::serve(root, site).await
     }

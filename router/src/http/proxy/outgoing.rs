@@ -15,6 +15,7 @@ use crate::config::ROUTER_SECRET_HEADER;
 use crate::connections::activity::Activity;
 use crate::connections::client::Client;
 use crate::http::bypass::BodyFraming;
+use crate::http::file_cache::FileKey;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
 use crate::http::upload::{RequestBody, Upload};
@@ -84,6 +85,16 @@ impl OutgoingRequest {
     /// The host as the client wrote it.
     pub(super) fn host(&self) -> Option<&HeaderValue> {
         self.headers.get(HOST)
+    }
+
+    /// The key for the cache of static files; none unless this is a plain `GET` whose backend is chosen.
+    pub(super) fn file_key(&self, record: &Record) -> Option<FileKey> {
+        if self.method != Method::GET || self.upload.is_some() {
+            return None;
+        }
+        let rules = record.in_flight()?.route().rules.as_deref();
+        let prefix = rules.and_then(|rules| rules.spec.strip.as_deref());
+        FileKey::new(self.target(), prefix.unwrap_or_default(), &self.headers)
     }
 
     /// Adds the secret for the local API proxy.

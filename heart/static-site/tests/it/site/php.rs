@@ -53,6 +53,7 @@ async fn site() -> Site {
         data: None,
         php: Some(php_fpm),
         mounts: Vec::new(),
+        is_immutable: false,
     };
     Site::serve(project, site).await
 }
@@ -175,6 +176,7 @@ async fn php_fpm_startup_failure_is_reported_immediately() {
         data: None,
         php: Some("/bin/false".into()),
         mounts: Vec::new(),
+        is_immutable: false,
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
 
@@ -216,6 +218,7 @@ async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
         data: Some(data.path().canonicalize().unwrap()),
         php: Some(php_fpm),
         mounts: Vec::new(),
+        is_immutable: false,
     };
     let site = Site::serve(project, site).await;
 
