@@ -10,6 +10,7 @@ use common::api::ApplicationView;
 use common::api::runs::{RUN, RunEnd, RunRequest, START, StartRun, Terminal, TerminalSize};
 use common::frames::{FrameKind, Frames, frame};
 use common::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName};
+use common::instance::{InstanceGoal, InstanceState};
 use futures_util::{StreamExt as _, stream};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::signal::unix::{SignalKind, signal};
@@ -42,12 +43,16 @@ pub(crate) struct RunArguments {
 /// Arguments of `pm app exec`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm app exec 12 -- ps aux
+  pm app exec shop --type worker -- ps aux
   pm app exec 12 -- sh
 `pm status APP` shows the numbers. The command shares the instance's limits, and ends with it at the latest.")]
 pub(crate) struct ExecArguments {
-    /// The instance's number.
-    instance: InstanceId,
+    /// An application, or the number of an instance.
+    #[arg(value_name = "APP|INSTANCE")]
+    target: ApplicationName,
+    /// Use a running instance of this type [default: the first type].
+    #[arg(long = "type", value_name = "TYPE")]
+    instance_type: Option<InstanceTypeName>,
     /// The program and its arguments, which no shell interprets.
     #[arg(required = true, last = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -96,8 +101,36 @@ pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
 
 /// Runs a command inside a running instance.
 pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> CommandResult {
-    let instance = arguments.instance;
-    let action = format!("run `{}` in instance {instance}", arguments.command[0]);
+    let (target, program) = (&arguments.target, &arguments.command[0]);
+    // With `--type`, a number is the name of an application.
+    let (application, instance) = match (target.as_str().parse(), &arguments.instance_type) {
+        (Ok(instance), None) => (application_of(connection, instance).await?, instance),
+        (_, instance_type) => {
+            let application = connection.application(target).await?;
+            let action = format!("run `{program}` in `{target}`");
+            let instance = running_instance(&application, instance_type.as_ref())
+                .map_err(|reason| CommandError::failed(action, reason))?;
+            (application.id, instance)
+        }
+    };
+    let action = format!("run `{program}` in instance {instance}");
+    let request = RunRequest {
+        command: arguments.command.clone(),
+        instance_type: None,
+        instance: Some(instance),
+        keeps_output: !io::stdout().is_terminal(),
+        skips_startup: false,
+        terminal: terminal(),
+    };
+    run_attached(connection, application, request, action).await
+}
+
+/// Finds the application of an instance, in any workspace.
+async fn application_of(
+    connection: &Connection,
+    instance: InstanceId,
+) -> CommandResult<ApplicationId> {
+    let action = format!("find instance {instance}");
     let applications = connection.client.applications(None, None).await;
     let applications = applications.map_err(connection.failed(action.clone()))?;
     let has_instance = |view: &&ApplicationView| {
@@ -111,15 +144,39 @@ pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> 
             "there is no such instance, or you may not see it; `pm status APP` lists the instances";
         return Err(CommandError::failed(action, reason));
     };
-    let request = RunRequest {
-        command: arguments.command.clone(),
-        instance_type: None,
-        instance: Some(instance),
-        keeps_output: !io::stdout().is_terminal(),
-        skips_startup: false,
-        terminal: terminal(),
+    Ok(application.id)
+}
+
+/// Chooses an instance of the current release that has a process, preferably one that has passed its start check.
+fn running_instance(
+    application: &ApplicationView,
+    wanted: Option<&InstanceTypeName>,
+) -> Result<InstanceId, String> {
+    let name = &application.name;
+    let Some(current) = application.versions.iter().find(|one| one.is_current) else {
+        return Err(format!(
+            "it has no current release; `pm why {name}` explains why"
+        ));
     };
-    run_attached(connection, application.id, request, action).await
+    let types = &current.instance_types;
+    let Some(instance_type) = types
+        .iter()
+        .find(|one| wanted.is_none_or(|wanted| one.name == *wanted))
+    else {
+        let names: Vec<&str> = types.iter().map(|one| one.name.as_str()).collect();
+        return Err(format!(
+            "it has no such instance type, only `{}`",
+            names.join("`, `")
+        ));
+    };
+    let type_name = &instance_type.name;
+    instance_type
+        .instances
+        .iter()
+        .filter(|one| one.goal == InstanceGoal::Running && one.pid.is_some())
+        .min_by_key(|one| one.state != InstanceState::Running)
+        .map(|one| one.id)
+        .ok_or_else(|| format!("no instance of `{type_name}` is running and awake; `pm run {name} --type {type_name} -- COMMAND` starts a new one"))
 }
 
 /// The user's terminal, unless input or output is redirected.

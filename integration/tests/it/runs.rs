@@ -10,6 +10,7 @@ use common::digest::Hasher;
 use integration::{DevProcess, PmOutput, TestApp, eventually, pm_program};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::json;
 use tokio::process::Command;
 
 /// How long a command may take here.
@@ -315,6 +316,36 @@ async fn exec_sees_the_files_of_the_running_instance() -> Result<()> {
         .await?
         .failure()?;
     assert!(gone.stderr.contains("no such instance"), "{gone:?}");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn exec_chooses_a_running_instance_by_application_and_type() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let mut shop = TestApp::command("shop", "sleep 1000")?;
+    let runtime = json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": "sleep 1000"}});
+    let types = ["mailer", "worker"]
+        .map(|name| json!({"name": name, "runtime": runtime, "standalone": true}));
+    shop.set("/instances", json!(types))?;
+    dev.pm(&["deploy", shop.argument()?]).await?.success()?;
+    let view = dev.application("shop").await?;
+    let types = &view.versions[0].instance_types;
+    let exec = |flag| ["exec", "shop", flag, "--", "printenv", "PM_INSTANCE"];
+
+    let first = dev
+        .pm(&["exec", "shop", "--", "printenv", "PM_INSTANCE"])
+        .await?
+        .success()?;
+    let worker = dev.pm(&exec("--type=worker")).await?.success()?;
+    let unknown = dev.pm(&exec("--type=web")).await?.failure()?;
+    dev.pm(&["scale", "shop", "worker=0"]).await?.success()?;
+    let stopped = dev.pm(&exec("--type=worker")).await?.failure()?;
+
+    assert_eq!(first.stdout.trim(), types[0].instances[0].id.to_string());
+    assert_eq!(worker.stdout.trim(), types[1].instances[0].id.to_string());
+    assert!(unknown.stderr.contains("`mailer`, `worker`"), "{unknown:?}");
+    assert!(stopped.stderr.contains("pm run shop"), "{stopped:?}");
     dev.mark_passed();
     Ok(())
 }
