@@ -255,6 +255,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         statistics: Arc::clone(&api.statistics),
     }));
     tasks.spawn(duties.clone().run(Autoscaling {
+        waker: api.one_offs.waker(),
         proposer: proposer.clone(),
         replica: Arc::clone(&api.replica),
         statistics: Arc::clone(&api.statistics),

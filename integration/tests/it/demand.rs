@@ -151,3 +151,39 @@ async fn autoscaling_follows_traffic_and_backlog_without_losing_requests() -> Re
     dev.mark_passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn a_failing_backlog_url_is_explained_and_a_worker_starts_despite_sleep() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let server = format!(
+        "python3 -m http.server -d {} %(port)d",
+        dev.shared().display()
+    );
+    let mut shop = TestApp::command("shop", &server)?;
+    let runtime = |command: &str| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": command}});
+    shop.set("/instances", json!([
+        {"name": "web", "runtime": runtime(&server), "sleep": "5s"},
+        {"name": "worker", "runtime": runtime("sleep 1000"), "standalone": true, "scale": {"min": 0, "max": 2, "url": "/backlog", "backlog": 1}},
+    ]))?;
+    dev.pm(&["deploy", shop.argument()?]).await?.success()?;
+    // This one starts later, so once it sleeps, `web` has had no visitor for long enough.
+    let mut old = TestApp::command("old", &server)?;
+    old.set("/instances/0/sleep", json!("5s"))?;
+    dev.pm(&["deploy", old.argument()?]).await?.success()?;
+    wait_asleep(&dev).await?;
+
+    eventually("`pm why` reports the failure", || async {
+        let reason = dev.pm(&["why", "shop"]).await.ok()?.stdout;
+        reason
+            .contains("`scale.url`: the response was 404")
+            .then_some(())
+    })
+    .await?;
+    fs::write(dev.shared().join("backlog"), "2")?;
+
+    wait_for_quantity(&dev, "worker", 2).await?;
+    let reason = dev.pm(&["why", "shop"]).await?.success()?.stdout;
+    assert!(!reason.contains("404 Not Found"), "{reason}");
+    dev.mark_passed();
+    Ok(())
+}

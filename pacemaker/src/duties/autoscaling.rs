@@ -1,5 +1,7 @@
 //! The duty that measures the instance types with `scale`, and changes their quantities as the core decides.
 
+pub(crate) mod backlog;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use common::node::{Node, NodeState};
 use common::statistics::{Subject, Window};
 use common::time::Span;
 use futures_util::future::join_all;
-use pacemaker_client::Connections;
+use pacemaker_client::Waker;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::applications::autoscale::{Demand, ScaledType, Scaler, WINDOW};
@@ -24,9 +26,6 @@ use crate::raft::Proposer;
 /// The time between two decisions, and the longest wait for a `url`.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The longest response of a `url`: a number, and perhaps a line ending.
-const NUMBER_MAX_BYTES: usize = 32;
-
 /// The share of a node's memory that new instances may fill, in percent. The rest is for deployments and bursts.
 const MEMORY_PERCENT: u64 = 85;
 
@@ -39,6 +38,7 @@ pub(crate) struct Autoscaling {
     pub(crate) proposer: Proposer,
     pub(crate) replica: Arc<Replica>,
     pub(crate) statistics: Arc<Rounds>,
+    pub(crate) waker: Waker,
 }
 
 type Scalers = BTreeMap<(ApplicationId, InstanceTypeName), Scaler>;
@@ -61,7 +61,7 @@ impl Duty for Autoscaling {
             return AttemptOutcome::Done;
         }
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
-        let backlogs = join_all(types.iter().map(backlog));
+        let backlogs = join_all(types.iter().map(|one| backlog::query(one, &self.waker)));
         let (measured, backlogs) = tokio::join!(
             self.measure(Some(SeriesGrouping::InstanceType), &nodes),
             backlogs
@@ -73,7 +73,7 @@ impl Duty for Autoscaling {
             let scaler = scalers
                 .entry(key)
                 .or_insert_with_key(|key| before.remove(key).unwrap_or_default());
-            let (demand, memory) = demand(scaled, &measured, backlog);
+            let (demand, memory) = demand(scaled, &measured, backlog.unwrap_or(None));
             let Some(decision) = scaler.decide(scaled, demand, self.replica.now()) else {
                 continue;
             };
@@ -169,27 +169,4 @@ fn reserve_memory(
         }
     }
     wanted - u32::try_from(remaining).unwrap_or(wanted)
-}
-
-/// The number that the `url` of a type returns; none without one, or without a valid response.
-async fn backlog(scaled: &ScaledType) -> Option<u64> {
-    let (path, (address, host)) = scaled.scale.url.as_ref().zip(scaled.site.as_ref())?;
-    let client = Connections::plain().ok()?;
-    let request = client
-        .get(format!("http://{address}{path}"))
-        .header(http::header::HOST, host)
-        .timeout(INTERVAL);
-    let body = async {
-        let (mut response, mut body) = (request.send().await?.error_for_status()?, Vec::new());
-        while let Some(chunk) = response
-            .chunk()
-            .await?
-            .filter(|_| body.len() <= NUMBER_MAX_BYTES)
-        {
-            body.extend(chunk);
-        }
-        Ok::<_, reqwest::Error>(body)
-    };
-    let body = body.await.inspect_err(|error| tracing::debug!(application = %scaled.application, %error, "could not ask for the number of waiting tasks"));
-    std::str::from_utf8(&body.ok()?).ok()?.trim().parse().ok()
 }

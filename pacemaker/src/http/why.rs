@@ -8,6 +8,7 @@ use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
 
+use crate::duties::autoscaling::backlog;
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
@@ -42,7 +43,14 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
         let for_job = job.and_then(|id| state.explain_job(id, &reports));
         for_application.or(for_instance).or(for_job)
     });
-    explanation.ok_or_else(not_found)
+    let mut explanation = explanation.ok_or_else(not_found)?;
+    if let Some(id) = application {
+        let mut types = api.read(State::scaled_types);
+        types.retain(|scaled| scaled.application == id);
+        let failures = backlog::describe_failures(&types, &api.one_offs.waker()).await;
+        explanation.lines.extend(failures);
+    }
+    Ok(explanation)
 }
 
 /// The place that the subject belongs to; none if the subject does not exist.

@@ -10,8 +10,8 @@ use common::public_url::RouterPorts;
 use common::secret::Secret;
 use host::error_chain;
 use http::StatusCode;
-use pacemaker_client::Connections;
 use pacemaker_client::tls::Tls;
+use pacemaker_client::{Connections, Waker};
 use pacemaker_core::command::Rejection;
 use pacemaker_core::instances::ClientPurpose;
 
@@ -63,6 +63,11 @@ pub(crate) enum OneOffError {
 }
 
 impl OneOffs {
+    /// Wakes sleeping instances through the same connections.
+    pub(crate) fn waker(&self) -> Waker {
+        Waker::new(self.nodes.clone(), &self.node_token)
+    }
+
     /// A number that no other instance has.
     pub(crate) fn number() -> Result<InstanceId, OneOffError> {
         Ok(InstanceId(FIRST_ONE_OFF | (getrandom::u64()? >> 16)))

@@ -3,11 +3,10 @@
 
 mod rule;
 
-use std::net::SocketAddr;
-
 use common::application::{InstanceTypeSpec, ScaleSpec};
 use common::id::{ApplicationId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::InstanceState;
+use common::routing_table::Backend;
 use serde::{Deserialize, Serialize};
 
 use super::checks::check_idle;
@@ -46,8 +45,8 @@ pub struct ScaledType {
     pub memory: Option<u64>,
     /// The nodes that could run more.
     pub nodes: Vec<NodeId>,
-    /// The address and hostname of an instance that answers its `url`.
-    pub site: Option<(SocketAddr, String)>,
+    /// An instance that answers its `url`, and its hostname.
+    pub site: Option<(Backend, String)>,
 }
 
 /// Sets the quantity of a type, as its load demands.
@@ -145,7 +144,7 @@ impl State {
             .find(|one| one.is_public());
         let site = site.and_then(|site| {
             Some((
-                self.backends(version, site).first()?.address,
+                self.backends(version, site).into_iter().next()?,
                 self.internal_host(application, version, site)?,
             ))
         });

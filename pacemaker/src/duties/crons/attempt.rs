@@ -12,7 +12,6 @@ use common::application::{CronMethod, renewal};
 use common::id::{InstanceId, RunId};
 use common::time::Span;
 use http::Method;
-use pacemaker_client::Waker;
 use pacemaker_core::crons::{CronCall, CronTarget};
 use pacemaker_core::records::crons::CronResult;
 use tokio::net::TcpStream;
@@ -261,7 +260,7 @@ impl Caller {
     /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
     async fn wake(&self, target: CronTarget) -> Option<Duration> {
         let sleep = self.context.read(|state| state.sleep_of(target.instance))?;
-        let waker = Waker::new(self.one_offs.nodes.clone(), &self.one_offs.node_token);
+        let waker = self.one_offs.waker();
         waker.wake(target.instance, target.address, &sleep).await;
         Some(renewal(sleep.after).duration())
     }
