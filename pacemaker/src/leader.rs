@@ -222,10 +222,10 @@ impl LeaderLoop {
     /// Runs until `shutdown`.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let mut changes = self.replica.changes();
-        let mut interval = host::ticker(TICK_INTERVAL);
-        let mut observe_timer = host::ticker(TICK_INTERVAL);
-        let mut probe_timer = host::ticker(probe::CHECK_INTERVAL);
-        let mut reach_timer = host::ticker(reach_checks::INTERVAL);
+        let mut interval = host::aligned_ticker(TICK_INTERVAL);
+        let mut observe_timer = host::aligned_ticker(TICK_INTERVAL);
+        let mut probe_timer = host::aligned_ticker(probe::CHECK_INTERVAL);
+        let mut reach_timer = host::aligned_ticker(reach_checks::INTERVAL);
         let mut deadline = None;
         let mut last_pass = Instant::now();
         loop {

@@ -49,7 +49,7 @@ impl AddressWatcher {
     }
 
     async fn poll_loop(&mut self) {
-        let mut interval = host::ticker(POLL_INTERVAL);
+        let mut interval = host::aligned_ticker(POLL_INTERVAL);
         let mut had_address = false;
         loop {
             interval.tick().await;

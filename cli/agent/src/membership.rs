@@ -196,7 +196,7 @@ impl Membership {
 
     /// Renews the certificate some time after half of its life.
     pub(crate) async fn renew(self) -> Result<(), Infallible> {
-        let mut interval = host::ticker(RENEWAL_POLL_INTERVAL);
+        let mut interval = host::aligned_ticker(RENEWAL_POLL_INTERVAL);
         let mut not_before = Instant::now();
         let mut failures = 0;
         loop {

@@ -13,7 +13,7 @@ type Runtimes = BTreeMap<PluginName, Vec<String>>;
 
 /// Waits until this machine offers other runtimes than the `known` ones, and returns them.
 pub(crate) async fn next_change(known: &Runtimes) -> Runtimes {
-    let mut ticker = host::ticker(POLL_INTERVAL);
+    let mut ticker = host::aligned_ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
         let search = tokio::task::spawn_blocking(|| {

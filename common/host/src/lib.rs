@@ -25,6 +25,6 @@ pub use listeners::listeners_of;
 pub use mount::check_mounted;
 pub use removal::remove_if_present;
 pub use size::directory_size;
-pub use tasks::{blocking, ticker};
+pub use tasks::{aligned_ticker, blocking, next_aligned_tick, ticker};
 pub use tcp::{TCP_LISTEN, TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
 pub use terminal::printable;

@@ -1,9 +1,10 @@
 //! Blocking work and regular checks in asynchronous code.
 
 use std::io;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use tokio::time::{Interval, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 /// Runs work on a thread that may block.
 ///
@@ -23,4 +24,44 @@ pub fn ticker(period: Duration) -> Interval {
     let mut interval = tokio::time::interval(period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     interval
+}
+
+/// A [`ticker`] for checks that run all the time. All of these tick at multiples of their period since the same
+/// instant, because waking an idle process costs more than most checks do.
+///
+/// The second tick, and the one after a stall, can come sooner than `period`, so this cannot limit a rate.
+#[must_use]
+pub fn aligned_ticker(period: Duration) -> Interval {
+    let mut interval = tokio::time::interval_at(next_aligned_tick(period) - period, period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    interval
+}
+
+/// The next tick of every [`aligned_ticker`] with this period.
+#[must_use]
+pub fn next_aligned_tick(period: Duration) -> Instant {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let (origin, now) = (*ORIGIN, Instant::now());
+    let since_last = now.duration_since(origin).as_nanos() % period.as_nanos();
+    now + period - Duration::from_nanos(u64::try_from(since_last).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn aligned_tickers_tick_immediately_and_then_together() {
+        let period = Duration::from_millis(10);
+        let mut early = aligned_ticker(period);
+        let created = Instant::now();
+
+        let first = early.tick().await;
+        let mut late = aligned_ticker(period * 2);
+        late.tick().await;
+        let distance = late.tick().await - first;
+
+        assert!(first <= created);
+        assert_eq!(distance.as_nanos() % period.as_nanos(), 0);
+    }
 }

@@ -70,7 +70,7 @@ impl Reporter {
     pub(crate) async fn run(mut self) {
         let incarnation = getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()));
         let mut sequence = 0;
-        let mut ticker = host::ticker(REPORT_INTERVAL.duration());
+        let mut ticker = host::aligned_ticker(REPORT_INTERVAL.duration());
         let mut is_acked = true;
         let mut overloads = overload::Overloads::default();
         let missing = watch_programs(self.assignments.clone(), self.context.directories.clone());

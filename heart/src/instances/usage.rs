@@ -72,7 +72,7 @@ impl UsageMonitor {
 
     /// Measures until the agent shuts down.
     pub(crate) async fn run(mut self) {
-        let mut ticker = host::ticker(POLL_INTERVAL);
+        let mut ticker = host::aligned_ticker(POLL_INTERVAL);
         let mut runs: BTreeMap<InstanceId, WatchedRun> = BTreeMap::new();
         let mut rounds = 0_u32;
         loop {

@@ -3,7 +3,7 @@
 //! A version is never forgotten before the agent restarts: a program that is being updated, or is slow to print its
 //! version, must not cost running applications their node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::SystemTime;
@@ -70,10 +70,13 @@ fn languages() -> impl Iterator<Item = (&'static str, &'static Language)> {
 }
 
 fn modified() -> Vec<SystemTime> {
-    let paths = languages()
+    // All languages share the directories of `PATH`.
+    let paths: BTreeSet<PathBuf> = languages()
         .flat_map(|(_, language)| language.directories())
-        .chain(PACKAGE_DATABASES.map(PathBuf::from));
+        .chain(PACKAGE_DATABASES.map(PathBuf::from))
+        .collect();
     paths
+        .iter()
         .filter_map(|path| path.metadata().ok()?.modified().ok())
         .collect()
 }

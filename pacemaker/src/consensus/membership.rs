@@ -112,7 +112,7 @@ impl Members {
 
     async fn run_membership(&self, stop: &CancellationToken) {
         let mut changes = self.replica.changes();
-        let mut interval = host::ticker(CHECK_INTERVAL);
+        let mut interval = host::aligned_ticker(CHECK_INTERVAL);
         loop {
             let checked_at = Instant::now();
             changes.mark_unchanged();

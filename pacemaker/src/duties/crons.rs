@@ -209,7 +209,7 @@ impl CronLoop {
 
     /// Runs one pass, and returns the latest time for the next one.
     async fn tick(&mut self) -> Instant {
-        let latest = Instant::now() + TICK_INTERVAL;
+        let latest = host::next_aligned_tick(TICK_INTERVAL);
         let Some((status, since)) = self.leading else {
             // A leader that has not caught up yet will do so soon.
             let is_leader = self.parts.proposer.status().is_leader;

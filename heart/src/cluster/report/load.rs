@@ -4,19 +4,37 @@ mod cgroup;
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use common::assignment::Load;
+use parking_lot::Mutex;
 
 use crate::machine::control_groups::ROOT;
+
+/// How long a reading of memory and processors is reused. It takes a dozen files, and reports and statistics together
+/// ask three times a second. Just under a second, so that each second of the statistics has its own.
+const READING_TTL: Duration = Duration::from_millis(900);
+
+static LAST_READING: Mutex<Option<(Instant, Load)>> = Mutex::new(None);
 
 /// Reads the machine's load. Unreadable values are zero.
 #[must_use]
 pub fn read(data_directory: &Path) -> Load {
+    let disk = rustix::fs::statvfs(data_directory);
+    let mut last = LAST_READING.lock();
+    last.take_if(|(at, _)| at.elapsed() >= READING_TTL);
+    let (_, load) = last.get_or_insert_with(|| (Instant::now(), read_memory_and_processors()));
+    Load {
+        disk_available: disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+        ..*load
+    }
+}
+
+fn read_memory_and_processors() -> Load {
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = cgroup::Memory::read(&memberships, Path::new(ROOT));
-    let disk = rustix::fs::statvfs(data_directory);
     let bounded =
         |machine: u64, group: Option<u64>| group.map_or(machine, |group| group.min(machine));
     Load {
@@ -25,7 +43,7 @@ pub fn read(data_directory: &Path) -> Load {
         cpus: std::thread::available_parallelism()
             .map_or(1, |count| u32::try_from(count.get()).unwrap_or(u32::MAX)),
         load_milli: load_milli(&load),
-        disk_available: disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+        disk_available: 0,
     }
 }
 

@@ -19,6 +19,9 @@ impl Members {
     /// Hands over the cluster if this pacemaker leads it, has too little room on its disk, and another has more.
     /// Returns true if another took over.
     pub(super) async fn yield_if_full(&self, group: &Group) -> bool {
+        if group.members.len() <= 1 {
+            return false;
+        }
         let local_free = self.local_status().disk_available;
         let Some(local_free) = local_free.filter(|free| *free < LOW_SPACE_BYTES) else {
             return false;

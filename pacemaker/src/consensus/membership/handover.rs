@@ -66,6 +66,8 @@ impl Members {
             let group = self.proposer.group();
             if group.members.len() <= 1 {
                 self.record_cut_off(None);
+                self.proposer.group_changed(&group).await;
+                ticker.reset();
                 continue;
             }
             let statuses = self.query_all(&group, CHECK_INTERVAL).await;

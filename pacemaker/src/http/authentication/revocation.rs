@@ -53,7 +53,7 @@ pub(crate) async fn until_revoked(
 
 /// Resolves when the caller's rights have ended.
 async fn revocation(replica: Arc<Replica>, caller: Caller) -> Failure {
-    let mut interval = host::ticker(POLL_INTERVAL);
+    let mut interval = host::aligned_ticker(POLL_INTERVAL);
     loop {
         interval.tick().await;
         match &caller {
