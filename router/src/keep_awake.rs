@@ -12,7 +12,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Renews the leases of backends with requests in flight, until `shutdown`.
 pub(crate) async fn run(tables: Arc<Tables>, shutdown: CancellationToken) {
-    let mut ticker = host::ticker(CHECK_INTERVAL);
+    let mut ticker = host::aligned_ticker(CHECK_INTERVAL);
     while shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
         for backend in tables.with_registry(|registry| registry.to_keep_awake()) {
             if backend

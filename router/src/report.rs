@@ -13,7 +13,7 @@ use common::id::{InstanceId, NodeId};
 use common::protocol::ProtocolVersion;
 use common::public_url::RouterPorts;
 use pacemaker_client::Client;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::random;
@@ -77,7 +77,7 @@ pub(crate) async fn run(
             }
         };
         tokio::select! {
-            _ = timeout(REPORT_INTERVAL.duration(), change) => {}
+            _ = timeout_at(host::next_aligned_tick(REPORT_INTERVAL.duration()), change) => {}
             () = shutdown.cancelled() => return,
         }
     }

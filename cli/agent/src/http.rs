@@ -103,7 +103,10 @@ impl ServedRoutes {
             None => self.missing.push(name),
         }
         let routes = self.roles.iter().map(|role| role.routes.clone());
-        self.routes = routes.fold(Router::new(), Router::merge);
+        // Adding the fallback copies all routes, so it must not happen for each request.
+        self.routes = routes
+            .fold(Router::new(), Router::merge)
+            .fallback(return_unrouted);
     }
 }
 
@@ -113,6 +116,7 @@ impl Port {
     /// Creates a port that waits for these roles.
     pub(crate) fn expecting(roles: &[&'static str]) -> Self {
         let served = ServedRoutes {
+            routes: Router::new().fallback(return_unrouted),
             expected: roles.to_vec(),
             ..ServedRoutes::default()
         };
@@ -238,8 +242,7 @@ impl Port {
         let mut changes = self.served.subscribe();
         loop {
             let served = changes.borrow_and_update().clone();
-            let routes = served.routes.fallback(return_unrouted);
-            let mut response = match routes.oneshot(request).await {
+            let mut response = match served.routes.oneshot(request).await {
                 Ok(response) => response,
                 Err(never) => match never {},
             };

@@ -208,7 +208,12 @@ impl Writer {
     /// Writes changes until the journal is dropped, then once more what is left.
     fn run(mut self, changes: &Receiver<Change>) {
         loop {
-            let is_closed = match changes.recv_timeout(RETRY_AFTER) {
+            let wait = if self.pending.is_empty() {
+                Duration::MAX
+            } else {
+                RETRY_AFTER
+            };
+            let is_closed = match changes.recv_timeout(wait) {
                 Ok(change) => {
                     for change in std::iter::once(change).chain(changes.try_iter()) {
                         self.pending.insert(change.instance, change.entry);
