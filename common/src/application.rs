@@ -246,6 +246,12 @@ pub struct SandboxSpec {
     pub after: Vec<InstanceTypeName>,
     /// True if the package has a layer with Debian packages.
     pub has_apt: bool,
+    /// True if it has own networks even without an image or a port.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_network: bool,
+    /// The other applications of the workspace that reach it by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow_from: Vec<ApplicationName>,
 }
 
 impl SandboxSpec {

@@ -33,6 +33,7 @@ pub mod launch;
 pub mod log_drain;
 pub mod log_lines;
 pub mod manifest;
+pub mod mesh;
 pub mod metrics;
 pub mod network;
 pub mod node;

@@ -1,9 +1,12 @@
 //! The own network of an instance, and the names that lead out of it.
 
+use std::net::IpAddr;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::id::InstanceTypeName;
+use crate::id::{InstanceId, InstanceTypeName};
+use crate::time::Span;
 
 /// The network of a process, in its node's assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -22,7 +25,7 @@ pub struct AssignedNetwork {
 }
 
 /// A type or a service, as a process in its own network reaches it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Peer {
     /// Its names, the usual one first.
     pub names: Vec<String>,
@@ -33,4 +36,27 @@ pub struct Peer {
     /// True if connections must be closed when its target changes, because the old one may be dead or replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fails_over: bool,
+    /// The instances behind the name of a type. Older hearts and forwarders know only `targets`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<PeerInstance>,
+    /// True for a type with own networks, whose other ports are reachable too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_ports: bool,
+    /// The time without connections after which its instances sleep.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Span>,
+    /// The port of a managed server on the same machine, which needs no relay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_port: Option<u16>,
+}
+
+/// An instance of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PeerInstance {
+    /// Its ID.
+    pub id: InstanceId,
+    /// The address of its node.
+    pub node: IpAddr,
+    /// Its allocated port, unless it is standalone.
+    pub port: Option<u16>,
 }

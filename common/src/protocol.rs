@@ -28,7 +28,7 @@ impl ProtocolVersion {
     /// that stays unavailable until it is restored or given up.
     pub const THIRD: Self = Self(3);
     /// Adds jobs for backups, restores and moves, sets of backups, archives that outlive a failover, the heartbeat,
-    /// the firewall, and public addresses.
+    /// the firewall, public addresses, and tunnels.
     pub const FOURTH: Self = Self(4);
     /// The version of this program.
     pub const CURRENT: Self = Self::FOURTH;

@@ -22,6 +22,9 @@ pub const SLOT_VARIABLE: &str = "SERVER_PLACE";
 /// Its value on the other nodes than the primary's.
 pub const STANDBY_SLOT: &str = "standby";
 
+/// The variable that is set for a managed server for which no standby is wanted. Clients connect to it directly.
+pub const DIRECT_VARIABLE: &str = "SERVER_DIRECT";
+
 /// The prefix of the pseudo-version with which a node names the ICU library of its PostgreSQL.
 pub const ICU_PREFIX: &str = "icu-";
 

@@ -155,6 +155,9 @@ fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn 
         node: Ipv4Addr::LOCALHOST.into(),
         instance_ports: (20_000, 30_000),
         tcp_ports: Vec::new(),
+        has_veth: true,
+        heart: config.data_dir.clone(),
+        directory: config.data_dir.clone(),
     });
     Ok(Some(sandbox))
 }

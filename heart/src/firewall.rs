@@ -5,7 +5,7 @@
 //! `other_firewalls` the exceptions that ufw, Docker and firewalld need.
 
 mod other_firewalls;
-mod tables;
+pub(crate) mod tables;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,6 +16,7 @@ use common::assignment::Assignment;
 use common::id::InstanceId;
 use common::network::Network;
 use nix::unistd::geteuid;
+use pacemaker_client::dialer::tunnel_directory;
 use parking_lot::Mutex;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
 use tokio::net::UdpSocket;
@@ -40,6 +41,8 @@ pub(crate) struct Firewall {
     ports_table: Option<String>,
     /// The file with the boot ID and the machine's interfaces, if this heart has turned forwarding on.
     forwarding_record: PathBuf,
+    /// The directory of the tunnel, which keeps a copy of the rules.
+    tunnel: PathBuf,
     state: Mutex<FirewallState>,
     /// A separate lock, so that a slow `firewall-cmd` does not delay ordinary instances.
     has_own_networks: Mutex<bool>,
@@ -62,6 +65,7 @@ impl Firewall {
         Self {
             ports_table: (!config.instance_address.is_loopback()).then_some(name),
             forwarding_record: Directories::new(config.data_dir.clone()).forwarding_record(),
+            tunnel: tunnel_directory(&config.data_dir),
             state: Mutex::default(),
             has_own_networks: Mutex::default(),
             failure: watch::Sender::default(),
@@ -124,21 +128,16 @@ impl Firewall {
         let Some(name) = &self.ports_table else {
             return;
         };
-        let obstacle = if !geteuid().is_root() {
-            Some(
-                "its agent is not root: close them with another firewall, and run `pm cluster firewall open`",
-            )
-        } else {
-            find_tool("nft")
-                .is_none()
-                .then_some("it lacks nftables: run `pm runtime add network`")
-        };
         let table = Table::ports(
             name,
             state.ports.values().copied().collect(),
             &state.admitted,
         );
-        let failure = match obstacle {
+        table.save(&self.tunnel.join("ports.nft"));
+        let failure = match obstacle() {
+            Some(obstacle) if !geteuid().is_root() => Some(format!(
+                "{obstacle}: close them with another firewall, and run `pm cluster firewall open`"
+            )),
             Some(obstacle) => Some(obstacle.to_owned()),
             None if state.installed.as_ref() == Some(&table) => None,
             None => table.install().err().map(|error| error.to_string()),
@@ -150,6 +149,7 @@ impl Firewall {
 
     fn apply_forwarding(&self) -> io::Result<()> {
         Table::own_networks().install()?;
+        Table::own_networks().save(&self.tunnel.join("own-networks.nft"));
         let boot_id = ProcessIdentity::current()?.boot_id;
         let is_off = fs::read_to_string(FORWARDING)?.trim() == "0";
         if is_off {
@@ -169,6 +169,17 @@ impl Firewall {
             tracing::warn!(%error, "could not let own networks pass the machine's firewall");
         }
         Ok(())
+    }
+}
+
+/// The reason why this process cannot change the firewall.
+pub(crate) fn obstacle() -> Option<&'static str> {
+    if geteuid().is_root() {
+        find_tool("nft")
+            .is_none()
+            .then_some("it lacks nftables: run `pm runtime add network`")
+    } else {
+        Some("its agent is not root")
     }
 }
 

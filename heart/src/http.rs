@@ -44,7 +44,7 @@ pub(crate) fn routes(
     token_hashes: Vec<String>,
 ) -> (Router, mpsc::Receiver<WakeRequest>) {
     let gate = Gate::new(token_hashes);
-    let (wake_routes, requests) = wake::routes(gate.clone());
+    let (wake_routes, requests) = wake::routes(gate.clone(), executor);
     let runs = Runs {
         executor: executor.clone(),
         permits: one_off::permits(),

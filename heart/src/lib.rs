@@ -29,6 +29,7 @@ pub mod crash_point;
 mod firewall;
 pub mod instances;
 pub mod machine;
+pub mod mesh;
 mod output;
 mod packages;
 pub mod process;

@@ -9,6 +9,7 @@ use common::metrics::Names;
 use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use pacemaker_client::Connections;
+use pacemaker_client::dialer::Dialer;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
@@ -332,7 +333,9 @@ fn start_data_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
 
 fn node_requests(config: &Config) -> Result<NodeRequests, Error> {
     Ok(NodeRequests {
-        connections: Connections::new(config.tls.as_ref()).map_err(Error::Pacemakers)?,
+        connections: Connections::new(config.tls.as_ref())
+            .map_err(Error::Pacemakers)?
+            .with_dialer(Dialer::for_role(&config.data_dir)),
         token: Secret::new(config.node_token.clone()),
     })
 }

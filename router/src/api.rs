@@ -97,7 +97,7 @@ async fn probe(
         .iter()
         .filter(|backend| requested.contains(&backend.instance))
         .take(PROBES_MAX);
-    join_all(backends.map(|backend| backend.reach.probe(backend.address))).await;
+    join_all(backends.map(|backend| backend.reach.probe(&shared.dialer, backend.address))).await;
     shared.tables.changed.notify_one();
     StatusCode::NO_CONTENT
 }

@@ -234,6 +234,9 @@ impl WorkerContext {
             let reclaimed = self.bodies.reclaim(now, limit);
             statistics.responses_stalled.add(reclaimed);
             worker.pool.sweep(Instant::now());
+            if let Some(mesh) = worker.shared.dialer.mesh() {
+                worker.pool.mesh.set(mesh.generation);
+            }
             self.ports.reconcile(worker);
             if let Some(log) = &worker.log {
                 log.flush(Instant::now());

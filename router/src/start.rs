@@ -11,6 +11,7 @@ use common::metrics::Names;
 use common::public_url::RouterPorts;
 use common::statistics::Counters;
 use http::HeaderValue;
+use pacemaker_client::dialer::Dialer;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -126,6 +127,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         None => (Vec::new(), None),
     };
     let shared = Arc::new(Shared {
+        dialer: Dialer::for_role(&config.data_dir),
         tables: Arc::new(tables),
         statistics: (0..workers).map(|_| WorkerStatistics::default()).collect(),
         log,
@@ -179,7 +181,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 fn load_table(config: &Config, workers: usize, tally_sender: TallySender) -> (Tables, TableFile) {
     let file = TableFile::in_directory(&config.data_dir);
     let tables = Tables::new(workers, config.cluster.clone(), tally_sender).with_age(file.age());
-    let waker = config.client.waker().inspect_err(|error| {
+    let waker = config.client.waker(Dialer::for_role(&config.data_dir)).inspect_err(|error| {
         tracing::error!(%error, "could not set up connections to hearts: sleeping instances cannot be woken");
     });
     tables.with_registry(|registry| {

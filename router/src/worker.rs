@@ -13,6 +13,7 @@ use arc_swap::{ArcSwap, Cache};
 use common::id::Generation;
 use common::network::Network;
 use http::HeaderValue;
+use pacemaker_client::dialer::Dialer;
 use rustls::ServerConfig;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) statistics: Box<[WorkerStatistics]>,
     pub(crate) log: Option<AccessLog>,
     pub(crate) limits: Limits,
+    pub(crate) dialer: Dialer,
     pub(crate) trusted_clients: Vec<Network>,
     /// The public address, on which the TCP ports of applications are opened too.
     pub(crate) address: IpAddr,

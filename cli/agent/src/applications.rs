@@ -61,6 +61,7 @@ pub fn stop_all(heart: &Path) -> Result<usize, Error> {
         .build()
         .map_err(|error| Error::new("start the runtime", error))?
         .block_on(stop(&running))?;
+    heart::mesh::stop(heart).map_err(|error| Error::new("stop the tunnel", error))?;
     Ok(running.len())
 }
 

@@ -145,6 +145,16 @@ impl Start<'_> {
 
     /// Roles that serve requests start first, because they depend on no others.
     async fn all(&mut self, stored: handover::StoredListeners) -> Result<(), Error> {
+        if !self.plan.advertised.instances.is_loopback() {
+            let keeper = heart::mesh::TunnelKeeper::start(
+                &self.directory.role("heart"),
+                self.identity.node,
+                self.plan.instance_ports.0.clone(),
+            )
+            .await;
+            let following = keeper.follow(self.client.clone(), self.starter.shutdown.clone());
+            self.starter.roles.watch("tunnel", tokio::spawn(following));
+        }
         if self.plan.roles.contains(&Role::Heart) {
             self.heart().await?;
         }

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod check;
 mod disk;
+mod encrypt;
 mod firewall;
 pub(crate) mod hostname;
 pub(crate) mod init;
@@ -39,6 +40,8 @@ pub(crate) enum ClusterVerb {
         #[command(subcommand)]
         change: Option<firewall::FirewallVerb>,
     },
+    /// Encrypt the traffic of applications between the machines, without losing a request.
+    Encrypt(encrypt::EncryptArguments),
     /// Show what takes disk space, by machine and application.
     Disk,
     /// Spread the instances evenly over the machines, one at a time and without losing a request.
@@ -129,6 +132,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandR
         ClusterVerb::Bucket(arguments) => store::run(connection, arguments).await,
         ClusterVerb::Status => status::run(connection).await,
         ClusterVerb::Check(arguments) => check::run(connection, arguments).await,
+        ClusterVerb::Encrypt(arguments) => encrypt::run(connection, arguments).await,
         ClusterVerb::Firewall { change } => firewall::run(connection, change.as_ref()).await,
         ClusterVerb::Disk => disk::run(connection).await,
         ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,

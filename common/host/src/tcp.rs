@@ -8,6 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 pub const TCP_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 /// The state of a socket that waits for connections. A table lists these first.
 pub const TCP_LISTEN: u8 = 0x0A;
+/// The state of an open connection.
+pub const TCP_ESTABLISHED: u8 = 0x01;
 /// The state of a closed connection, whose user and inode are unknown.
 pub const TCP_TIME_WAIT: u8 = 0x06;
 
@@ -16,6 +18,8 @@ pub const TCP_TIME_WAIT: u8 = 0x06;
 pub struct TcpSocket {
     /// The address on this machine.
     pub local: SocketAddr,
+    /// The address of its other end.
+    pub remote: IpAddr,
     /// The state, such as [`TCP_LISTEN`].
     pub state: u8,
     /// The ID of the user to whom it belongs.
@@ -46,7 +50,8 @@ fn parse(line: &str) -> Option<TcpSocket> {
     let (address, port) = fields.nth(1)?.rsplit_once(':')?;
     Some(TcpSocket {
         local: SocketAddr::new(parse_address(address)?, u16::from_str_radix(port, 16).ok()?),
-        state: u8::from_str_radix(fields.nth(1)?, 16).ok()?,
+        remote: parse_address(fields.next()?.rsplit_once(':')?.0)?,
+        state: u8::from_str_radix(fields.next()?, 16).ok()?,
         // The queues, the timer and the retransmits come first, and the timeout between the two.
         user: fields.nth(3)?.parse().ok()?,
         inode: fields.nth(1)?.parse().ok()?,
@@ -98,6 +103,7 @@ mod tests {
         let line = "   1: 0100007F:9C40 0100007F:10FA 06 00000000:00000000 00:00000000 00000000  1000        0 4711 1";
 
         let expected = TcpSocket {
+            remote: Ipv4Addr::LOCALHOST.into(),
             local: "127.0.0.1:40000".parse().unwrap(),
             state: TCP_TIME_WAIT,
             user: 1000,

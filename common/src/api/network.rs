@@ -5,23 +5,24 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Endpoint, Json, NoQuery};
+use super::{Access, Endpoint, Json, NoQuery, Watch, WatchQuery};
 use crate::id::NodeId;
+use crate::mesh::{Mesh, TunnelStatus};
 use crate::network::Network;
 
-/// Show the firewall and the address records.
+/// Show the firewall, the encryption and the address records.
 pub const VIEW: Endpoint<(), NoQuery, (), Json<NetworkView>> = Endpoint::get(
     "/v1/cluster/network",
     "read the settings of the network",
-    "Show the firewall and the address records",
+    "Show the firewall, the encryption and the address records",
 )
 .fresh();
 
-/// Change the firewall or the address records.
+/// Change the firewall, the encryption or the address records.
 pub const CHANGE: Endpoint<(), NoQuery, Json<NetworkChange>, ()> = Endpoint::post(
     "/v1/cluster/network",
     "change the settings of the network",
-    "Change the firewall or the address records",
+    "Change the firewall, the encryption or the address records",
 )
 .answers(204);
 
@@ -31,6 +32,24 @@ pub const SET_ADDRESSES: Endpoint<NodeId, NoQuery, Json<PublicAddresses>, ()> = 
     "set the public addresses of the node",
     "Set the addresses at which visitors and users reach a node",
 )
+.answers(204);
+
+/// Watch the tunnels of all nodes.
+pub const MESH: Endpoint<(), WatchQuery, (), Watch<Mesh>> = Endpoint::get(
+    "/v1/tunnels",
+    "watch the tunnels",
+    "Watch the tunnels of all nodes",
+)
+.access(Access::Node)
+.waits();
+
+/// Report the state of a node's tunnel.
+pub const REPORT_TUNNEL: Endpoint<NodeId, NoQuery, Json<TunnelStatus>, ()> = Endpoint::put(
+    "/v1/nodes/{node}/tunnel",
+    "report the tunnel",
+    "Report the state of a node's tunnel",
+)
+.access(Access::Node)
 .answers(204);
 
 /// The application that `pm cluster check` deploys for a moment. It gets no certificate.
@@ -46,11 +65,15 @@ pub struct NetworkView {
     /// The wildcard whose address records follow the live routers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed_name: Option<String>,
+    /// True if the traffic of applications between machines is encrypted.
+    pub is_encrypted: bool,
+    /// The nodes that have not applied that setting yet.
+    pub pending_nodes: Vec<String>,
     /// The problems, one sentence each.
     pub problems: Vec<String>,
 }
 
-/// A change of the firewall or the address records. Omitted settings stay as they are.
+/// A change of the firewall, the encryption or the address records. Omitted settings stay as they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetworkChange {
@@ -62,6 +85,9 @@ pub struct NetworkChange {
     pub remove: Vec<Network>,
     /// Whether the address records of the cluster's hostname follow the live routers.
     pub manages_records: Option<bool>,
+    /// Whether the traffic of applications between machines is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_encrypted: Option<bool>,
 }
 
 /// The public addresses of a node.

@@ -190,7 +190,9 @@ impl InstanceTypeSpec {
     /// True if its instances get their own network, on nodes that support that.
     #[must_use]
     pub fn wants_network(&self) -> bool {
-        self.runtime.image().is_some() || self.sandbox.port.is_some()
+        self.runtime.image().is_some()
+            || self.sandbox.port.is_some()
+            || self.sandbox.has_own_network
     }
 
     /// Records the digest of its tag, and takes the volumes and the port from the image's configuration.

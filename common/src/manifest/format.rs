@@ -277,6 +277,16 @@ static INSTANCE: Table = Table {
             Shape::List(&image::AFTER),
         ),
         Key::optional(
+            "own_network",
+            "True gives a type without an image or a `port` its own network, in which it reaches others by name.",
+            Shape::Boolean,
+        ),
+        Key::optional(
+            "allow_from",
+            "The other applications of the workspace that reach this type as TYPE.APPLICATION.internal.",
+            Shape::List(&image::ALLOW_FROM),
+        ),
+        Key::optional(
             "exclusive",
             "True if only the current release may run: old instances stop before new ones start.",
             Shape::Boolean,

@@ -1,9 +1,12 @@
 //! The heart's own tables of nftables. Each is replaced as a whole, in one transaction.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::path::Path;
+use std::{fs, io};
 
 use common::digest::Digest;
+use common::id::NodeId;
+use common::mesh::{Mesh, TunnelPorts};
 use common::network::{self, Network};
 
 use crate::machine::tools::run_tool;
@@ -11,7 +14,7 @@ use crate::process::shim::{INTERFACE_PREFIX, SUBNET};
 
 /// A table as it should be.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Table {
+pub(crate) struct Table {
     /// Its family and name.
     name: String,
     /// Its chains; empty if the table should not exist.
@@ -19,33 +22,72 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Drops new connections to these ports, except from this machine and the admitted networks.
-    ///
-    /// It recognizes them by their first packet, so the machine need not track connections.
+    /// Closes the ports of instances.
     pub(super) fn ports(name: &str, ports: BTreeSet<u16>, admitted: &[Network]) -> Self {
-        let accept = |source: String| {
-            format!(
-                "{} saddr {source} accept\n",
-                if source.contains(':') { "ip6" } else { "ip" }
-            )
-        };
-        let accepted: String = admitted
-            .iter()
-            .map(ToString::to_string)
-            .map(accept)
-            .collect();
-        let ports = network::list(&Vec::from_iter(ports));
-        let chains = format!(
-            "chain sources {{ iifname lo accept\n{accepted}drop; }}
-             chain input {{ type filter hook input priority -1; tcp flags & (syn | ack) == syn tcp dport {{ {ports} }} jump sources; }}"
-        );
         Self {
             name: name.to_owned(),
-            chains: if ports.is_empty() || admitted.is_empty() {
-                String::new()
-            } else {
-                chains
-            },
+            chains: closing_chains("instances", ports, admitted),
+        }
+    }
+
+    /// The table of a node without a tunnel.
+    pub(crate) fn no_tunnel() -> Self {
+        Self {
+            name: "inet paasmaker-tunnel".to_owned(),
+            chains: String::new(),
+        }
+    }
+
+    /// Closes the port of a node's tunnel to strangers. In an encrypted cluster, leads new connections to the instances
+    /// of other machines into it.
+    pub(crate) fn tunnel(mesh: &Mesh, node: NodeId, port: u16) -> Self {
+        let mut rules = Vec::new();
+        for (_, address, TunnelPorts { tunnel, instances }) in mesh.remote_tunnels(node) {
+            let to = format!(
+                "{} daddr {address} tcp dport",
+                if address.is_ipv4() { "ip" } else { "ip6" }
+            );
+            rules.push(format!(
+                "{to} {}-{} tcp dport != {tunnel} redirect to :{port}\n",
+                instances.start(),
+                instances.end()
+            ));
+        }
+        let mut chains = vec![closing_chains("tunnel", [port].into(), &mesh.admitted)];
+        // Open connections keep their way. So the rules stay when encryption is turned off, but get no more packets.
+        let skipped = if mesh.is_encrypted {
+            "tcp flags & (syn | ack) != syn"
+        } else {
+            ""
+        };
+        if !rules.is_empty()
+            && (mesh.is_encrypted
+                || run_tool("nft", &["list chain inet paasmaker-tunnel encrypt"], "").is_ok())
+        {
+            chains.push(format!(
+                "chain encrypt {{ type nat hook output priority -100\n{skipped} return\n{}}}",
+                rules.concat()
+            ));
+        }
+        Self {
+            chains: chains.concat(),
+            ..Self::no_tunnel()
+        }
+    }
+
+    /// Saves the chains in a file from which the tunnel loads its copy. A failure leaves no outdated file.
+    pub(crate) fn save(&self, file: &Path) {
+        let text = format!("{}\n", self.chains);
+        if fs::read_to_string(file).is_ok_and(|saved| saved == text) {
+            return;
+        }
+        let partial = file.with_extension("partial");
+        if let Err(error) = fs::write(&partial, text).and_then(|()| fs::rename(&partial, file))
+        // A node without a tunnel has no directory for it.
+        && error.kind() != io::ErrorKind::NotFound
+        {
+            let removed = host::remove_if_present(file);
+            tracing::warn!(%error, ?removed, "could not protect the firewall's rules from a flush");
         }
     }
 
@@ -82,7 +124,7 @@ impl Table {
     }
 
     /// Replaces or deletes the table, unless the kernel has this version. A firewall may have restored an older one.
-    pub(super) fn install(&self) -> io::Result<()> {
+    pub(crate) fn install(&self) -> io::Result<()> {
         let Self { name, chains } = self;
         let version = Digest::of(chains.as_bytes());
         let delete = format!("table {name}\ndelete table {name}\n");
@@ -96,4 +138,36 @@ impl Table {
         };
         run_tool("nft", &["-f", "-"], &script).map(drop)
     }
+}
+
+/// Chains that drop new connections to these ports, except from this machine and the admitted networks.
+///
+/// They recognize connections by their first packet, so the machine need not track them.
+fn closing_chains(name: &str, ports: BTreeSet<u16>, admitted: &[Network]) -> String {
+    if ports.is_empty() || admitted.is_empty() {
+        return String::new();
+    }
+    let accept = |source: String| {
+        format!(
+            "{} saddr {source} accept\n",
+            if source.contains(':') { "ip6" } else { "ip" }
+        )
+    };
+    let accepted: String = admitted
+        .iter()
+        .map(ToString::to_string)
+        .map(accept)
+        .collect();
+    let ports = network::list(&Vec::from_iter(ports));
+    format!(
+        "chain {name}-sources {{
+            iifname lo accept
+            iifname \"{INTERFACE_PREFIX}*\" ip daddr 127.0.0.1 accept
+            {accepted}drop
+        }}
+        chain {name}-input {{
+            type filter hook input priority -1
+            tcp flags & (syn | ack) == syn tcp dport {{ {ports} }} jump {name}-sources
+        }}\n"
+    )
 }

@@ -1,5 +1,7 @@
 //! The route at which routers and pacemakers ask for instances that may sleep. Every node of the cluster may use it.
 
+use std::io;
+
 use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
@@ -7,17 +9,38 @@ use axum::routing::post;
 use common::id::InstanceId;
 use common::routing_table::WAKE_PATH;
 use pacemaker_client::Gate;
+use pacemaker_client::dialer::local;
 use pacemaker_client::tls::PeerIdentity;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::instances::execute::Executor;
 use crate::instances::sync::WakeRequest;
+use crate::process::shim::relay;
 
 /// Requests that may wait for the main loop. If the queue is full, others wait before it.
 const REQUESTS_MAX: usize = 256;
 
-/// The route, and the receiver of its requests.
-pub(super) fn routes(gate: Gate) -> (Router, mpsc::Receiver<WakeRequest>) {
+/// The route, and the receiver of its requests. Those of forwarders and the tunnel arrive at a Unix socket.
+pub(super) fn routes(gate: Gate, executor: &Executor) -> (Router, mpsc::Receiver<WakeRequest>) {
     let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
+    match local::listen(executor.directories.root(), local::WAKE_SOCKET) {
+        Ok(listener) => {
+            let (requests, shutdown) = (sender.clone(), executor.shutdown.clone());
+            executor.spawn(async move {
+                shutdown
+                    .run_until_cancelled(relay::serve(
+                        || listener.accept(),
+                        |client| wake_locally(client, requests.clone()),
+                    ))
+                    .await;
+            });
+        }
+        Err(error) => {
+            tracing::warn!(%error, "could not create a socket: only routers and crons can wake instances");
+        }
+    }
     (
         Router::new()
             .route(WAKE_PATH, post(wake))
@@ -43,4 +66,16 @@ async fn wake(
         Ok(false) => StatusCode::CONFLICT,
         Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     }
+}
+
+async fn wake_locally(
+    mut client: UnixStream,
+    requests: mpsc::Sender<WakeRequest>,
+) -> io::Result<()> {
+    let (sender, response) = oneshot::channel();
+    let instance = InstanceId(client.read_u64().await?);
+    if requests.send((instance, sender)).await.is_ok() && response.await == Ok(true) {
+        client.write_u8(1).await?;
+    }
+    Ok(())
 }

@@ -13,6 +13,7 @@ mod probe;
 mod state;
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use common::application::HealthSpec;
@@ -67,6 +68,8 @@ pub(crate) enum StartCheck {
         bind_option: Option<&'static str>,
         /// The port that the program must listen on, if it has its own network.
         own_port: Option<u16>,
+        /// A file that the process removes when it is ready.
+        starting_file: Option<PathBuf>,
     },
 }
 
@@ -80,6 +83,7 @@ impl StartCheck {
                 health: HealthCheck::of(assigned).map(Box::new),
                 bind_option: bind_option::of(&assigned.runtime.program),
                 own_port: None,
+                starting_file: None,
             },
             Some(_) | None => Self::Lives(assigned.standalone_wait),
         }
@@ -93,9 +97,13 @@ impl StartCheck {
         runs: &Runs,
     ) {
         if let Self::Listens {
-            health, own_port, ..
+            health,
+            own_port,
+            starting_file,
+            ..
         } = self
         {
+            *starting_file = crate::runtimes::server::direct::starting_file(assigned, directory);
             *own_port = crate::packages::image::own_port(assigned.network.as_ref(), directory);
             *health = health
                 .take()
@@ -118,6 +126,7 @@ impl StartCheck {
                 health,
                 bind_option,
                 own_port,
+                starting_file,
             } => {
                 let limit = Limit::of(*timeout);
                 let local_ip = wait_for_listener(
@@ -130,6 +139,11 @@ impl StartCheck {
                     *bind_option,
                 )
                 .await?;
+                while starting_file.as_ref().is_some_and(|file| file.exists())
+                    && Instant::now() < limit.deadline
+                {
+                    sleep(FIRST_PROBE_DELAY).await;
+                }
                 let Some(check) = health else {
                     return Ok(());
                 };

@@ -18,6 +18,7 @@ use super::snapshot::Snapshot;
 use crate::cluster::follow::Assignments;
 use crate::firewall::{Firewall, RuleChanges};
 use crate::machine::directories::{Directories, WorkDirectory};
+use crate::runtimes::server::direct;
 use crate::sandbox::Mount;
 
 /// The machine's list of name servers.
@@ -47,13 +48,13 @@ pub(crate) fn mount_text(
     Ok(Mount::read(path, sandbox_path))
 }
 
-/// Keeps the files of peers up to date, until the heart shuts down.
+/// Keeps the files of peers and the gates of databases up to date, until the heart shuts down.
 pub(crate) async fn follow(
     directories: Directories,
     mut assignments: Assignments,
     shutdown: CancellationToken,
 ) {
-    let mut ticker = host::ticker(RETRY_INTERVAL);
+    let mut ticker = host::aligned_ticker(RETRY_INTERVAL);
     let (mut written, mut last_error) = (None, None);
     loop {
         tokio::select! {
@@ -61,9 +62,15 @@ pub(crate) async fn follow(
             Ok(()) = assignments.changed() => {}
             _ = ticker.tick() => {}
         }
-        let Some(wanted) = assignments.borrow_and_update().as_deref().map(peers_of) else {
+        let Some(assignment) = assignments.borrow_and_update().clone() else {
             continue;
         };
+        for one in &assignment.instances {
+            if let Err(error) = direct::follow_assignment(one, &directories.instance(one.id)) {
+                tracing::warn!(instance = %one.id, %error, "could not prepare a database for its standby: trying again");
+            }
+        }
+        let wanted = peers_of(&assignment);
         if written.as_ref() == Some(&wanted) {
             continue;
         }

@@ -205,12 +205,23 @@ fn take_sockets(pid: u32, inodes: &mut BTreeSet<u64>) {
     }
 }
 
-/// The address before that of the first peer. Every address that starts with 127 is local.
-pub(crate) const PEERS: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 0);
+/// The addresses of peers in an own network, a /22 after those of the veth pairs. The first one is the machine.
+pub(crate) const PEERS: Ipv4Addr = Ipv4Addr::new(198, 19, 252, 0);
 
-/// True for the address of a peer inside of a sandbox.
-pub(crate) fn is_peer(address: IpAddr) -> bool {
-    matches!(address, IpAddr::V4(address) if address.to_bits() >> 16 == PEERS.to_bits() >> 16)
+/// The listener for all peers in an own network. No protocol is assigned to its port.
+pub(crate) const RELAY: std::net::SocketAddrV4 =
+    std::net::SocketAddrV4::new(Ipv4Addr::new(127, 1, 0, 0), 4);
+
+/// The address of each peer.
+pub(crate) fn peer_addresses() -> impl Iterator<Item = Ipv4Addr> {
+    (1..1024).map(|number| Ipv4Addr::from_bits(PEERS.to_bits() + number))
+}
+
+/// True for an address at which a forwarder listens inside of a sandbox.
+fn is_peer(address: IpAddr) -> bool {
+    peer_addresses()
+        .chain([*RELAY.ip()])
+        .any(|peer| peer == address)
 }
 
 #[cfg(test)]

@@ -27,6 +27,8 @@
 
 pub(crate) mod diagnosis;
 pub mod log;
+pub(crate) mod relay;
+pub(crate) mod tunnel;
 
 mod binary;
 mod fork;
@@ -86,7 +88,12 @@ pub fn main() -> ExitCode {
         frozen::guard();
         return ExitCode::SUCCESS;
     }
-    match server::serve(rustix::stdio::stdin()) {
+    let mut arguments = std::env::args_os().skip(2);
+    let ended = match (arguments.next(), arguments.next()) {
+        (Some(word), Some(heart)) if word == tunnel::ARGUMENT => tunnel::run(heart.into()),
+        _ => server::serve(rustix::stdio::stdin()),
+    };
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }

@@ -36,6 +36,7 @@ use super::Language;
 
 pub(crate) use self::missing::watch_programs;
 pub(crate) use self::postgres::icu_version;
+pub(crate) use self::supervisor::direct;
 pub use self::supervisor::force::LeasedPrimary;
 
 /// The argument that makes the server listen only on this machine.

@@ -24,6 +24,15 @@ pub struct Network {
     pub node: IpAddr,
     /// The first and the last port of the node's instances, to which the program must not connect.
     pub instance_ports: (u16, u16),
+    /// True if a veth pair connects it, which needs root. Otherwise, `pasta` does.
+    #[serde(default)]
+    pub has_veth: bool,
+    /// The directory of the heart.
+    #[serde(default)]
+    pub heart: PathBuf,
+    /// The directory of the instance, with its `hosts` and the socket of its forwarder.
+    #[serde(default)]
+    pub directory: PathBuf,
 }
 
 /// A name inside of a sandbox's network.
@@ -31,8 +40,7 @@ pub struct Network {
 pub struct PeerListener {
     /// Its address in the sandbox's `/etc/hosts`.
     pub address: Ipv4Addr,
-    /// True if the program listens on the same port. Linux would not let both listen, so the forwarder uses another
-    /// port, and a rule of nftables in this network leads there.
+    /// True if the program listens on the same port. Linux would not let both listen, so nftables is required.
     pub is_redirected: bool,
     /// The type or service behind the name.
     pub peer: Peer,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::id::NodeId;
 use parking_lot::Mutex;
 
+use crate::dialer::Dialer;
 use crate::error::Error;
 use crate::tls::{ExpectedPeer, Tls};
 use crate::transport::{node_pool, plain_pool};
@@ -21,6 +22,7 @@ const NODES_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub struct Connections {
     mode: ConnectionMode,
+    dialer: Dialer,
 }
 
 #[derive(Clone, Debug)]
@@ -49,7 +51,22 @@ impl Connections {
             },
             None => ConnectionMode::Plain(plain_pool()?),
         };
-        Ok(Self { mode })
+        Ok(Self {
+            mode,
+            dialer: Dialer::default(),
+        })
+    }
+
+    /// Reaches instances through the tunnels and own networks that this dialer knows.
+    #[must_use]
+    pub fn with_dialer(self, dialer: Dialer) -> Self {
+        Self { dialer, ..self }
+    }
+
+    /// The dialer for connections to instances.
+    #[must_use]
+    pub const fn dialer(&self) -> &Dialer {
+        &self.dialer
     }
 
     /// A client without encryption, proxies and redirects, for requests to instances.

@@ -10,9 +10,11 @@
 //! may take effect twice.
 
 mod applications;
+mod cached_file;
 mod clocks;
 mod connections;
 mod crons;
+pub mod dialer;
 mod disk_key;
 pub mod dotenv;
 mod endpoints;
@@ -36,6 +38,7 @@ mod transport;
 mod users;
 mod waker;
 
+pub use crate::cached_file::CachedFile;
 pub use crate::clocks::Comparison;
 pub use crate::connections::Connections;
 pub use crate::disk_key::DiskKey;
@@ -113,8 +116,8 @@ impl Client {
     ///
     /// # Errors
     /// If the HTTP client cannot be built.
-    pub fn waker(&self) -> Result<Waker, Error> {
-        self.transport.waker()
+    pub fn waker(&self, dialer: dialer::Dialer) -> Result<Waker, Error> {
+        self.transport.waker(dialer)
     }
 
     /// The endpoints.

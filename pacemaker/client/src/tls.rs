@@ -9,7 +9,7 @@
 //!
 //! | Certificate shown by | Chain | Cluster | Role, number | Expiry |
 //! |---|---|---|---|---|
-//! | a server | checked | checked | as [`ExpectedPeer`] says | refused |
+//! | a server | checked | checked | as [`ExpectedPeer`] says | refused, except for tunnels |
 //! | a client | checked | checked | recorded in [`PeerIdentity`] | recorded: one endpoint takes it |
 //!
 //! A certificate that is not valid *yet* is accepted: the clock of the machine that signed it may be ahead, and
@@ -65,6 +65,8 @@ pub enum ExpectedPeer {
     Pacemaker,
     /// This node only.
     Node(NodeId),
+    /// This node only, even with an expired certificate, because applications must not depend on pacemakers.
+    Tunnel(NodeId),
     /// Any node of the cluster.
     AnyNode,
 }

@@ -111,9 +111,9 @@ impl Transport {
         })
     }
 
-    pub(crate) fn waker(&self) -> Result<crate::Waker, Error> {
+    pub(crate) fn waker(&self, dialer: crate::dialer::Dialer) -> Result<crate::Waker, Error> {
         Ok(crate::Waker {
-            connections: crate::Connections::new(self.http.tls())?,
+            connections: crate::Connections::new(self.http.tls())?.with_dialer(dialer),
             authorization: self.authorization.clone(),
         })
     }

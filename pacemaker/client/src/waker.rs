@@ -8,7 +8,6 @@ use common::routing_table::{Sleep, WAKE_PATH};
 use common::secret::Secret;
 use host::{Backoff, error_chain};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Connections;
@@ -61,7 +60,15 @@ impl Waker {
                     tracing::debug!(%instance, error, "could not ask a heart to wake an instance");
                 }
             }
-            let probe = timeout(REFUSAL_TIMEOUT, TcpStream::connect(address)).await;
+            // Unlike the API, tunnels accept expired certificates.
+            let dialer = self.connections.dialer();
+            let (woken, probe) = tokio::join!(
+                timeout(REFUSAL_TIMEOUT, dialer.wake(instance, address.ip())),
+                timeout(REFUSAL_TIMEOUT, dialer.connect(address.into())),
+            );
+            if matches!(woken, Ok(Ok(()))) {
+                return true;
+            }
             let is_asleep = matches!(probe, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused);
             if !is_asleep || Instant::now() > deadline {
                 return false;

@@ -3,6 +3,7 @@
 pub mod address_records;
 pub(crate) mod backups;
 pub(crate) mod firewall;
+pub(crate) mod tunnels;
 
 pub(crate) mod initialize;
 pub(crate) mod policy;

@@ -63,6 +63,7 @@ commands! {
     cluster::address_records { RecordAddressChange }
     cluster::backups { OrderClusterBackup, EndClusterBackups, #[serde(rename = "NoteClusterBackup")] RecordClusterBackup, #[serde(rename = "NoteClusterDownload")] RecordClusterDownload }
     cluster::firewall { ChangeNetwork }
+    cluster::tunnels { ReportTunnel }
     cluster::initialize { InitializeCluster }
     cluster::policy { ChangeWorkspace }
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }

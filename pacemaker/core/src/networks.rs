@@ -9,19 +9,30 @@ use common::assignment::ServiceCredentials;
 use common::credentials::{FORWARDED, address};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::KINDS;
-use common::peers::{AssignedNetwork, Peer};
+use common::peers::{AssignedNetwork, Peer, PeerInstance};
 use common::replication::fails_over;
 use common::secret::Hidden;
 use serde_json::{Value, json};
 
 use crate::nodes::has_ability;
-use crate::records::applications::TypeRef;
+use crate::records::applications::{Application, TypeRef, Version};
 use crate::services::{ServerState, Source};
 use crate::state::State;
 use crate::transition::Transition;
 
 /// The port under which a type is reached if it does not name one.
 const HTTP_PORT: u16 = 80;
+
+/// The own name of a command whose type has instances.
+const COMMAND_NAME: &str = "pm-command";
+
+fn full_name(application: &Application, name: &str) -> String {
+    format!("{name}.{}.internal", application.name)
+}
+
+fn names(application: &Application, name: &str, aliases: &[String]) -> Vec<String> {
+    [&[name.to_owned(), full_name(application, name)], aliases].concat()
+}
 
 impl State {
     /// The network of a process of a type on a node; none if it uses the machine's. Marks the credentials whose
@@ -44,64 +55,151 @@ impl State {
         {
             return None;
         }
-        let names = |name: &str, aliases: &[String]| {
-            let defaults = [
-                name.to_owned(),
-                format!("{name}.{}.internal", application.name),
-            ];
-            [&defaults, aliases].concat()
-        };
+        // A service comes before a type of the same name, because its credentials use the name.
+        let services = version.spec.services.iter().rev();
+        let mut peers: Vec<Peer> = services
+            .filter_map(|service| self.service_peer(node, application, service, credentials))
+            .collect();
         let others = version
             .spec
             .instance_types
             .iter()
-            .filter(|other| !other.standalone && other.name != spec.name);
-        let mut peers: Vec<Peer> = others
-            .map(|other| Peer {
-                names: names(other.name.as_str(), &other.sandbox.aliases),
-                port: other.sandbox.port.unwrap_or(HTTP_PORT),
-                targets: self
-                    .backends(version, other)
-                    .iter()
-                    .map(|one| one.address.to_string())
-                    .collect(),
-                fails_over: false,
-            })
-            .collect();
-        for service in &version.spec.services {
-            if let Some((port, targets)) = self.forward(application.id, service, credentials) {
-                // A service comes before a type of the same name, because its credentials use the name.
-                peers.insert(
-                    0,
-                    Peer {
-                        names: names(service.name.as_str(), &[]),
-                        port,
-                        targets,
-                        fails_over: credentials
-                            .get(service.name.as_str())
-                            .is_some_and(|one| fails_over(one.reveal())),
-                    },
-                );
-            }
-        }
+            .filter(|other| other.name != spec.name);
+        peers.extend(others.filter_map(|other| self.type_peer(application, version, other)));
+        peers.extend(self.allowing_peers(application));
         let mut after = spec.sandbox.after.clone();
-        after.retain(|name| *name != spec.name && version.quantity(name) > 0);
+        after.retain(|name| {
+            *name != spec.name
+                && version.quantity(name) > 0
+                && version
+                    .instance_type(name)
+                    .is_some_and(|other| !other.standalone)
+        });
         Some(AssignedNetwork {
             port: spec.sandbox.port,
             tcp_ports: spec.rules.tcp.iter().filter_map(|one| one.to).collect(),
-            names: names(spec.name.as_str(), &spec.sandbox.aliases),
+            names: names(application, spec.name.as_str(), &spec.sandbox.aliases),
             peers,
             after,
         })
     }
 
-    /// The usual port of a database, and its current address.
-    fn forward(
+    /// The same for a release command or a one-off command. The name of its own type leads to the instances too, and
+    /// types whose release has not started are reached in the current one.
+    pub(crate) fn network_of_command(
         &self,
-        owner: ApplicationId,
+        node: NodeId,
+        command: TypeRef<'_>,
+        credentials: &mut ServiceCredentials,
+    ) -> Option<AssignedNetwork> {
+        let application = command.application;
+        let mut network = self.network_of(node, command, credentials)?;
+        let current = application.current_version().into_iter();
+        let running = current.flat_map(|version| {
+            version
+                .spec
+                .instance_types
+                .iter()
+                .filter_map(|spec| self.type_peer(application, version, spec))
+        });
+        for peer in running.filter(|peer| !peer.instances.is_empty()) {
+            let name = peer.names.first();
+            if name == network.names.first() {
+                network.names = vec![COMMAND_NAME.to_owned()];
+                network.peers.push(peer);
+            } else if let Some(absent) = network.peers.iter_mut().find(|known| {
+                known.names.first() == name
+                    && known.targets.is_empty()
+                    && known.instances.is_empty()
+            }) {
+                *absent = Peer {
+                    names: absent.names.clone(),
+                    ..peer
+                };
+            }
+        }
+        Some(network)
+    }
+
+    /// A type as others reach it; none for a standalone one in the machine's network.
+    fn type_peer(
+        &self,
+        application: &Application,
+        version: &Version,
+        spec: &InstanceTypeSpec,
+    ) -> Option<Peer> {
+        let has_all_ports = spec.wants_network() || version.has_failover();
+        let instances: Vec<PeerInstance> = self
+            .serving_instances(version, spec)
+            .iter()
+            .filter_map(|one| {
+                Some(PeerInstance {
+                    id: one.id,
+                    node: self.node_summary(one.node)?.address,
+                    port: one.seen.port,
+                })
+            })
+            .collect();
+        let targets = instances
+            .iter()
+            .filter_map(|one| Some(SocketAddr::new(one.node, one.port?).to_string()))
+            .collect();
+        (has_all_ports || !spec.standalone).then(|| Peer {
+            names: names(application, spec.name.as_str(), &spec.sandbox.aliases),
+            port: spec.sandbox.port.unwrap_or(HTTP_PORT),
+            targets,
+            instances,
+            has_all_ports,
+            sleep: spec.sleep,
+            ..Peer::default()
+        })
+    }
+
+    /// The types of other applications in the workspace that allow this one, under their full names.
+    fn allowing_peers(&self, caller: &Application) -> Vec<Peer> {
+        let others = self
+            .applications
+            .values()
+            .filter(|other| other.workspace == caller.workspace && other.id != caller.id);
+        let mut peers = Vec::new();
+        for (other, version) in others.filter_map(|other| Some((other, other.current_version()?))) {
+            let types = version.spec.instance_types.iter();
+            for spec in types.filter(|spec| spec.sandbox.allow_from.contains(&caller.name)) {
+                let names = vec![full_name(other, spec.name.as_str())];
+                peers.extend(
+                    self.type_peer(other, version, spec)
+                        .map(|peer| Peer { names, ..peer }),
+                );
+            }
+        }
+        peers
+    }
+
+    /// The applications that any version of this one allows, so that they also learn of a withdrawal.
+    fn allowed_callers(&self, application: &Application) -> Vec<&Application> {
+        let types = application
+            .versions
+            .values()
+            .flat_map(|version| &version.spec.instance_types);
+        let names: BTreeSet<_> = types.flat_map(|spec| &spec.sandbox.allow_from).collect();
+        if names.is_empty() {
+            return Vec::new();
+        }
+        self.applications
+            .values()
+            .filter(|other| other.workspace == application.workspace && names.contains(&other.name))
+            .collect()
+    }
+
+    /// A database at its usual port, as a process on a node reaches it.
+    fn service_peer(
+        &self,
+        node: NodeId,
+        application: &Application,
         service: &ServiceSpec,
         all: &mut ServiceCredentials,
-    ) -> Option<(u16, Vec<String>)> {
+    ) -> Option<Peer> {
+        let owner = application.id;
         let credentials = all.get_mut(service.name.as_str())?;
         let mut known = credentials.reveal().as_object()?.clone();
         let protocol = known.get("protocol")?.as_str()?;
@@ -122,6 +220,16 @@ impl State {
             Source::Borrowed(origin) => state_of(origin.application, &origin.service),
             Source::Own(_) | Source::Offered(_) | Source::Gone => state_of(owner, &service.name),
         };
+        let (here, fails_over) = (
+            self.node_summary(node)?.address,
+            fails_over(credentials.reveal()),
+        );
+        let local_port = match server_state {
+            ServerState::Running { address, port } => {
+                (address == here && !fails_over).then_some(port)
+            }
+            ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => None,
+        };
         let target = match server_state {
             ServerState::Running { address, port } => SocketAddr::new(address, port).to_string(),
             ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => address(
@@ -140,19 +248,24 @@ impl State {
             );
             *credentials = Hidden::new(Value::Object(known));
         }
-        Some((port, vec![target]))
+        Some(Peer {
+            names: names(application, service.name.as_str(), &[]),
+            port,
+            targets: vec![target],
+            fails_over,
+            local_port,
+            ..Peer::default()
+        })
     }
 }
 
 impl Transition<'_> {
-    /// Renews the assignments of the instances that may reach an application by name: its own, and those that use it
+    /// Renews the assignments of the instances that may reach an application by name: its own, allowed ones, and those that use it
     /// as their managed server.
     pub(crate) fn renew_peers(&mut self, id: ApplicationId) {
         let state = &*self.state;
-        let served = state
-            .applications
-            .get(&id)
-            .and_then(|one| one.serves.as_ref());
+        let changed = state.applications.get(&id);
+        let served = changed.and_then(|one| one.serves.as_ref());
         let owner = served.map_or(id, |service| service.application);
         let borrowers = served
             .into_iter()
@@ -163,6 +276,11 @@ impl Transition<'_> {
             .get(&owner)
             .into_iter()
             .chain(borrowers)
+            .chain(
+                changed
+                    .into_iter()
+                    .flat_map(|one| state.allowed_callers(one)),
+            )
             .flat_map(|one| one.versions.values());
         let versions = versions.filter(|version| {
             !version.instances.is_empty()
@@ -173,7 +291,14 @@ impl Transition<'_> {
                         .iter()
                         .any(InstanceTypeSpec::wants_network))
         });
+        // The heart of a server must learn that a deployment is about to add a standby.
+        let servers = changed
+            .into_iter()
+            .flat_map(|one| &one.servers)
+            .filter(|(service, _)| state.is_adding_standby(id, service));
+        let servers = servers.filter_map(|(_, server)| state.applications.get(server));
         let nodes: BTreeSet<NodeId> = versions
+            .chain(servers.flat_map(|one| one.versions.values()))
             .flat_map(|version| state.instances_of(version))
             .map(|one| one.node)
             .collect();

@@ -247,6 +247,7 @@ impl<'a> Transition<'a> {
         self.snapshot_node(id);
         self.state.nodes.remove(&id);
         self.state.briefs.remove(&id);
+        self.state.network.tunnels.remove(&id);
         self.renew_firewalls();
     }
 

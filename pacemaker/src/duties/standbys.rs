@@ -3,9 +3,12 @@
 //! It talks to their supervisors directly, so it works while agents are dead. The decisions are in the core.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use common::id::ApplicationId;
+use common::id::{ApplicationId, NodeId};
+use common::manifest::service::ADMINISTRATOR;
+use common::secret::Secret;
 use common::time::Timestamp;
 use futures_util::future::join_all;
 use host::bugs::contain;
@@ -34,6 +37,13 @@ const SHORT_DELAYS_FOR: Duration = Duration::from_secs(1);
 /// The longest time for which the archive may delay a standby.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The time between two attempts to end unencrypted replication.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A statement that ends the connections of standbys that are older than some seconds. A first copy may finish.
+const END_REPLICATION: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication \
+    WHERE application_name LIKE 'standby%' AND backend_start < now() - make_interval(secs => $1)";
+
 /// Watches the databases that have a standby.
 #[derive(Clone, Debug)]
 pub(crate) struct Standbys {
@@ -51,6 +61,10 @@ pub(crate) struct WatchState {
     decided_at: Instant,
     /// The round of the archive that precedes a confirmation, with its epoch.
     archiving: Option<(u64, JoinHandle<()>)>,
+    /// Since when the servers have had unencrypted connections although their nodes encrypt.
+    plain_since: Option<Instant>,
+    /// When to end those of standbys next.
+    next_reconnect: Instant,
 }
 
 impl Duty for Standbys {
@@ -68,6 +82,8 @@ impl Duty for Standbys {
             started: now,
             decided_at: now,
             archiving: None,
+            plain_since: None,
+            next_reconnect: now,
         };
         state
             .replicated_servers()
@@ -97,6 +113,11 @@ impl Duty for Standbys {
             return AttemptOutcome::Done;
         };
         let password = &password(sealer, served.application, &served.service);
+        let servers: Vec<_> = instructions
+            .iter()
+            .filter_map(|one| Some((one.node, one.address?)))
+            .collect();
+        self.end_plain_replication(watch, &servers, password);
         let responses = instructions.iter().map(|one| async move {
             let status = async {
                 call(one.address?, password, &one.request, RESPONSE_LIMIT)
@@ -136,6 +157,49 @@ impl Duty for Standbys {
 }
 
 impl Standbys {
+    /// Makes a standby connect again after encryption was turned on. Otherwise, it would keep its connection forever.
+    fn end_plain_replication(
+        &self,
+        watch: &mut WatchState,
+        servers: &[(NodeId, SocketAddr)],
+        password: &Secret,
+    ) {
+        let plain: Vec<_> = self.context.replica.read(|state| {
+            let is_due = servers.iter().all(|(node, _)| state.is_encrypting(*node));
+            servers
+                .iter()
+                .filter(|(node, address)| is_due && state.has_plain_connections(*node, *address))
+                .collect()
+        });
+        let now = Instant::now();
+        watch.plain_since.take_if(|_| plain.is_empty());
+        if plain.is_empty() || now < watch.next_reconnect {
+            return;
+        }
+        watch.next_reconnect = now + RECONNECT_INTERVAL;
+        let age = watch.plain_since.get_or_insert(now).elapsed().as_secs_f64();
+        for (_, address) in plain {
+            let mut config = tokio_postgres::Config::new();
+            config
+                .hostaddr(address.ip())
+                .port(address.port())
+                .user(ADMINISTRATOR)
+                .password(password.reveal())
+                .dbname("postgres");
+            let ended = async move {
+                let (client, connection) = config.connect(tokio_postgres::NoTls).await?;
+                // The query reports its errors.
+                tokio::spawn(connection);
+                client.execute(END_REPLICATION, &[&age]).await
+            };
+            tokio::spawn(tokio::time::timeout(RECONNECT_INTERVAL, async move {
+                if let Err(error) = ended.await {
+                    tracing::warn!(%error, "could not end the unencrypted connection of a standby");
+                }
+            }));
+        }
+    }
+
     /// A new standby lacks the log from before its copy, so that is archived before it may take over. Returns false while
     /// this is in progress.
     fn has_archived(&self, watch: &mut WatchState, served: ServiceReference, epoch: u64) -> bool {

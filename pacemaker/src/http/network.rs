@@ -1,23 +1,31 @@
-//! The firewall, the address records, and the public addresses of nodes.
+//! The firewall, the tunnels, the address records, and the public addresses of nodes.
 
 use std::sync::Arc;
 
-use common::api::NoQuery;
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::get;
 use common::api::network::{
-    CHANGE, NetworkChange, NetworkView, PublicAddresses, SET_ADDRESSES, VIEW,
+    CHANGE, MESH, NetworkChange, NetworkView, PublicAddresses, REPORT_TUNNEL, SET_ADDRESSES, VIEW,
 };
+use common::api::{NoQuery, WatchQuery};
 use common::id::NodeId;
-use pacemaker_core::command::{ChangeNetwork, Command, SetPublicAddresses};
+use common::mesh::TunnelStatus;
+use pacemaker_core::command::{ChangeNetwork, Command, ReportTunnel, SetPublicAddresses};
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::ApiResult;
+use crate::http::extract::Query;
+use crate::http::watch::watch;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&VIEW, view),
         typed(&CHANGE, change),
         typed(&SET_ADDRESSES, set_addresses),
+        raw(&MESH, get(mesh)),
+        typed(&REPORT_TUNNEL, report_tunnel),
     ]
 }
 
@@ -41,4 +49,29 @@ async fn set_addresses(
         addresses: call.body.addresses,
     });
     api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> ApiResult<Response> {
+    // A node is ahead if this pacemaker lags, or after a restore. Only in the second case should it go back.
+    if api.read(|state| state.mesh_generation().unwrap_or_default()) < query.after {
+        api.proposer.barrier().await?;
+    }
+    watch(&api, &query, |api, known| {
+        Ok(api.read(|state| (state.mesh_generation()? != known).then(|| state.mesh())?))
+    })
+    .await
+}
+
+async fn report_tunnel(api: Arc<Api>, call: Call<NodeId, NoQuery, TunnelStatus>) -> ApiResult<()> {
+    let (node, status) = (call.path, call.body);
+    call.caller.check_acts_for(node)?;
+    api.proposer.barrier().await?;
+    if api.read(|state| state.tunnel_of(node) != Some(&status)) {
+        api.propose(
+            call.key
+                .once(Command::ReportTunnel(ReportTunnel { node, status })),
+        )
+        .await?;
+    }
+    Ok(())
 }

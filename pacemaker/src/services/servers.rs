@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
-use common::manifest::service::Server;
+use common::manifest::service::{POSTGRES, Server, server};
+use common::replication::{ServerStatus, SupervisorRequest};
 use common::secret::Secret;
+use pacemaker_client::supervisor::call;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
 use pacemaker_core::records::services::Offer;
@@ -22,6 +24,9 @@ use crate::consensus::replica::Replica;
 const PASSWORD: &str = "SERVER_PASSWORD";
 /// How long to wait after a server could not be started: each start is a job that users see.
 const DELAY: Duration = Duration::from_secs(20);
+
+/// The time limit for a supervisor's response.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// A service that has a server of its own.
 pub(super) struct ManagedService<'a> {
@@ -57,6 +62,9 @@ impl ManagedService<'_> {
     /// Like `running`, but creates the server if there is none. While it is not running, the error says why.
     pub(super) async fn find(&self, kind: &Server, proposer: &TermProposer) -> io::Result<Offer> {
         let reason = match self.running(kind) {
+            Ok(_) if self.lacks_gate(kind).await => {
+                "its server is restarting for the standby".to_owned()
+            }
             Ok(offer) => return Ok(offer),
             Err(ServerState::Waiting(reason)) => reason,
             Err(ServerState::Absent | ServerState::Running { .. }) => {
@@ -83,6 +91,26 @@ impl ManagedService<'_> {
         });
         propose(proposer, command).await?;
         Err(io::Error::other("its server is being deleted"))
+    }
+
+    /// True if a standby is about to be added, and the supervisor does not have the server's port yet.
+    async fn lacks_gate(&self, kind: &Server) -> bool {
+        let is_adding = server(POSTGRES).is_some_and(|postgres| postgres.runtime == kind.runtime)
+            && self
+                .replica
+                .read(|state| state.is_adding_standby(self.owner, &self.service.name));
+        let (true, ServerState::Running { address, port }) = (is_adding, self.server_state())
+        else {
+            return false;
+        };
+        let request = SupervisorRequest::Instruct {
+            role: None,
+            predecessor_has_stopped: false,
+        };
+        let password = password(self.sealer, self.owner, &self.service.name);
+        call::<ServerStatus>((address, port).into(), &password, &request, RESPONSE_LIMIT)
+            .await
+            .is_err()
     }
 
     fn server_state(&self) -> ServerState {

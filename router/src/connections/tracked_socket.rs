@@ -14,12 +14,12 @@ use crate::connections::activity::Activity;
 
 /// A client's socket that records when data is sent, and when the client stops reading.
 #[derive(Debug)]
-pub(crate) struct TrackedSocket {
-    pub(crate) stream: TcpStream,
+pub(crate) struct TrackedSocket<S = TcpStream> {
+    pub(crate) stream: S,
     pub(crate) activity: Arc<Activity>,
 }
 
-impl TrackedSocket {
+impl<S> TrackedSocket<S> {
     fn record_write(&self, result: &Poll<io::Result<usize>>) {
         match result {
             Poll::Ready(result) => {
@@ -31,7 +31,7 @@ impl TrackedSocket {
     }
 }
 
-impl AsyncRead for TrackedSocket {
+impl<S: AsyncRead + Unpin> AsyncRead for TrackedSocket<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
@@ -41,7 +41,7 @@ impl AsyncRead for TrackedSocket {
     }
 }
 
-impl AsyncWrite for TrackedSocket {
+impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedSocket<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use common::id::ApplicationId;
 use common::rules::tcp::{PORT_PREAMBLE, TcpService};
+use pacemaker_client::dialer::{Destination, Dialer, Stream};
 use rustls::ServerConfig;
 use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::TcpStream;
@@ -63,9 +64,16 @@ pub(super) async fn serve(
     let (mut backend, in_flight, service) =
         timeout(limits.hold, connect(worker, service.port)).await??;
     let duration = started.elapsed();
-    backend.set_nodelay(true)?;
-    backend.write_all(&preamble(service, remote, local)).await?;
-    let mut backend = tracked(backend);
+    if service.proxy {
+        backend
+            .write_all(proxy_header(remote, local).as_bytes())
+            .await?;
+    }
+    backend.flush().await?;
+    let mut backend = TrackedSocket {
+        stream: backend,
+        activity: Arc::clone(&activity),
+    };
     let copied = tokio::select! {
         copied = copy_bidirectional(&mut client, &mut backend) => copied,
         () = activity.until_idle(route.timeouts.idle) => Err(io::ErrorKind::TimedOut.into()),
@@ -115,7 +123,7 @@ async fn tls_handshake(
 }
 
 /// Tries the backends of a port until one accepts, and waits for one during a handover.
-async fn connect(worker: &Worker, port: u16) -> io::Result<(TcpStream, InFlight, TcpService)> {
+async fn connect(worker: &Worker, port: u16) -> io::Result<(Stream, InFlight, TcpService)> {
     let mut failed = Vec::new();
     loop {
         let changed = worker.table_changed.notified();
@@ -137,7 +145,7 @@ async fn connect(worker: &Worker, port: u16) -> io::Result<(TcpStream, InFlight,
         backend.wake().await;
         if let Ok(Ok(stream)) = timeout(
             worker.shared.limits.connect,
-            TcpStream::connect(backend.address),
+            dial(&worker.shared.dialer, backend.destination(), service.to),
         )
         .await
         {
@@ -147,24 +155,30 @@ async fn connect(worker: &Worker, port: u16) -> io::Result<(TcpStream, InFlight,
     }
 }
 
-/// The bytes before those of the client: the port for the instance's forwarder, and the PROXY header for its program.
-fn preamble(service: TcpService, remote: SocketAddr, local: SocketAddr) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    if let Some(port) = service.to {
-        bytes.extend(PORT_PREAMBLE);
-        bytes.extend(port.to_be_bytes());
+/// Connects to a port in an own network, or else to the allocated one.
+async fn dial(dialer: &Dialer, to: Destination, inner_port: Option<u16>) -> io::Result<Stream> {
+    match (
+        dialer.connect(Destination { inner_port, ..to }).await,
+        inner_port,
+    ) {
+        // The forwarders of older releases read the port from the connection.
+        (Err(error), Some(port)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            let mut stream = dialer.connect(to.address.into()).await?;
+            stream
+                .write_all(&[&PORT_PREAMBLE[..], &port.to_be_bytes()].concat())
+                .await?;
+            Ok(stream)
+        }
+        (connected, _) => connected,
     }
-    if service.proxy {
-        let (from, to) = (remote.ip().to_canonical(), local.ip().to_canonical());
-        let family = if from.is_ipv4() { 4 } else { 6 };
-        bytes.extend(
-            format!(
-                "PROXY TCP{family} {from} {to} {} {}\r\n",
-                remote.port(),
-                local.port()
-            )
-            .bytes(),
-        );
-    }
-    bytes
+}
+
+fn proxy_header(remote: SocketAddr, local: SocketAddr) -> String {
+    let (from, to) = (remote.ip().to_canonical(), local.ip().to_canonical());
+    let family = if from.is_ipv4() { 4 } else { 6 };
+    format!(
+        "PROXY TCP{family} {from} {to} {} {}\r\n",
+        remote.port(),
+        local.port()
+    )
 }

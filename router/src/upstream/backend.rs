@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use common::id::{InstanceId, VersionNumber};
+use pacemaker_client::dialer::Destination;
 use tokio::sync::Notify;
 
 use crate::statistics::tally::Tallies;
@@ -39,6 +40,14 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
+    pub(crate) const fn destination(&self) -> Destination {
+        Destination {
+            address: self.address,
+            instance: Some(self.instance),
+            inner_port: None,
+        }
+    }
+
     /// True if [`wake`](Self::wake) must be called before a request.
     pub(crate) fn may_sleep(&self) -> bool {
         self.lease.as_ref().is_some_and(|lease| lease.is_expired())

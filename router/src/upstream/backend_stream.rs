@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use pacemaker_client::dialer::Stream;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 use crate::connections::coalescing::CoalescingSocket;
 use crate::http::intake::{HEAD_MAX_BYTES, may_have_ended};
@@ -67,7 +67,7 @@ impl StreamState {
 /// A backend's socket.
 #[derive(Debug)]
 pub(crate) struct BackendStream {
-    stream: CoalescingSocket<TcpStream>,
+    stream: CoalescingSocket<Stream>,
     state: Arc<StreamState>,
     /// The unwritten rest of a head that was changed after hyper wrote it.
     head: Vec<u8>,
@@ -80,7 +80,7 @@ pub(crate) struct BackendStream {
 }
 
 impl BackendStream {
-    pub(crate) fn new(stream: TcpStream, state: Arc<StreamState>) -> Self {
+    pub(crate) fn new(stream: Stream, state: Arc<StreamState>) -> Self {
         Self {
             stream: CoalescingSocket(stream),
             state,
@@ -92,7 +92,7 @@ impl BackendStream {
     }
 
     /// A stream that may become a tunnel, where failed writes are errors.
-    pub(crate) fn for_upgrade(stream: TcpStream, state: Arc<StreamState>) -> Self {
+    pub(crate) fn for_upgrade(stream: Stream, state: Arc<StreamState>) -> Self {
         Self {
             may_be_tunnel: true,
             ..Self::new(stream, state)
@@ -243,7 +243,13 @@ impl AsyncWrite for BackendStream {
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         ready!(this.poll_head(ctx))?;
-        Pin::new(&mut this.stream).poll_flush(ctx)
+        // With TLS, a failed write may only show here.
+        if !this.write_closed
+            && let Err(error) = ready!(Pin::new(&mut this.stream).poll_flush(ctx))
+        {
+            this.check_write(Err(error))?;
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {

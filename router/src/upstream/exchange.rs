@@ -14,13 +14,14 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::id::Generation;
 use futures_util::future::Either;
 use http::{Request, Response};
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::client::conn::http1::{Builder, Connection, SendRequest};
 use hyper_util::rt::TokioIo;
+use pacemaker_client::dialer::Stream;
 use pin_project_lite::pin_project;
-use tokio::net::TcpStream;
 use tokio::task::coop::{Unconstrained, unconstrained};
 use tokio::time::{Instant, Sleep};
 
@@ -46,6 +47,8 @@ pub(crate) struct BackendConnection {
     sender: Sender,
     driver: Driver,
     state: Arc<StreamState>,
+    /// The generation of the mesh that chose its way.
+    pub(crate) mesh: Generation,
 }
 
 enum Sender {
@@ -77,11 +80,12 @@ impl fmt::Debug for BackendConnection {
 
 impl BackendConnection {
     /// Starts HTTP/1.1 on a new connection.
-    pub(crate) async fn http1(stream: TcpStream) -> Result<Self, hyper::Error> {
+    pub(crate) async fn http1(stream: Stream) -> Result<Self, hyper::Error> {
         let state = Arc::new(StreamState::default());
         let stream = BackendStream::new(stream, Arc::clone(&state));
         let (sender, connection) = builder().handshake(TokioIo::new(stream)).await?;
         Ok(Self {
+            mesh: Generation(0),
             sender: Sender::Http1(sender),
             driver: Driver::Inline(Box::new(connection)),
             state,
@@ -89,12 +93,13 @@ impl BackendConnection {
     }
 
     /// Starts HTTP/1.1 on a new connection that may become a tunnel.
-    pub(crate) async fn for_upgrade(stream: TcpStream) -> Result<Self, hyper::Error> {
+    pub(crate) async fn for_upgrade(stream: Stream) -> Result<Self, hyper::Error> {
         let state = Arc::new(StreamState::default());
         let stream = BackendStream::for_upgrade(stream, Arc::clone(&state));
         let (sender, connection) = builder().handshake(TokioIo::new(stream)).await?;
         spawn(connection.with_upgrades());
         Ok(Self {
+            mesh: Generation(0),
             sender: Sender::Http1(sender),
             driver: Driver::Task,
             state,
@@ -102,8 +107,9 @@ impl BackendConnection {
     }
 
     /// Starts HTTP/2 on a new connection.
-    pub(crate) async fn http2(stream: TcpStream) -> Result<Self, hyper::Error> {
+    pub(crate) async fn http2(stream: Stream) -> Result<Self, hyper::Error> {
         Ok(Self {
+            mesh: Generation(0),
             sender: Sender::Http2(Box::new(Http2Connection::handshake(stream).await?)),
             driver: Driver::Task,
             state: Arc::default(),

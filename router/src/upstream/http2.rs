@@ -5,7 +5,7 @@
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use pacemaker_client::dialer::Stream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::http::intake::HEAD_MAX_BYTES;
@@ -21,7 +21,7 @@ pub(crate) struct Http2Connection {
 }
 
 impl Http2Connection {
-    pub(crate) async fn handshake(stream: TcpStream) -> Result<Self, hyper::Error> {
+    pub(crate) async fn handshake(stream: Stream) -> Result<Self, hyper::Error> {
         let tasks = ConnectionTasks(CancellationToken::new());
         let (sender, connection) = Builder::new(tasks.clone())
             .initial_stream_window_size(WINDOW_BYTES)

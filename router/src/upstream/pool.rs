@@ -4,8 +4,10 @@
 //! to another instance, the old instance's connections are never used. When a table drops a backend, its idle
 //! connections are closed.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
+
+use common::id::Generation;
 
 use crate::table::routes::CompiledTable;
 use crate::upstream::backend::Backend;
@@ -23,6 +25,8 @@ const IDLE_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     slots: RefCell<Vec<Option<Slot>>>,
+    /// The generation of the mesh. Older connections are not kept, because they may lack encryption.
+    pub(crate) mesh: Cell<Generation>,
 }
 
 #[derive(Debug)]
@@ -62,7 +66,7 @@ impl Pool {
         let Some(slot) = slot_mut(&mut slots, backend) else {
             return;
         };
-        if slot.idle.len() < IDLE_MAX {
+        if slot.idle.len() < IDLE_MAX && connection.mesh == self.mesh.get() {
             slot.idle.push(Idle {
                 connection,
                 since: now,

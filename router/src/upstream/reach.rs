@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use pacemaker_client::dialer::Dialer;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// A live machine responds within this time, unless an application's backlog of connections is full. Then its kernel
@@ -119,9 +119,9 @@ impl Reachability {
     }
 
     /// Tries to connect to `address` on behalf of a pacemaker; sends no data.
-    pub(crate) async fn probe(&self, address: SocketAddr) {
+    pub(crate) async fn probe(&self, dialer: &Dialer, address: SocketAddr) {
         let started = Instant::now();
-        let is_refusing = match timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
+        let is_refusing = match timeout(PROBE_TIMEOUT, dialer.connect(address.into())).await {
             Ok(Ok(_stream)) => None,
             Ok(Err(error)) if is_local_error(&error) => return,
             Ok(Err(error)) => Some(is_refusal(&error)),

@@ -48,6 +48,10 @@ pub(super) async fn run(connection: &Connection, verb: Option<&FirewallVerb>) ->
         };
         let mut lines = vec![format!("The ports of instances and databases are {state}.")];
         lines.extend(
+            view.is_encrypted
+                .then(|| "Traffic between the machines is encrypted.".to_owned()),
+        );
+        lines.extend(
             (!view.allowed.is_empty())
                 .then(|| format!("Also allowed: {}", network::list(&view.allowed))),
         );

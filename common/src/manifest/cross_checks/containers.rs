@@ -73,7 +73,13 @@ fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
             faults.push(entry.position, &path.key(key), message);
         }
     };
-    let has_network = is_image(instance) || instance.get("port").is_some();
+    let has_network = is_image(instance)
+        || instance.get("port").is_some()
+        || instance
+            .get("own_network")
+            .and_then(Node::scalar)
+            .and_then(Scalar::boolean)
+            == Some(true);
     let parameters = instance
         .get("runtime")
         .and_then(|runtime| runtime.get("parameters"));
@@ -88,6 +94,11 @@ fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
         "hostnames",
         is_private(instance),
         "a type with `public: false` has no hostnames",
+    );
+    refuse(
+        "allow_from",
+        is_standalone(instance) && !has_network,
+        "a standalone type is reachable only in its own network: add `own_network: true`",
     );
     refuse(
         "after",

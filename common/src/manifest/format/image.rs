@@ -12,6 +12,8 @@ const APT_MAX: usize = 256;
 
 /// The most other names of a type.
 const ALIASES_MAX: usize = 16;
+/// The most applications in `allow_from`: more than a small company has.
+const CALLERS_MAX: usize = 256;
 
 pub(in super::super) static PARAMETERS: Table = Table {
     keys: &[
@@ -164,6 +166,11 @@ pub(super) static ALIASES: List = List {
     of: Shape::Text(&rule::SERVICE_NAME),
     min: 0,
     max: ALIASES_MAX,
+};
+pub(super) static ALLOW_FROM: List = List {
+    of: Shape::Text(&rule::APPLICATION_NAME),
+    min: 0,
+    max: CALLERS_MAX,
 };
 pub(super) static AFTER: List = List {
     of: Shape::Text(&rule::INSTANCE_TYPE_NAME),

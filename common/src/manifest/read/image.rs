@@ -5,7 +5,7 @@ use super::super::tree::Node;
 use super::{Read, boolean, integer, items, name, parse_list, require, span, text};
 use crate::application::SandboxSpec;
 use crate::application::image::{HealthCommand, ImageSource, ImageSpec, Volume, absolute_path};
-use crate::id::InstanceTypeName;
+use crate::id::{ApplicationName, InstanceTypeName};
 use crate::launch;
 
 /// Reads the image of a type.
@@ -68,7 +68,7 @@ fn health(node: &Node) -> Read<HealthCommand> {
     })
 }
 
-/// Reads `port`, `public`, `aliases` and `after`.
+/// Reads the keys of a type's network.
 pub(super) fn sandbox(instance: &Node) -> Read<SandboxSpec> {
     Ok(SandboxSpec {
         port: u16::try_from(integer(instance, "port", 0)?)
@@ -80,5 +80,9 @@ pub(super) fn sandbox(instance: &Node) -> Read<SandboxSpec> {
             .map(|node| name(node, InstanceTypeName::parse))
             .collect::<Read<_>>()?,
         has_apt: false,
+        has_own_network: boolean(instance, "own_network")?,
+        allow_from: items(instance, "allow_from")
+            .map(|node| name(node, ApplicationName::parse))
+            .collect::<Read<_>>()?,
     })
 }

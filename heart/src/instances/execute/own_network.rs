@@ -16,7 +16,7 @@ use super::Shared;
 use super::container::ContainedProcess;
 use crate::failure::failure;
 use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text};
-use crate::machine::listening::PEERS;
+use crate::machine::listening::peer_addresses;
 use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Network, PeerListener};
 
@@ -44,13 +44,16 @@ impl Shared {
         ports: &OwnPorts,
     ) -> io::Result<()> {
         let (instance, directory) = (process.instance, process.directory);
-        let listener = |(number, peer): (u32, &Peer)| PeerListener {
-            address: Ipv4Addr::from_bits(PEERS.to_bits() + number),
+        let listener = |(address, peer): (Ipv4Addr, &Peer)| PeerListener {
+            address,
             is_redirected: ports.all.contains(&peer.port)
                 || assigned.tcp_ports.contains(&peer.port),
             peer: peer.clone(),
         };
-        let peers: Vec<PeerListener> = (1..).zip(&assigned.peers).map(listener).collect();
+        let peers: Vec<PeerListener> = peer_addresses()
+            .zip(&assigned.peers)
+            .map(listener)
+            .collect();
         let mut hosts = format!(
             "127.0.0.1 localhost {}\n::1 ip6-localhost\n",
             assigned.names.join(" ")
@@ -81,6 +84,9 @@ impl Shared {
             name_servers: local_name_servers(),
             node,
             instance_ports: self.instance_ports,
+            has_veth: rustix::process::geteuid().is_root(),
+            heart: self.directories.root().to_owned(),
+            directory: directory.root().to_owned(),
         });
         self.firewall.masquerade()
     }

@@ -301,6 +301,7 @@ mod tests {
                 health: None,
                 bind_option: None,
                 own_port: None,
+                starting_file: None,
             }),
             stage: Stage::Starting { has_served: false },
         };

@@ -6,12 +6,13 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use rustix::thread::{
     CapabilitySet, capabilities, configure_capability_in_ambient_set, set_capabilities,
 };
 
+use crate::machine::listening::{PEERS, RELAY};
 use crate::machine::tools::run_tool;
 use crate::sandbox::network::Network;
 
@@ -21,8 +22,8 @@ pub(crate) const INTERFACE_PREFIX: &str = "pm-veth";
 /// The addresses of all veth pairs, a /16. They are reserved for benchmarks, so no real network has them.
 pub(crate) const SUBNET: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 0);
 
-/// The number of pairs that fit into the subnet.
-const PAIRS: u32 = 1 << 15;
+/// The number of pairs that fit into the subnet, before the addresses of peers.
+const PAIRS: u32 = (PEERS.to_bits() - SUBNET.to_bits()) / 2;
 
 /// The most attempts to find a free pair. The first number depends on the shim's PID, and is nearly always free.
 const TRIES: u32 = 256;
@@ -61,6 +62,11 @@ pub(super) fn add_veth(pid: u32) -> io::Result<String> {
         };
         // Through a link-local address, the program would bypass its rules. The file is missing without IPv6.
         fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1").ok();
+        // This is for direct paths. The rules inside keep the program from the rest of the loopback interface.
+        fs::write(
+            format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"),
+            "1",
+        )?;
         return Ok(format!(
             "address add {inner}/31 dev eth0\nlink set eth0 up\nroute add default via {outer}\n"
         ));
@@ -102,7 +108,13 @@ pub(super) fn commands_inside(network: &Network) -> String {
         writeln!(commands, "rule add to {target} prohibit")
             .expect("writing to a String cannot fail");
     }
-    commands
+    // The last rule is looked at first.
+    let peers = if network.has_veth {
+        format!("rule add to {PEERS}/22 lookup main\n")
+    } else {
+        format!("route add local {PEERS}/22 dev lo\n")
+    };
+    commands + &peers
 }
 
 /// Sets up the network that the calling thread has entered.
@@ -122,16 +134,53 @@ pub(super) fn configure(commands: &str) -> io::Result<()> {
     run_tool("ip", &["-batch", "-"], commands).map(drop)
 }
 
-/// Leads connections to a port of an address to another port, in the network of the calling thread.
-pub(super) fn redirect(address: Ipv4Addr, from: u16, to: u16) -> io::Result<()> {
-    let chain = "type nat hook output priority -100";
-    let rule = format!("ip daddr {address} tcp dport {from} dnat to {address}:{to}");
-    run_tool(
-        "nft",
-        &["-f", "-"],
-        &format!("table ip paasmaker {{ chain output {{ {chain}; {rule}; }}; }}\n"),
-    )
-    .map(drop)
+/// Installs the rules of nftables in the network of the calling thread. They lead the addresses of peers to the relay,
+/// and drop new connections from outside.
+///
+/// No route can lead to the machine's 127.0.0.1. So direct paths use [`PEERS`], which is rewritten after routing.
+pub(super) fn install_rules() -> io::Result<()> {
+    let rules = format!(
+        "table ip paasmaker {{
+            chain probe {{ }}
+            chain servers {{ }}
+            chain requests {{
+                type filter hook output priority -300
+                ip saddr {VISITOR} ip daddr {VISITOR} notrack
+            }}
+            chain peers {{
+                type nat hook output priority -100
+                jump probe
+                jump servers
+                ip daddr {PEERS}/22 meta l4proto 6 dnat to {RELAY}
+            }}
+            chain leaving {{
+                type filter hook postrouting priority 200
+                oif lo accept
+                ip saddr 127.0.0.0/8 drop
+                ip daddr {PEERS} ct status dnat ip daddr set 127.0.0.1 accept
+                ip daddr {{ 127.0.0.0/8, {PEERS}/22 }} drop
+            }}
+            chain arriving {{
+                type filter hook prerouting priority -300
+                iif != lo ip saddr 127.0.0.1 ip saddr set {PEERS}
+            }}
+            chain input {{
+                type filter hook input priority 0
+                iif != lo ct state new,invalid drop
+            }}
+        }}\n"
+    );
+    run_tool("nft", &["-f", "-"], &rules).map(drop)
+}
+
+/// Replaces the direct paths in a chain of these rules. Each leads from an address to a port of the machine.
+pub(super) fn set_paths(chain: &str, paths: &[(SocketAddrV4, u16)]) -> io::Result<()> {
+    let mut commands = vec![format!("flush chain ip paasmaker {chain}\n")];
+    for (from, to) in paths {
+        let (address, port) = (from.ip(), from.port());
+        commands.push(format!("add rule ip paasmaker {chain} ip daddr {address} tcp dport {port} dnat to {PEERS}:{to}\n"));
+    }
+    run_tool("nft", &["-f", "-"], &commands.concat()).map(drop)
 }
 
 #[cfg(test)]

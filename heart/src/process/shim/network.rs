@@ -1,8 +1,8 @@
 //! Gives a sandbox its own network, and starts the process that forwards its connections.
 //!
 //! ```text
-//! router ──► allocated port ──forwarder──► the program's port      program ──► the internet, by veth or pasta
-//! program ──► db:5432 ────────forwarder──► the address in the heart's file
+//! router ──► a socket from the forwarder ──► any port     program ──► the internet, by veth or pasta
+//! program ──► db:5432 ──► the kernel, or the forwarder ──► the address in the heart's file
 //! ```
 //! The forwarder is a child of the shim, so it outlives the agent too. It is forked before the shim leaves the
 //! machine's network, and is the only process with sockets on both sides. To read on: `interfaces`, then `forwarder`.
@@ -12,7 +12,6 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
 use nix::sched::{CloneFlags, setns, unshare};
-use rustix::process::geteuid;
 
 use super::fork::{self, ForkSide};
 use super::forwarder::Forwarder;
@@ -82,7 +81,7 @@ fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> 
 fn set_up(network: &Network, shim: u32) -> io::Result<Forwarder> {
     let open = |name: &str| File::open(format!("/proc/{shim}/ns/{name}"));
     let netns = open("net")?;
-    let mut commands = if geteuid().is_root() {
+    let mut commands = if network.has_veth {
         interfaces::add_veth(shim)?
     } else {
         interfaces::start_pasta(shim)?;

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -54,10 +53,11 @@ pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
     created.map(drop)
 }
 
-/// The command that starts the server on an address, with the settings in a file in addition to ours.
+/// The command that starts the server on some addresses, with the settings in a file in addition to ours.
 pub(super) fn command(
     server: &ServerSettings,
-    address: SocketAddr,
+    addresses: &str,
+    port: u16,
     file: &Path,
 ) -> io::Result<Command> {
     let data = server.data.join(LIVE);
@@ -69,8 +69,8 @@ pub(super) fn command(
     let (memory, cached) = (server.memory >> 20, server.memory >> 18);
     let tls = tls_settings(&program, &server.data)?;
     let settings = [
-        format!("port={}", address.port()),
-        format!("listen_addresses={}", address.ip()),
+        format!("port={port}"),
+        format!("listen_addresses={addresses}"),
         format!("config_file={}", file.display()),
         "unix_socket_directories=".to_owned(),
         format!("hba_file={}", access.display()),

@@ -1,11 +1,11 @@
-//! The process that starts a managed PostgreSQL, stands between it and its clients, and gives it a role.
+//! The process that starts a managed PostgreSQL, and that fences it and gives it a role if it has a standby.
 //!
 //! ```text
 //! clients, the standby ──► gate, on the allocated port ──► PostgreSQL, on a loopback address
 //! leader, other server ──► gate ──► control ──► role ──► `primary` or `standby`, which open and close the gate
 //! ```
-//! Every server has a supervisor from its first start, so a standby can be added without stopping it. To read on:
-//! `member`, `gate`, `control`, `primary`, `standby`.
+//! Until a standby is wanted, PostgreSQL has the allocated port itself. To read on: `direct`, `member`, `gate`,
+//! `control`, `primary`, `standby`.
 //!
 //! **Invariant:** once a standby is promoted, no client gets another response from the old primary. The gate checks the
 //! lease after it has read a response and before it passes it on, so this also holds for a machine that was frozen. A
@@ -15,6 +15,7 @@
 mod collation;
 mod control;
 mod copy;
+pub(crate) mod direct;
 mod disk;
 pub(super) mod force;
 mod former;
@@ -58,7 +59,18 @@ async fn supervise(member: &Arc<Member>) -> io::Result<()> {
     let mut stop = signal(SignalKind::interrupt())?;
     let mut postgres = Postgres::default();
     let mut roles = member.role.subscribe();
-    let mut gate = std::pin::pin!(gate::serve(member));
+    let had_clients = tokio::select! {
+    biased;
+    _ = stop.recv() => { postgres.stop(None).await; return Ok(()); }
+    served = direct::serve(member, &mut postgres) => served?,
+    };
+    let mut gate = std::pin::pin!(async {
+        if had_clients {
+            gate::serve(member).await
+        } else {
+            gate::serve_when_ready(member).await
+        }
+    });
     tokio::spawn(disk::watch(Arc::clone(member)));
     loop {
         roles.mark_unchanged();

@@ -43,15 +43,30 @@ async fn logged(shop: &Shop, part: &str) -> Result<String> {
     .await
 }
 
-/// Adds a standby to a running database. Returns the primary's own URL.
+/// Adds a standby to a running database, which ends its direct connections. Returns the primary's own URL.
 async fn add_standby(shop: &Shop) -> Result<String> {
     let url = shop
         .pm(&["run", "shop", "--", "printenv", "DATABASE_URL"])
         .await?;
-    let started = shop.sql("SELECT pg_postmaster_start_time()").await?;
     let before = shop.pm(&["service", "show", "shop"]).await?;
 
-    shop.pm(&["service", "standby", "shop"]).await?;
+    let sleep = [url.trim(), "-c", "SELECT pg_sleep(600)"];
+    let sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    let added = async {
+        eventually("a direct connection is open", || async {
+            shop.sql(sleeping).await.ok().filter(|count| count == "1")
+        })
+        .await?;
+        shop.pm(&["service", "standby", "shop"]).await?;
+        shop.sql(sleeping).await
+    };
+    let (direct, remaining) = tokio::try_join!(shop.cluster.run_on(1, "psql", &sleep), added)?;
+    assert!(
+        direct.stderr.contains("terminating connection"),
+        "{}",
+        direct.stderr
+    );
+    assert_eq!(remaining, "0");
     eventually("the application reaches its database by name", || async {
         let view = shop.cluster.application("shop").await.ok()?;
         (view.current?.0 == 2 && view.job.is_none()).then_some(())
@@ -63,10 +78,6 @@ async fn add_standby(shop: &Shop) -> Result<String> {
     assert!(
         after.contains("is in sync") && after.contains("left to apply"),
         "{after}"
-    );
-    assert_eq!(
-        shop.sql("SELECT pg_postmaster_start_time()").await?,
-        started
     );
     Ok(url.trim().to_owned())
 }

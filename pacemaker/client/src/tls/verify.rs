@@ -120,7 +120,7 @@ impl fmt::Display for OtherNode {
             ExpectedPeer::Pacemaker => {
                 write!(f, "the server is {found}, not a pacemaker of the cluster")
             }
-            ExpectedPeer::Node(node) => {
+            ExpectedPeer::Node(node) | ExpectedPeer::Tunnel(node) => {
                 write!(f, "the server is {found}, not node {node} of the cluster")
             }
             ExpectedPeer::AnyNode => write!(f, "the server is {found}, not a node of the cluster"),
@@ -151,7 +151,11 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let read = certificate::read(end_entity).map_err(refuse)?;
         // A clock that is behind must not prevent connections.
-        let time = now.max(read.valid_from);
+        let time = if matches!(self.expected, ExpectedPeer::Tunnel(_)) {
+            read.valid_from
+        } else {
+            now.max(read.valid_from)
+        };
         self.roots.check_server(end_entity, intermediates, time)?;
         let found = read.subject;
         let is_ours = self
@@ -160,7 +164,7 @@ impl ServerCertVerifier for ServerVerifier {
             .is_none_or(|cluster| *cluster == found.cluster);
         let is_expected = match self.expected {
             ExpectedPeer::Pacemaker => found.roles.contains(&Role::Pacemaker),
-            ExpectedPeer::Node(node) => found.node == node,
+            ExpectedPeer::Node(node) | ExpectedPeer::Tunnel(node) => found.node == node,
             ExpectedPeer::AnyNode => true,
         };
         if is_ours && is_expected {

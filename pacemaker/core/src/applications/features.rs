@@ -96,6 +96,10 @@ fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
             scale.is_some() || sleep.is_some() || directory.is_some() || static_files.is_some(),
             Feature::third("`scale`, `sleep`, `static` and `directory`"),
         ),
+        (
+            sandbox.has_own_network || !sandbox.allow_from.is_empty(),
+            Feature::fourth("`own_network` and `allow_from`"),
+        ),
         (!is_default(rules), Feature::RULES),
         (*leased, Feature::third("leases for `exclusive: true`")),
         (!timeouts.is_usual(), Feature::second("`timeouts`")),

@@ -194,6 +194,18 @@ impl State {
         version: &Version,
         instance_type: &InstanceTypeSpec,
     ) -> Vec<Backend> {
+        let instances = self.serving_instances(version, instance_type).into_iter();
+        instances
+            .filter_map(|instance| self.backend(instance, instance_type))
+            .collect()
+    }
+
+    /// The instances of a type that should get new connections.
+    pub(crate) fn serving_instances(
+        &self,
+        version: &Version,
+        instance_type: &InstanceTypeSpec,
+    ) -> Vec<&Instance> {
         let exposed: Vec<&Instance> = version
             .instances
             .iter()
@@ -201,7 +213,7 @@ impl State {
             .filter(|instance| {
                 instance.instance_type == instance_type.name
                     && instance.exposure == Exposure::In
-                    && instance.seen.port.is_some()
+                    && (instance.seen.port.is_some() || instance_type.standalone)
             })
             .collect();
         let runs = |instance: &&&Instance| instance.seen.state == InstanceState::Running;
@@ -214,10 +226,7 @@ impl State {
             exposed.iter().filter(is_lost).collect(),
         ];
         let chosen = choices.into_iter().find(|some| !some.is_empty());
-        let chosen = chosen.unwrap_or_default().into_iter();
-        chosen
-            .filter_map(|instance| self.backend(instance, instance_type))
-            .collect()
+        chosen.unwrap_or_default().into_iter().copied().collect()
     }
 
     /// The heart to ask before an instance gets a request; none if it never sleeps.

@@ -1,6 +1,7 @@
 //! Decides who may reach the ports of instances and databases. Each heart enforces it on its machine.
 
 use common::api::network::{NetworkChange, NetworkView};
+use common::id::NodeId;
 use common::network::{self, Network};
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use crate::transition::Transition;
 /// The most allowed networks. Each is a rule on every node.
 const ALLOWED_MAX: usize = 256;
 
-/// Changes the firewall, or whether the cluster manages its address records.
+/// Changes the firewall, the encryption, or whether the cluster manages its address records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeNetwork {
     /// The change.
@@ -32,6 +33,7 @@ impl LogCommand for ChangeNetwork {
             allow,
             remove,
             manages_records,
+            is_encrypted,
         } = &self.change;
         let networks = |verb, all: &[Network]| {
             (!all.is_empty()).then(|| format!("{verb} {} in the firewall", network::list(all)))
@@ -41,6 +43,12 @@ impl LogCommand for ChangeNetwork {
                 format!(
                     "{} the ports of instances",
                     if is_closed { "closed" } else { "opened" }
+                )
+            }),
+            is_encrypted.map(|is_on| {
+                format!(
+                    "turned the encryption between machines {}",
+                    if is_on { "on" } else { "off" }
                 )
             }),
             networks("allowed", allow),
@@ -62,6 +70,7 @@ impl LogCommand for ChangeNetwork {
             allow,
             remove,
             manages_records,
+            is_encrypted,
         } = &self.change;
         let mut new = change.state.network.clone();
         if let Some(unknown) = remove.iter().find(|one| !new.allowed.contains(one)) {
@@ -81,6 +90,7 @@ impl LogCommand for ChangeNetwork {
             }
         }
         new.is_closed = is_closed.or(new.is_closed);
+        new.is_encrypted = is_encrypted.or(new.is_encrypted);
         if let Some(is_on) = manages_records {
             new.records = is_on
                 .then(|| change.state.records_to_manage())
@@ -95,8 +105,11 @@ impl LogCommand for ChangeNetwork {
 }
 
 impl Transition<'_> {
-    /// Renews all assignments after a change of the admitted networks, unless the ports are open.
+    /// Renews the mesh after a change of nodes or networks, and all assignments unless the ports are open.
     pub(crate) fn renew_firewalls(&mut self) {
+        if self.state.protocol >= ProtocolVersion::FOURTH {
+            self.state.network.generation = self.index();
+        }
         if !self.state.has_closed_ports() {
             return;
         }
@@ -114,16 +127,29 @@ impl State {
         self.network.is_closed == Some(true)
     }
 
-    /// The networks that may reach instances; empty if all may. Public addresses are not among them: behind NAT, strangers may share those.
-    pub(crate) fn admitted_networks(&self) -> Vec<Network> {
+    /// The networks that may reach the instances of a node without its tunnel; empty if all may.
+    pub(crate) fn admitted_networks(&self, node: NodeId) -> Vec<Network> {
+        let has_tunnel = self.is_encrypted()
+            && self
+                .network
+                .tunnels
+                .get(&node)
+                .is_some_and(|one| one.ports.is_some());
+        self.networks_with(|other| other == node || !has_tunnel || !self.is_encrypting(other))
+    }
+
+    /// The allowed networks and the addresses of some nodes; empty if the ports are open. Public addresses are not
+    /// among them: behind NAT, strangers may share those.
+    pub(super) fn networks_with(&self, is_admitted: impl Fn(NodeId) -> bool) -> Vec<Network> {
         if !self.has_closed_ports() {
             return Vec::new();
         }
         let nodes = self
             .nodes
             .values()
-            .flat_map(|node| node.node.description.peer_addresses());
-        nodes
+            .filter(|record| is_admitted(record.node.id));
+        let addresses = nodes.flat_map(|record| record.node.description.peer_addresses());
+        addresses
             .map(Network::from)
             .chain(self.network.allowed.iter().copied())
             .collect()
@@ -133,8 +159,11 @@ impl State {
     #[must_use]
     pub fn network_view(&self, reports: &NodeReports) -> NetworkView {
         let mut problems = self.open_ports(reports);
+        problems.extend(self.unencrypted_traffic(reports));
         problems.extend(self.problem_of_address_records());
         NetworkView {
+            is_encrypted: self.is_encrypted(),
+            pending_nodes: self.pending_tunnels(),
             is_closed: self.has_closed_ports(),
             allowed: self.network.allowed.clone(),
             managed_name: self

@@ -32,7 +32,7 @@ pub struct InitializeCluster {
     /// register themselves (`pm dev`).
     #[serde(default)]
     pub founder: Option<NodeDescription>,
-    /// True if the ports of instances are closed from the start. Older clusters began with open ones.
+    /// True if the ports of instances are closed and traffic is encrypted from the start, unlike in older clusters.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closes_ports: bool,
 }
@@ -74,6 +74,7 @@ impl LogCommand for InitializeCluster {
             join_tokens,
         });
         change.state.network.is_closed = self.closes_ports.then_some(true);
+        change.state.network.is_encrypted = change.state.network.is_closed;
         change.insert_workspace(DEFAULT_WORKSPACE, &stub, &BTreeMap::new());
         match &self.founder {
             Some(founder) => change.insert_node(founder, None),

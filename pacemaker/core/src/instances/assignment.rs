@@ -8,7 +8,7 @@ use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageRef
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::instance::InstanceGoal;
 use common::job::StepName;
-use common::replication::{SLOT_VARIABLE, STANDBY_SLOT};
+use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
 
 use crate::limits::BUILD_TIMEOUT;
 use crate::records::applications::{Application, TypeRef, Version};
@@ -50,7 +50,7 @@ impl State {
             deleted_applications: record.deleted_applications.clone(),
             deleted_directories: record.deleted_directories.clone(),
             log_drains: self.assigned_log_drains(node),
-            admitted: self.admitted_networks(),
+            admitted: self.admitted_networks(node),
         })
     }
 
@@ -97,6 +97,9 @@ impl State {
                 STANDBY_SLOT
             };
             env.insert(SLOT_VARIABLE.to_owned(), role.to_owned());
+        }
+        if self.is_reached_directly(application) {
+            env.insert(DIRECT_VARIABLE.to_owned(), true.to_string());
         }
         let mut services = version.service_credentials();
         Some(AssignedInstance {
@@ -222,7 +225,7 @@ impl State {
             scripts: vec![release.script.clone()],
             env,
             secrets,
-            network: self.network_of(
+            network: self.network_of_command(
                 record.builder?,
                 TypeRef {
                     application,

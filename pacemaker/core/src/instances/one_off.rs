@@ -11,7 +11,7 @@ use common::secret::Hidden;
 
 use super::assignment::PlacedInstance;
 use crate::nodes::suits;
-use crate::records::applications::{Application, Version};
+use crate::records::applications::{Application, TypeRef, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
@@ -193,6 +193,15 @@ impl State {
         // It gets no requests, and does not count as an instance of its type.
         assigned.standalone = true;
         assigned.exclusive = false;
+        assigned.network = self.network_of_command(
+            node.node.id,
+            TypeRef {
+                application,
+                version,
+                spec,
+            },
+            &mut version.service_credentials(),
+        );
         Ok((node.node.id, assigned))
     }
 
@@ -239,6 +248,7 @@ fn without_image(mut version: Version) -> Version {
     let has_images = version.spec.images().next().is_some();
     for spec in &mut version.spec.instance_types {
         spec.sandbox.port = None;
+        spec.sandbox.has_own_network = false;
         if has_images {
             spec.runtime.program = Program::Environment;
             spec.startup.clear();

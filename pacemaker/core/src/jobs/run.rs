@@ -160,7 +160,7 @@ impl State {
             scripts: spec.startup.clone(),
             env,
             secrets,
-            network: self.network_of(
+            network: self.network_of_command(
                 record.builder?,
                 TypeRef {
                     application,

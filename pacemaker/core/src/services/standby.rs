@@ -17,6 +17,7 @@ use common::api::services::{EndedOrder, OrderView};
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::instance::InstanceGoal;
+use common::protocol::ProtocolVersion;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
@@ -439,6 +440,42 @@ impl Transition<'_> {
 }
 
 impl State {
+    /// True for a managed server whose clients need no gate.
+    pub(crate) fn is_reached_directly(&self, server: &Application) -> bool {
+        self.protocol >= ProtocolVersion::FOURTH
+            && server.replication.is_none()
+            && server
+                .serves
+                .as_ref()
+                .is_some_and(|served| !self.is_adding_standby(served.application, &served.service))
+    }
+
+    /// True while a deployment whose manifest adds a standby waits for its services. The server must restart behind its
+    /// gate then, and not later during a migration.
+    #[must_use]
+    pub fn is_adding_standby(&self, application: ApplicationId, service: &ServiceName) -> bool {
+        let owner = self
+            .applications
+            .get(&application)
+            .filter(|one| one.job.is_some() && self.protocol >= ProtocolVersion::FOURTH);
+        let mut versions = owner
+            .into_iter()
+            .flat_map(|one| one.versions.values().rev());
+        let has_key = |version: &Version| {
+            version
+                .spec
+                .services
+                .iter()
+                .any(|one| one.name == *service && one.standby)
+        };
+        versions
+            .next()
+            .is_some_and(|newest| newest.credentials.is_none() && has_key(newest))
+            && !versions
+                .find(|one| one.credentials.is_some())
+                .is_some_and(has_key)
+    }
+
     /// True for a service whose managed server should have a standby.
     pub(crate) fn wants_standby(&self, application: ApplicationId, service: &ServiceName) -> bool {
         self.server_of(application, service)

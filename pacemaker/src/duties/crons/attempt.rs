@@ -12,9 +12,9 @@ use common::application::{CronMethod, renewal};
 use common::id::{InstanceId, RunId};
 use common::time::Span;
 use http::Method;
+use pacemaker_client::dialer::Stream;
 use pacemaker_core::crons::{CronCall, CronTarget};
 use pacemaker_core::records::crons::CronResult;
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -220,7 +220,7 @@ impl Caller {
                     }
                     stream
                 }
-                None => match exchange::connect(target.address, CONNECT_TIMEOUT).await {
+                None => match self.dial(target.address, CONNECT_TIMEOUT).await {
                     Ok(stream) => stream,
                     Err(error) => {
                         let message =
@@ -265,6 +265,10 @@ impl Caller {
         Some(renewal(sleep.after).duration())
     }
 
+    async fn dial(&self, address: SocketAddr, limit: Duration) -> io::Result<Stream> {
+        tokio::time::timeout(limit, self.one_offs.nodes.dialer().connect(address.into())).await?
+    }
+
     /// Keeps an instance awake until the result is dropped.
     fn keep_awake(&self, target: CronTarget) -> AbortOnDropHandle<()> {
         let caller = self.clone();
@@ -282,7 +286,7 @@ impl Caller {
         targets: &[CronTarget],
         send_by: &mut SendBy,
         seen: &mut AttemptProgress,
-    ) -> Result<(CronTarget, CallGuard, TcpStream), Verdict> {
+    ) -> Result<(CronTarget, CallGuard, Stream), Verdict> {
         let mut tried = Vec::new();
         let mut refusals = String::new();
         while let Some((target, guard)) = self.balancer.pick(run, targets, &tried) {
@@ -295,7 +299,10 @@ impl Caller {
                 break;
             }
             seen.instance = Some(target.instance);
-            match exchange::connect(target.address, remaining.min(CONNECT_TIMEOUT)).await {
+            match self
+                .dial(target.address, remaining.min(CONNECT_TIMEOUT))
+                .await
+            {
                 Ok(stream) => return Ok((target, guard, stream)),
                 // There was less time than an instance is allowed.
                 Err(_) if remaining < CONNECT_TIMEOUT && send_by.is_past() => break,

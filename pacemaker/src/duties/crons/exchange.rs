@@ -5,7 +5,6 @@
 
 use std::convert::Infallible;
 use std::future::pending;
-use std::time::Duration;
 
 use bytes::Bytes;
 use host::error_chain;
@@ -14,7 +13,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use pacemaker_client::dialer::Stream;
 
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
 
@@ -64,7 +63,7 @@ pub(super) enum ExchangeError {
 /// Sends a request, reads the answer, and writes it to `log` as it arrives. The connection is closed as soon as this
 /// ends or is dropped, not some time later.
 pub(super) async fn exchange(
-    stream: TcpStream,
+    stream: Stream,
     request: Request<Empty<Bytes>>,
     log: &mut LogWriter,
 ) -> Result<CompleteResponse, ExchangeError> {
@@ -164,16 +163,4 @@ fn is_reset(error: &hyper::Error) -> bool {
             std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe
         )
     })
-}
-
-/// Connects within `timeout`.
-pub(super) async fn connect(
-    address: std::net::SocketAddr,
-    timeout: Duration,
-) -> std::io::Result<TcpStream> {
-    let stream = tokio::time::timeout(timeout, TcpStream::connect(address))
-        .await
-        .map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }

@@ -82,6 +82,8 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", nodes::API_PROXY_KEY.path, Nodes),
     ("post", nodes::CLOCK.path, Nodes),
     ("post", nodes::SHUTDOWN.path, Nodes),
+    ("get", common::api::network::MESH.path, Nodes),
+    ("put", common::api::network::REPORT_TUNNEL.path, Nodes),
     ("post", nodes::LIST.path, Nodes),
     ("post", nodes::REPORT.path, Nodes),
     ("get", nodes::ASSIGNMENT.path, HEART),

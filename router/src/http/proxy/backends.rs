@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use host::Backoff;
-use tokio::net::TcpStream;
 use tokio::time::{timeout, timeout_at};
 
 use super::{PreparedRequest, RETRIES_MAX, visit};
@@ -242,9 +241,9 @@ pub(super) async fn connect(
     purpose: Purpose,
 ) -> Result<BackendConnection, Refusal> {
     worker.statistics().backend_connections.add(1);
-    let limit = worker.shared.limits.connect;
+    let (limit, mesh) = (worker.shared.limits.connect, worker.pool.mesh.get());
     let started = Instant::now();
-    let stream = match timeout(limit, TcpStream::connect(backend.address)).await {
+    let stream = match timeout(limit, worker.shared.dialer.connect(backend.destination())).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
             tracing::debug!(instance = backend.instance.0, address = %backend.address, %error, "could not connect to a backend");
@@ -265,15 +264,15 @@ pub(super) async fn connect(
         }
     };
     backend.reach.clear();
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "could not set TCP_NODELAY on a backend connection");
-    }
+
     let opened = match purpose {
         Purpose::Request => BackendConnection::http1(stream).await,
         Purpose::Upgrade => BackendConnection::for_upgrade(stream).await,
         Purpose::Http2 => BackendConnection::http2(stream).await,
     };
-    opened.map_err(|_| Refusal::BackendClosed)
+    let mut connection = opened.map_err(|_| Refusal::BackendClosed)?;
+    connection.mesh = mesh;
+    Ok(connection)
 }
 
 /// True if nothing responds at a backend's address, and there were earlier signs of that. A backend that does not
@@ -288,7 +287,12 @@ pub(super) async fn is_unreachable(worker: &Rc<Worker>, backend: &Arc<Backend>) 
     let fatal_errors = [Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
     let started = Instant::now();
     let was_suspect = backend.is_draining() || worker.pool.is_ejected(backend);
-    let is_unreachable = match timeout(PROBE_TIMEOUT, TcpStream::connect(backend.address)).await {
+    let is_unreachable = match timeout(
+        PROBE_TIMEOUT,
+        worker.shared.dialer.connect(backend.destination()),
+    )
+    .await
+    {
         Ok(Ok(_stream)) => false,
         Ok(Err(error)) => fatal_errors
             .iter()
@@ -325,7 +329,7 @@ async fn probe(worker: Rc<Worker>, backend: Arc<Backend>) {
             return;
         }
         let started = Instant::now();
-        let connect = TcpStream::connect(backend.address);
+        let connect = worker.shared.dialer.connect(backend.destination());
         match timeout(worker.shared.limits.connect, connect).await {
             Ok(Ok(_stream)) => break,
             // It may be asleep, and only a request would wake it.

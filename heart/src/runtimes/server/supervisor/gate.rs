@@ -40,7 +40,7 @@ pub(super) const NO_LEASE: &str = "this server has stopped serving, because neit
     confirms that it is still the primary; if the standby is dead, run `pm service force-primary` on this machine";
 
 /// Listens on the allocated port. Returns only if that is impossible.
-pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
+pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<Infallible> {
     // The heart takes an open port as a successful start. Servers with a partner must be reachable earlier.
     let is_due = |access: &super::member::Access| {
         access.is_ready || member.duty() != Some(ServerDuty::Single)
@@ -51,6 +51,11 @@ pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
         .wait_for(is_due)
         .await
         .map_err(io::Error::other)?;
+    serve(member).await
+}
+
+/// Does so at once, for a server that already has clients. They wait until it is ready.
+pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
     let port = member.settings.port;
     let listeners = if member.settings.is_local {
         let first = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;

@@ -173,11 +173,26 @@ impl Member {
         self.settings.data.join(LIVE)
     }
 
+    /// True once PostgreSQL has finished its start.
+    pub(super) fn accepts_connections(&self) -> bool {
+        let lines = fs::read_to_string(self.live_dir().join("postmaster.pid")).unwrap_or_default();
+        lines
+            .lines()
+            .any(|line| matches!(line.trim(), "ready" | "standby"))
+    }
+
     /// Opens a session of the administrator.
     pub(super) async fn connect(&self) -> Result<Client, tokio_postgres::Error> {
+        self.connect_at(self.local).await
+    }
+
+    pub(super) async fn connect_at(
+        &self,
+        address: SocketAddr,
+    ) -> Result<Client, tokio_postgres::Error> {
         let (client, connection) = tokio_postgres::Config::new()
-            .hostaddr(self.local.ip())
-            .port(self.local.port())
+            .hostaddr(address.ip())
+            .port(address.port())
             .user(ADMINISTRATOR)
             .password(self.settings.password.reveal())
             .dbname("postgres")

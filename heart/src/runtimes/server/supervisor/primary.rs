@@ -69,7 +69,7 @@ fn mode(duty: ServerDuty, is_forced: bool) -> Mode {
 }
 
 /// Waits until PostgreSQL accepts writes and its indexes are usable. A standby is promoted.
-async fn take_over(member: &Member) {
+pub(super) async fn take_over(member: &Member) {
     let is_standby = || standby_signal(&member.live_dir()).exists();
     if is_standby() {
         while BootTime::now() < member.condition.borrow().granted_until {
@@ -77,16 +77,9 @@ async fn take_over(member: &Member) {
         }
         log("taking over as the primary");
     }
-    // PostgreSQL logs each connection that comes too early.
-    let is_starting = || {
-        let lines =
-            std::fs::read_to_string(member.live_dir().join("postmaster.pid")).unwrap_or_default();
-        !lines
-            .lines()
-            .any(|line| matches!(line.trim(), "ready" | "standby"))
-    };
     loop {
-        if !is_starting() {
+        // PostgreSQL logs each connection that comes too early.
+        if member.accepts_connections() {
             match promote(member).await {
                 Ok(client) => return rebuild_outdated_indexes(member, &client).await,
                 // The application's own account may still work.

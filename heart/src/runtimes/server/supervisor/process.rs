@@ -28,6 +28,8 @@ wal_sender_timeout = 10s
 /// The part of PostgreSQL's settings that depends on the role.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Mode {
+    /// Listens on the allocated port, without the gate.
+    Direct,
     Single,
     /// Commits wait for the standby on this node, if there is one.
     Primary(Option<NodeId>),
@@ -50,9 +52,19 @@ impl Postgres {
         }
         if self.child.is_none() {
             configure(member, mode)?;
+            let (addresses, port) = match mode {
+                Mode::Direct if member.settings.is_local => {
+                    ("127.0.0.1,::1".to_owned(), member.settings.port)
+                }
+                Mode::Direct => ("*".to_owned(), member.settings.port),
+                Mode::Single | Mode::Primary(_) | Mode::Standby(_) => {
+                    (member.local.ip().to_string(), member.local.port())
+                }
+            };
             let mut command = Command::from(command(
                 &member.settings,
-                member.local,
+                &addresses,
+                port,
                 &settings_file(member),
             )?);
             if standby_signal(&member.live_dir()).exists() {
@@ -114,7 +126,7 @@ pub(super) fn reconfigure(member: &Member, process: Pid, mode: Mode) -> io::Resu
 /// Writes the settings of a mode. Returns true if they have changed.
 fn configure(member: &Member, mode: Mode) -> io::Result<bool> {
     let mode_settings = match mode {
-        Mode::Single => String::new(),
+        Mode::Direct | Mode::Single => String::new(),
         Mode::Primary(standby) => {
             let name = standby.map(standby_name).unwrap_or_default();
             format!("{REPLICATION}synchronous_standby_names = '{name}'\n")
@@ -142,7 +154,7 @@ pub(super) fn standby_name(node: NodeId) -> String {
     format!("standby_{node}")
 }
 
-/// The options for a replication connection. It is not encrypted, because the primary's gate must recognize it.
+/// The options for a replication connection. The tunnel encrypts it, because the primary's gate must recognize it.
 pub(super) fn connection_to(primary: Partner) -> String {
     let (host, port) = (primary.address.ip(), primary.address.port());
     format!(

@@ -1,0 +1,96 @@
+//! The tunnels between nodes, which carry the connections of applications over TLS.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::id::{Generation, NodeId};
+use crate::network::Network;
+
+/// All nodes with their tunnels. Each node keeps a copy on its disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Mesh {
+    /// The log index of its last change.
+    pub generation: Generation,
+    /// True if all connections to the instances of other nodes use tunnels. After encryption was turned off, that
+    /// lasts until all nodes accept other connections again.
+    pub is_encrypted: bool,
+    /// The setting of the cluster.
+    pub wants_encryption: bool,
+    /// The nodes. Tunnels refuse the certificates of all others.
+    pub nodes: BTreeMap<NodeId, MeshNode>,
+    /// The only networks that may reach the port of a tunnel; empty if it is open.
+    pub admitted: Vec<Network>,
+}
+
+/// A node in the mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MeshNode {
+    /// The address of its instances and of its tunnel.
+    pub address: IpAddr,
+    /// Its ports, if it has a tunnel.
+    pub ports: Option<TunnelPorts>,
+}
+
+/// The ports of a tunnel.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TunnelPorts {
+    /// The port on which it listens. It is among those of instances, which firewalls between the nodes already allow.
+    pub tunnel: u16,
+    /// The ports to which it leads.
+    pub instances: RangeInclusive<u16>,
+}
+
+/// The state of a tunnel, as its node reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TunnelStatus {
+    /// Its ports, unless it could not listen.
+    pub ports: Option<TunnelPorts>,
+    /// True if all new connections from this node to the instances of others are encrypted.
+    pub is_encrypting: bool,
+    /// The reason why they cannot be.
+    pub failure: Option<String>,
+    /// The ports of instances that still have unencrypted connections from other nodes.
+    pub plain_ports: BTreeSet<u16>,
+}
+
+impl Mesh {
+    /// True if an address is behind a tunnel.
+    #[must_use]
+    pub fn leads_to(&self, to: SocketAddr) -> bool {
+        let there = self.nodes.values().filter(|node| node.address == to.ip());
+        there
+            .flat_map(|node| &node.ports)
+            .any(|ports| ports.leads_to(to.port()))
+    }
+
+    /// The tunnels on other machines than that of `own`.
+    pub fn remote_tunnels(
+        &self,
+        own: NodeId,
+    ) -> impl Iterator<Item = (NodeId, IpAddr, &TunnelPorts)> {
+        let own = self.nodes.get(&own).map(|node| node.address);
+        let others = self
+            .nodes
+            .iter()
+            .filter(move |(_, node)| Some(node.address) != own);
+        others.filter_map(|(id, node)| Some((*id, node.address, node.ports.as_ref()?)))
+    }
+
+    /// The ports of a node's tunnel.
+    #[must_use]
+    pub fn ports_of(&self, node: NodeId) -> Option<&TunnelPorts> {
+        self.nodes.get(&node)?.ports.as_ref()
+    }
+}
+
+impl TunnelPorts {
+    /// True if the tunnel accepts connections for this port.
+    #[must_use]
+    pub fn leads_to(&self, port: u16) -> bool {
+        port != self.tunnel && self.instances.contains(&port)
+    }
+}

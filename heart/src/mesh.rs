@@ -1,0 +1,271 @@
+//! The agent's part in the tunnel, on nodes of any role: follows the mesh, installs its rules, and reports.
+//!
+//! `process` starts the tunnel, `process::shim::tunnel` is its code, and `pacemaker_client::dialer` its client.
+
+mod process;
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::api::WatchQuery;
+use common::api::network::{MESH, REPORT_TUNNEL};
+use common::id::{Generation, NodeId};
+use common::mesh::{Mesh, TunnelPorts, TunnelStatus};
+use host::{Backoff, TCP_ESTABLISHED, TCP_TABLES, blocking, tcp_sockets};
+use pacemaker_client::Client;
+use pacemaker_client::dialer::{Dialer, MESH_FILE, tunnel_directory};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use self::process::TunnelProcess;
+use crate::firewall::{self, tables::Table};
+
+/// The pauses after failed requests to the pacemakers.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// The pauses between two checks while something has failed, or unencrypted connections remain.
+const RECHECK: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+/// The same at other times.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(60);
+/// The shortest time between two updates. Programs such as fail2ban change the firewall constantly.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Keeps the tunnel of a node running.
+#[derive(Debug)]
+pub struct TunnelKeeper {
+    heart: PathBuf,
+    node: NodeId,
+    ports: RangeInclusive<u16>,
+    dialer: Dialer,
+    process: Option<TunnelProcess>,
+    status: TunnelStatus,
+}
+
+/// Stops the tunnel that an agent has left running next to this directory of a heart, and removes its rules.
+///
+/// # Errors
+/// If the process cannot be signaled, or the rules cannot be removed.
+pub fn stop(heart: &Path) -> io::Result<()> {
+    match process::recorded(heart) {
+        Some(tunnel) => {
+            crate::process::shim::request_stop(&tunnel).and_then(|()| Table::no_tunnel().install())
+        }
+        None => Ok(()),
+    }
+}
+
+impl TunnelKeeper {
+    /// Starts the tunnel with the mesh on disk, if there is one. This comes before any instance.
+    pub async fn start(heart: &Path, node: NodeId, ports: RangeInclusive<u16>) -> Self {
+        if let Err(error) = host::create_private_directory(&tunnel_directory(heart)) {
+            tracing::warn!(%error, "could not create the directory of the tunnel");
+        }
+        let mut keeper = Self {
+            heart: heart.to_owned(),
+            node,
+            ports,
+            dialer: Dialer::for_role(heart),
+            process: None,
+            status: TunnelStatus::default(),
+        };
+        if let Some(mesh) = keeper.dialer.mesh() {
+            keeper.update(&mesh).await;
+        }
+        keeper
+    }
+
+    /// Follows the pacemakers until the shutdown. The tunnel keeps running.
+    ///
+    /// # Errors
+    /// None: failures are reported to the cluster.
+    pub async fn follow(
+        mut self,
+        client: Client,
+        shutdown: CancellationToken,
+    ) -> Result<(), Infallible> {
+        let (meshes, statuses) = (
+            watch::Sender::new(self.dialer.mesh()),
+            watch::Sender::default(),
+        );
+        let reporting = report(&client, self.node, statuses.subscribe());
+        tokio::select! {
+            () = watch_mesh(&client, &meshes) => {}
+            () = self.maintain(meshes.subscribe(), &statuses) => {}
+            () = reporting => {}
+            () = shutdown.cancelled() => {}
+        }
+        Ok(())
+    }
+
+    async fn maintain(
+        &mut self,
+        mut meshes: watch::Receiver<Option<Arc<Mesh>>>,
+        statuses: &watch::Sender<TunnelStatus>,
+    ) {
+        let (mut recheck, rules) = (RECHECK, firewall::RuleChanges::subscribe());
+        let (mut pace, mut reported) = (host::ticker(UPDATE_INTERVAL), None);
+        loop {
+            pace.tick().await;
+            let mesh = meshes.borrow_and_update().clone();
+            if let Some(mesh) = mesh {
+                self.update(&mesh).await;
+                // The cluster may have forgotten an unchanged status, if it was restored.
+                if reported.replace(mesh.generation) != Some(mesh.generation)
+                    || *statuses.borrow() != self.status
+                {
+                    statuses.send_replace(self.status.clone());
+                }
+            }
+            let is_settled = self.status.failure.is_none() && self.status.plain_ports.is_empty();
+            let delay = if is_settled {
+                REPAIR_INTERVAL
+            } else {
+                recheck.next_wait()
+            };
+            tokio::select! {
+                Ok(()) = meshes.changed() => recheck = RECHECK,
+                () = rules.next() => {}
+                Some(()) = async { self.process.as_mut()?.ended().await } => {}
+                () = sleep_until(Instant::now() + delay) => {}
+            }
+        }
+    }
+
+    async fn update(&mut self, mesh: &Arc<Mesh>) {
+        let failure = self.apply(mesh).await.err().map(|error| error.to_string());
+        if failure.is_some() && failure != self.status.failure && mesh.wants_encryption {
+            tracing::warn!(failure, "could not encrypt all traffic to other machines");
+        }
+        self.status.is_encrypting = mesh.wants_encryption && failure.is_none();
+        self.status.failure = failure;
+    }
+
+    async fn apply(&mut self, mesh: &Arc<Mesh>) -> io::Result<()> {
+        let (directory, node) = (tunnel_directory(&self.heart), self.node);
+        let is_new = self.dialer.mesh().as_ref() != Some(mesh);
+        // A busy machine has many sockets to look through.
+        let may_have_plain =
+            is_new || !self.status.is_encrypting || !self.status.plain_ports.is_empty();
+        let mut saved = Ok(());
+        if is_new {
+            let (file, text) = (directory.join(MESH_FILE), serde_json::to_vec(&**mesh)?);
+            saved = blocking(move || save(&file, &text)).await;
+        }
+        // After a failure, the tunnel and its rules continue with the last mesh.
+        let Some(mesh) = self.dialer.mesh() else {
+            return saved;
+        };
+        let known = mesh.ports_of(node);
+        let process = match &mut self.process {
+            Some(process) => process,
+            empty @ None => empty.insert(
+                TunnelProcess::listen(&self.heart, &self.ports, known.map(|ports| ports.tunnel))
+                    .await?,
+            ),
+        };
+        // Instances keep their ports when the node's settings change.
+        let earlier = known.map_or(&self.ports, |ports| &ports.instances);
+        let instances =
+            *earlier.start().min(self.ports.start())..=*earlier.end().max(self.ports.end());
+        let ports = TunnelPorts {
+            tunnel: process.port,
+            instances,
+        };
+        self.status.ports = Some(ports.clone());
+        process.start(&self.heart).await?;
+        self.status.plain_ports = blocking(move || {
+            if let Some(obstacle) = firewall::obstacle() {
+                return Err(io::Error::other(obstacle));
+            }
+            let table = Table::tunnel(&mesh, node, ports.tunnel);
+            table.install()?;
+            table.save(&directory.join("tunnel.nft"));
+            if may_have_plain {
+                plain_ports(&mesh, node, &ports)
+            } else {
+                Ok(BTreeSet::new())
+            }
+        })
+        .await?;
+        saved
+            .map_err(|error| io::Error::other(format!("could not save the list of nodes: {error}")))
+    }
+}
+
+/// Replaces the mesh on disk. A reserve makes room for the next one, so that a full disk still learns of removed nodes.
+fn save(file: &Path, text: &[u8]) -> io::Result<()> {
+    let reserve = file.with_extension("reserve");
+    host::remove_if_present(&reserve)?;
+    host::write_private(file, text)?;
+    // On a full disk, it takes what there is.
+    std::fs::write(reserve, text.repeat(2)).unwrap_or_default();
+    Ok(())
+}
+
+async fn watch_mesh(client: &Client, meshes: &watch::Sender<Option<Arc<Mesh>>>) {
+    let mut retry = RETRY;
+    loop {
+        let known = meshes
+            .borrow()
+            .as_ref()
+            .map_or(Generation(0), |mesh| mesh.generation);
+        match client.watch(&MESH, (), WatchQuery::after(known)).await {
+            Ok(Some(mesh)) => drop(meshes.send_replace(Some(Arc::new(mesh)))),
+            Ok(None) => retry = RETRY,
+            Err(error) => {
+                tracing::debug!(%error, "could not watch the tunnels");
+                sleep_until(
+                    Instant::now()
+                        + if error.is_removal() {
+                            REPAIR_INTERVAL
+                        } else {
+                            retry.next_wait()
+                        },
+                )
+                .await;
+            }
+        }
+    }
+}
+
+async fn report(client: &Client, node: NodeId, mut statuses: watch::Receiver<TunnelStatus>) {
+    let mut retry = RETRY;
+    while statuses.changed().await.is_ok() {
+        let status = statuses.borrow_and_update().clone();
+        if let Err(error) = client.change(&REPORT_TUNNEL, node, &status, None).await
+            && !error.is_removal()
+        {
+            tracing::debug!(%error, "could not report the tunnel");
+            sleep_until(Instant::now() + retry.next_wait()).await;
+            statuses.mark_changed();
+        }
+    }
+}
+
+/// The ports at which other nodes have connections that bypass the tunnel, although the cluster is encrypted.
+fn plain_ports(mesh: &Mesh, node: NodeId, ports: &TunnelPorts) -> io::Result<BTreeSet<u16>> {
+    let others: BTreeSet<IpAddr> = mesh
+        .remote_tunnels(node)
+        .map(|(_, address, _)| address)
+        .collect();
+    let mut found = BTreeSet::new();
+    for table in TCP_TABLES
+        .iter()
+        .filter(|_| mesh.wants_encryption && !others.is_empty())
+    {
+        let open = tcp_sockets(table)?.filter(|one| {
+            one.state == TCP_ESTABLISHED && others.contains(&one.remote.to_canonical())
+        });
+        found.extend(
+            open.map(|one| one.local.port())
+                .filter(|port| ports.leads_to(*port)),
+        );
+    }
+    Ok(found)
+}

@@ -1,0 +1,163 @@
+//! Connections into an own network.
+//!
+//! The router, the tunnel and the other forwarders of the node get a socket that is already connected inside, to any
+//! port. The allocated port leads only to the declared ones, through the relay: it serves health checks, older routers,
+//! and other machines without encryption.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::rules::tcp::PORT_PREAMBLE;
+use pacemaker_client::dialer::{Stream, local};
+use parking_lot::Mutex;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{NetnsThread, listen, socket};
+use crate::machine::listening::{
+    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, SLOW_POLL_INTERVAL, listening_addresses,
+};
+use crate::process::shim::interfaces::VISITOR;
+use crate::process::shim::relay;
+use crate::sandbox::network::Network;
+
+/// The wait for a preamble, with time for a lost packet. It delays clients that expect the program to speak first.
+const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time between checks whether the program still listens.
+const LISTEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The wait for a program whose queue of connections is full. After it, routers queue at the allocated port.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The ports of the program.
+struct ProgramPorts {
+    netns: NetnsThread,
+    /// The address of the type's port, while the program listens there.
+    main: Mutex<Option<SocketAddr>>,
+    /// The ports of its TCP services.
+    declared: Vec<u16>,
+}
+
+pub(super) fn start(network: &Network, netns: &NetnsThread) {
+    let ports = Arc::new(ProgramPorts {
+        netns: netns.clone(),
+        main: Mutex::default(),
+        declared: network.tcp_ports.clone(),
+    });
+    if let Some((outside, port)) = network.incoming {
+        tokio::spawn(Arc::clone(&ports).mirror(outside, port));
+    }
+    // On a full disk, the allocated port still works.
+    if let Ok(listener) = local::listen(&network.directory, local::FORWARDER_SOCKET) {
+        tokio::spawn(async move {
+            relay::serve(
+                || listener.accept(),
+                |client| Arc::clone(&ports).hand_over(client),
+            )
+            .await;
+        });
+    }
+}
+
+impl ProgramPorts {
+    /// Listens on the allocated port while the program listens on its own, so that the heart's checks see the same as
+    /// for any other instance.
+    async fn mirror(self: Arc<Self>, outside: SocketAddr, port: u16) {
+        let begin = Instant::now();
+        let mut serving: Option<tokio::task::JoinHandle<()>> = None;
+        loop {
+            // If the check itself fails, nothing changes.
+            if let Ok(bound) = self.netns.run(move || listening_addresses(port)).await {
+                *self.main.lock() =
+                    choose_target(&bound).map(|address| SocketAddr::new(address, port));
+                if let Some(task) = serving.take_if(|_| bound.is_empty()) {
+                    task.abort();
+                }
+                // If another process has the port, the heart reports that.
+                if serving.is_none()
+                    && !bound.is_empty()
+                    && let Ok(listener) = socket(outside).and_then(|socket| listen(socket, outside))
+                {
+                    let ports = Arc::clone(&self);
+                    serving = Some(tokio::spawn(async move {
+                        relay::serve(
+                            || listener.accept(),
+                            |client| Arc::clone(&ports).forward(client),
+                        )
+                        .await;
+                    }));
+                }
+            }
+            let delay = match serving {
+                Some(_) => LISTEN_CHECK_INTERVAL,
+                None if begin.elapsed() < FAST_POLL_PERIOD => FAST_POLL_INTERVAL,
+                None => SLOW_POLL_INTERVAL,
+            };
+            sleep_until(Instant::now() + delay).await;
+        }
+    }
+
+    async fn hand_over(self: Arc<Self>, mut client: UnixStream) -> io::Result<()> {
+        let target = self.find(client.read_u16().await?).await?;
+        let socket = self.netns.socket(target).await?;
+        local::hand_over(
+            &client,
+            &timeout(HANDOVER_TIMEOUT, socket.connect(target)).await??,
+        )
+    }
+
+    async fn forward(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
+        let port = if self.declared.is_empty() {
+            0
+        } else {
+            requested_port(&mut client).await.unwrap_or(0)
+        };
+        let server = async {
+            if port != 0 && !self.declared.contains(&port) {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            let target = self.find(port).await?;
+            self.netns.socket(target).await?.connect(target).await
+        };
+        relay::join(Stream::Left(client), server.await.map(Stream::Left)).await
+    }
+
+    /// The address of a port; 0 is that of the type. An undeclared port on the loopback interface stays private.
+    async fn find(&self, port: u16) -> io::Result<SocketAddr> {
+        let main = *self.main.lock();
+        let target = if port == 0 || main.is_some_and(|main| main.port() == port) {
+            main
+        } else {
+            let mut bound = self.netns.run(move || listening_addresses(port)).await?;
+            bound.retain(|address| !address.is_loopback() || self.declared.contains(&port));
+            choose_target(&bound).map(|address| SocketAddr::new(address, port))
+        };
+        Ok(target.ok_or(io::ErrorKind::ConnectionRefused)?)
+    }
+}
+
+/// Reads the preamble in which a router names a port. Any other data stays unread.
+async fn requested_port(client: &mut TcpStream) -> Option<u16> {
+    let mut first = [0; PORT_PREAMBLE.len()];
+    timeout(PREAMBLE_TIMEOUT, client.peek(&mut first))
+        .await
+        .ok()?
+        .ok()?;
+    if first != PORT_PREAMBLE {
+        return None;
+    }
+    client.read_exact(&mut first).await.ok()?;
+    client.read_u16().await.ok()
+}
+
+/// The address at which to reach a program that has bound these.
+fn choose_target(bound: &[IpAddr]) -> Option<IpAddr> {
+    let targets = bound.iter().map(|address| match address {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => VISITOR.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        address => *address,
+    });
+    targets.min_by_key(IpAddr::is_loopback)
+}

@@ -1,0 +1,108 @@
+//! The relay of forwarders and tunnels: accepts connections, and copies bytes between two of them.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pacemaker_client::dialer::Stream;
+use rustix::process::{Resource, getrlimit};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until};
+
+/// A listener accepts this many connections at once, or a quarter of the process's files if that is more, as for a
+/// tunnel. A forwarder's memory does not count towards its instance's limit.
+const CONNECTIONS: u32 = 16_384;
+/// The pause after a failure to accept, which usually means that no file descriptors are left.
+const ACCEPT_DELAY: Duration = Duration::from_millis(100);
+/// The probes of an idle connection. Those of a program end at the relay, so these must find a dead machine.
+const PROBES: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(15))
+    .with_interval(Duration::from_secs(5));
+
+/// Runs `handle` for each connection, forever. A failure closes the connection, and its client reports that.
+pub(crate) async fn serve<S, A, Accepted, Handled>(
+    accept: impl Fn() -> Accepted,
+    handle: impl Fn(S) -> Handled,
+) where
+    Accepted: Future<Output = io::Result<(S, A)>>,
+    Handled: Future<Output = io::Result<()>> + Send + 'static,
+{
+    let files = getrlimit(Resource::Nofile)
+        .current
+        .and_then(|files| u32::try_from(files).ok());
+    let permits = Arc::new(Semaphore::new(
+        CONNECTIONS.max(files.unwrap_or(0) / 4) as usize
+    ));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+        let Ok((client, _)) = accept().await else {
+            sleep_until(Instant::now() + ACCEPT_DELAY).await;
+            continue;
+        };
+        let handled = handle(client);
+        tokio::spawn(async move {
+            let _permit = permit;
+            handled.await
+        });
+    }
+}
+
+/// Copies in both directions. A failure resets both connections, so that neither side mistakes it for the end.
+pub(super) async fn join(mut client: Stream, server: io::Result<Stream>) -> io::Result<()> {
+    let mut server = server.inspect_err(|_| reset(&client))?;
+    for stream in [&client, &server] {
+        // These fail only for a connection that has ended, which the copy notices.
+        socket(stream).set_tcp_nodelay(true).ok();
+        socket(stream).set_tcp_keepalive(&PROBES).ok();
+    }
+    copy(&mut client, &mut server).await.inspect_err(|_| {
+        reset(&client);
+        reset(&server);
+    })
+}
+
+async fn copy(client: &mut Stream, server: &mut Stream) -> io::Result<()> {
+    let (mut from_client, mut to_client) = tokio::io::split(client);
+    let (mut from_server, mut to_server) = tokio::io::split(server);
+    let sending = async {
+        // A server may respond and close without reading everything. Its response must still arrive.
+        tokio::io::copy(&mut from_client, &mut to_server).await.ok();
+        to_server.shutdown().await.ok();
+        Ok(())
+    };
+    let receiving = async {
+        tokio::io::copy(&mut from_server, &mut to_client).await?;
+        to_client.shutdown().await
+    };
+    tokio::try_join!(sending, receiving).map(drop)
+}
+
+fn reset(stream: &Stream) {
+    socket(stream)
+        .set_linger(Some(Duration::ZERO))
+        .unwrap_or_default();
+}
+
+fn socket(stream: &Stream) -> SockRef<'_> {
+    SockRef::from(match stream {
+        Stream::Left(plain) => plain,
+        Stream::Right(tls) => tls.get_ref().0,
+    })
+}
+
+/// The address to which a client has connected, before a rule of nftables led it here.
+pub(super) fn original_destination(
+    client: &tokio::net::TcpStream,
+) -> io::Result<std::net::SocketAddr> {
+    let (socket, local) = (SockRef::from(client), client.local_addr()?);
+    let original = if local.ip().to_canonical().is_ipv4() {
+        socket.original_dst_v4()
+    } else {
+        socket.original_dst_v6()
+    };
+    Ok(original
+        .ok()
+        .and_then(|address| address.as_socket())
+        .unwrap_or(local))
+}

@@ -1,0 +1,217 @@
+//! The tunnel of a node: one process that encrypts and decrypts connections, and outlives the agent like a shim.
+//!
+//! ```text
+//! router, forwarder ────────────────────── TLS ──► tunnel ──► instance
+//! any other program ──nftables──► tunnel ── TLS ──┘
+//! ```
+//! It also keeps a copy of our firewall rules in a table that belongs to its child process, so the kernel lets no
+//! other program flush it. After SIGTERM, it leaves its listener to a successor, and ends with its last connection.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use common::mesh::Mesh;
+use pacemaker_client::dialer::tunnel::{TunnelRequest, respond};
+use pacemaker_client::dialer::{Dialer, Stream, local, tunnel_directory};
+use pacemaker_client::tls::HANDSHAKE_TIMEOUT;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, Command};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
+
+use super::relay;
+use crate::machine::tools::find_tool;
+
+/// The argument of `pm shim` that runs a tunnel. The heart's directory follows, and the listener is standard input.
+pub(crate) const ARGUMENT: &str = "tunnel";
+
+/// The time between two looks at the rules, and at the members for open connections.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time limit for an instance or another machine to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+struct Tunnel {
+    heart: PathBuf,
+    dialer: Dialer,
+    mesh: watch::Sender<Arc<Mesh>>,
+}
+
+/// Runs until it has been replaced, or the node's directory is deleted.
+pub(super) fn run(heart: PathBuf) -> io::Result<()> {
+    super::fork::close_leaked_descriptors();
+    rustix::process::setsid()?;
+    rustix::thread::set_name(c"pm-tunnel")?;
+    let listener = std::net::TcpListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    rustix::stdio::dup2_stdin(File::open("/dev/null")?)?;
+    listener.set_nonblocking(true)?;
+    let dialer = Dialer::for_role(&heart);
+    dialer.tls()?;
+    let mesh = watch::Sender::new(dialer.mesh().ok_or(io::ErrorKind::NotFound)?);
+    let tunnel = Arc::new(Tunnel {
+        heart,
+        dialer,
+        mesh,
+    });
+    // The instances behind it need at least as much processor time.
+    let threads = std::thread::available_parallelism()?.get().div_ceil(2);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
+        .enable_all()
+        .build()?;
+    runtime.block_on(runtime.spawn(tunnel.serve(listener)))?
+}
+
+impl Tunnel {
+    async fn serve(self: Arc<Self>, listener: std::net::TcpListener) -> io::Result<()> {
+        let (listener, mut replaced) = (
+            TcpListener::from_std(listener)?,
+            signal(SignalKind::terminate())?,
+        );
+        let connections = TaskTracker::new();
+        let handle = |client| connections.track_future(Arc::clone(&self).handle(client));
+        tokio::select! {
+            () = relay::serve(|| listener.accept(), handle) => {}
+            () = self.follow(Some(HeldRules::default())) => return Ok(()),
+            _ = replaced.recv() => {}
+        }
+        drop(listener);
+        connections.close();
+        tokio::select! {
+            () = connections.wait() => {}
+            () = self.follow(None) => {}
+        }
+        Ok(())
+    }
+
+    /// Follows the files of the agent, until they are deleted.
+    async fn follow(&self, mut rules: Option<HeldRules>) {
+        let (directory, mut ticker) = (tunnel_directory(&self.heart), host::ticker(POLL_INTERVAL));
+        while directory.try_exists().unwrap_or(true) {
+            self.refresh();
+            if let Some(rules) = &mut rules
+                && rules.update(&directory).await.is_err()
+            {
+                // The agent's own tables remain, and the next round tries again.
+                *rules = HeldRules::default();
+            }
+            ticker.tick().await;
+        }
+    }
+
+    fn refresh(&self) -> Arc<Mesh> {
+        self.mesh.send_if_modified(|known| {
+            self.dialer
+                .mesh()
+                .is_some_and(|new| !Arc::ptr_eq(&std::mem::replace(known, new), known))
+        });
+        Arc::clone(&self.mesh.borrow())
+    }
+
+    async fn handle(self: Arc<Self>, client: TcpStream) -> io::Result<()> {
+        if client.local_addr()?.ip().to_canonical().is_loopback() {
+            self.encrypt(client).await
+        } else {
+            self.decrypt(client).await
+        }
+    }
+
+    /// Continues a connection that a program on this machine has made to an instance on another.
+    async fn encrypt(&self, client: TcpStream) -> io::Result<()> {
+        let wanted = relay::original_destination(&client)?;
+        let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_encrypted(wanted)).await;
+        relay::join(
+            Stream::Left(client),
+            server.map_err(io::Error::from).flatten(),
+        )
+        .await
+    }
+
+    /// Serves the request of another node, for as long as that is a member of the cluster.
+    async fn decrypt(&self, socket: TcpStream) -> io::Result<()> {
+        let (tls, here) = (self.dialer.tls()?, socket.local_addr()?.ip().to_canonical());
+        let (request, node, mut client) =
+            timeout(HANDSHAKE_TIMEOUT, TunnelRequest::receive(tls, socket)).await??;
+        let ports = self.refresh().ports_of(tls.identity().node).cloned();
+        let serving = async {
+            let mut to = match request {
+                TunnelRequest::Connect(to) => to,
+                TunnelRequest::Wake(instance) => {
+                    return respond(&mut client, local::wake(&self.heart, instance).await).await;
+                }
+            };
+            if to.inner_port.is_none()
+                && !ports.is_some_and(|ports| ports.leads_to(to.address.port()))
+            {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+            to.address.set_ip(here);
+            let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_plainly(to)).await?;
+            let server = respond(&mut client, server).await?;
+            relay::join(client, Ok(Stream::Left(server))).await
+        };
+        let mut meshes = self.mesh.subscribe();
+        // Without this, Tokio's budget could postpone the first check until after the request.
+        let removed =
+            tokio::task::unconstrained(meshes.wait_for(|mesh| !mesh.nodes.contains_key(&node)));
+        tokio::select! {
+            biased;
+            _ = removed => Err(io::ErrorKind::PermissionDenied.into()),
+            ended = serving => ended,
+        }
+    }
+}
+
+/// The copy of the firewall rules. It ends with the input of `nft`.
+#[derive(Default)]
+struct HeldRules {
+    nft: Option<Child>,
+    /// The time at which the directory had last changed when it was loaded.
+    loaded: Option<SystemTime>,
+}
+
+impl HeldRules {
+    /// Loads the chains in the files of a directory, if they have changed.
+    async fn update(&mut self, directory: &Path) -> io::Result<()> {
+        if !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        let nft = match &mut self.nft {
+            Some(nft) => nft,
+            empty @ None => {
+                let mut command = Command::new(find_tool("nft").ok_or(io::ErrorKind::NotFound)?);
+                empty.insert(
+                    command
+                        .arg("--interactive")
+                        .env("HOME", "/nonexistent")
+                        .current_dir(directory)
+                        .stdin(Stdio::piped())
+                        .spawn()?,
+                )
+            }
+        };
+        let changed = fs::metadata(directory)?.modified()?;
+        if self.loaded == Some(changed) && nft.try_wait()?.is_none() {
+            return Ok(());
+        }
+        // Another change within the same tick of the clock would have the same time.
+        self.loaded =
+            Some(changed).filter(|time| !time.elapsed().is_ok_and(|age| age < POLL_INTERVAL / 10));
+        let table = format!("table inet paasmaker-held-{}", nft.id().unwrap_or_default());
+        let line = format!(
+            "{table} {{ flags owner; }}; delete {table}; {table} {{ flags owner; include \"./*.nft\"; }}\n"
+        );
+        nft.stdin
+            .as_mut()
+            .ok_or(io::ErrorKind::BrokenPipe)?
+            .write_all(line.as_bytes())
+            .await
+    }
+}

@@ -1,0 +1,202 @@
+//! Connects to instances by the shortest safe way. Routers, crons, forwarders and tunnels all use it.
+//!
+//! ```text
+//! own network on this node   its forwarder hands over a socket that is connected inside    `local`
+//! another machine            TLS to that node's tunnel, which dials there                  `tunnel`
+//! otherwise                  TCP to the allocated port
+//! ```
+//! It depends only on files in the node's data directory, so it works while the agent is dead.
+
+pub mod local;
+pub mod tunnel;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use common::id::{InstanceId, NodeId};
+use common::mesh::Mesh;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+use tokio_util::either::Either;
+
+use self::tunnel::TunnelRequest;
+use crate::cached_file::CachedFile;
+use crate::tls::{NodeIdentity, Tls};
+
+/// The name of the mesh in the [`tunnel_directory`].
+pub const MESH_FILE: &str = "mesh.json";
+
+/// A connection without TLS on the left, or with it on the right.
+pub type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Destination {
+    /// The address of the node, with the allocated port.
+    pub address: SocketAddr,
+    /// The instance, if the connection may bypass its forwarder.
+    pub instance: Option<InstanceId>,
+    /// A port in the instance's own network, for which the allocated port is no substitute. 0 is that of its type.
+    pub inner_port: Option<u16>,
+}
+
+impl From<SocketAddr> for Destination {
+    fn from(address: SocketAddr) -> Self {
+        Self {
+            address,
+            instance: None,
+            inner_port: None,
+        }
+    }
+}
+
+/// Makes the connections of one node; cheap to clone. The default knows only plain TCP.
+#[derive(Clone, Debug, Default)]
+pub struct Dialer(Option<Arc<NodeFiles>>);
+
+#[derive(Debug)]
+struct NodeFiles {
+    heart: PathBuf,
+    mesh: CachedFile<Mesh>,
+    /// Read once, because tunnels need no renewed certificate.
+    tls: OnceLock<Tls>,
+}
+
+/// The directory of the tunnel, next to that of any role.
+#[must_use]
+pub fn tunnel_directory(role: &Path) -> PathBuf {
+    role.with_file_name("tunnel")
+}
+
+impl Dialer {
+    /// The dialer of the node that has a role in this directory.
+    #[must_use]
+    pub fn for_role(role: &Path) -> Self {
+        Self(Some(Arc::new(NodeFiles {
+            heart: role.with_file_name("heart"),
+            mesh: CachedFile::new(tunnel_directory(role).join(MESH_FILE)),
+            tls: OnceLock::new(),
+        })))
+    }
+
+    /// The current mesh, if the node has one.
+    #[must_use]
+    pub fn mesh(&self) -> Option<Arc<Mesh>> {
+        self.0.as_ref()?.mesh.get()
+    }
+
+    /// The identity of the node.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn tls(&self) -> io::Result<&Tls> {
+        let files = self.files()?;
+        if let Some(tls) = files.tls.get() {
+            return Ok(tls);
+        }
+        let identity =
+            NodeIdentity::load(&files.heart.with_file_name("tls")).map_err(io::Error::other)?;
+        let tls = Tls::new(identity.ok_or(io::ErrorKind::NotFound)?).map_err(io::Error::other)?;
+        Ok(files.tls.get_or_init(|| tls))
+    }
+
+    /// Connects to an instance on any node. The caller limits the time.
+    ///
+    /// # Errors
+    /// As for TCP: through a tunnel too, a connection is refused if the instance does not listen.
+    pub async fn connect(&self, to: Destination) -> io::Result<Stream> {
+        let mesh = self
+            .mesh()
+            .filter(|mesh| match (to.instance, to.inner_port) {
+                (_, Some(_)) => true,
+                (Some(_), None) => mesh.is_encrypted,
+                // An offered database may be on a node's machine, but not behind its tunnel.
+                (None, None) => mesh.is_encrypted && mesh.leads_to(to.address),
+            });
+        // Routes can name a node a moment before the mesh does.
+        if mesh.as_ref().is_some_and(|mesh| {
+            mesh.nodes
+                .values()
+                .all(|node| node.address != to.address.ip())
+        }) {
+            return Err(io::ErrorKind::HostUnreachable.into());
+        }
+        match self.tunnel_to(mesh.as_deref(), to.address)? {
+            Some((node, address)) => {
+                Box::pin(TunnelRequest::Connect(to).send(self.tls()?, node, address)).await
+            }
+            None => self.connect_plainly(to).await.map(Either::Left),
+        }
+    }
+
+    /// Connects through a tunnel, whether or not the cluster demands that.
+    ///
+    /// # Errors
+    /// As for TCP, and if no other machine has a tunnel at this address.
+    pub async fn connect_encrypted(&self, to: SocketAddr) -> io::Result<Stream> {
+        let (node, address) = self
+            .tunnel_to(self.mesh().as_deref(), to)?
+            .ok_or(io::ErrorKind::HostUnreachable)?;
+        TunnelRequest::Connect(to.into())
+            .send(self.tls()?, node, address)
+            .await
+    }
+
+    /// Connects without a tunnel.
+    ///
+    /// # Errors
+    /// As for TCP.
+    pub async fn connect_plainly(&self, to: Destination) -> io::Result<TcpStream> {
+        let inside = match (&self.0, to.instance) {
+            (Some(files), Some(instance)) => {
+                local::enter(&files.heart, instance, to.inner_port.unwrap_or(0))
+                    .await
+                    .ok()
+            }
+            _ => None,
+        };
+        let stream = match inside {
+            Some(stream) => stream,
+            None if to.inner_port.is_some() => return Err(io::ErrorKind::ConnectionRefused.into()),
+            None => TcpStream::connect(to.address).await?,
+        };
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+
+    /// Waits until an instance that may sleep is running, and postpones its sleep.
+    ///
+    /// # Errors
+    /// If its agent is unreachable, or cannot start it.
+    pub async fn wake(&self, instance: InstanceId, node: IpAddr) -> io::Result<()> {
+        match self.tunnel_to(self.mesh().as_deref(), (node, 0).into())? {
+            Some((node, address)) => {
+                Box::pin(TunnelRequest::Wake(instance).send(self.tls()?, node, address))
+                    .await
+                    .map(drop)
+            }
+            None => local::wake(&self.files()?.heart, instance).await,
+        }
+    }
+
+    fn files(&self) -> io::Result<&NodeFiles> {
+        Ok(self.0.as_deref().ok_or(io::ErrorKind::NotFound)?)
+    }
+
+    /// The tunnel for an address on another machine. If several nodes have had the address, the newest is chosen.
+    fn tunnel_to(
+        &self,
+        mesh: Option<&Mesh>,
+        to: SocketAddr,
+    ) -> io::Result<Option<(NodeId, SocketAddr)>> {
+        let Some(mesh) = mesh else { return Ok(None) };
+        let tunnels = mesh
+            .remote_tunnels(self.tls()?.identity().node)
+            .filter(|(_, address, _)| *address == to.ip());
+        let chosen = tunnels.max_by_key(|(node, _, ports)| (ports.leads_to(to.port()), *node));
+        Ok(chosen.map(|(node, address, ports)| (node, (address, ports.tunnel).into())))
+    }
+}

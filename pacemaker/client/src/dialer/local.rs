@@ -1,0 +1,102 @@
+//! The Unix sockets in a heart's directory, which no application can see.
+//!
+//! ```text
+//! instances/ID/forwarder.socket    client: a port         forwarder: a byte, with a socket that is connected inside
+//! wake.socket                      client: an instance    heart: a byte, once the instance runs
+//! ```
+//! A refusal closes the connection without that byte.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use common::id::InstanceId;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
+use tokio::net::{TcpStream, UnixListener, UnixStream};
+
+/// The socket of a forwarder, in the directory of its instance.
+pub const FORWARDER_SOCKET: &str = "forwarder.socket";
+/// The socket of a heart, in its directory.
+pub const WAKE_SOCKET: &str = "wake.socket";
+
+/// Listens in a directory, in place of an earlier process.
+///
+/// # Errors
+/// If the directory cannot be written.
+pub fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
+    host::remove_if_present(&directory.join(name))?;
+    let listener = UnixListener::bind(short_path(&File::open(directory)?, name))?;
+    fs::set_permissions(directory.join(name), Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+/// Gives a connection to the client of a forwarder.
+///
+/// # Errors
+/// If the client has given up.
+pub fn hand_over(client: &UnixStream, connection: &TcpStream) -> io::Result<()> {
+    let descriptors = [connection.as_fd()];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut ancillary = SendAncillaryBuffer::new(&mut space);
+    ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
+    sendmsg(
+        client,
+        &[IoSlice::new(&[1])],
+        &mut ancillary,
+        SendFlags::NOSIGNAL,
+    )?;
+    Ok(())
+}
+
+pub(super) async fn enter(heart: &Path, instance: InstanceId, port: u16) -> io::Result<TcpStream> {
+    let mut forwarder = connect(
+        &heart.join(format!("instances/{instance}")),
+        FORWARDER_SOCKET,
+    )
+    .await?;
+    forwarder.write_u16(port).await?;
+    let receive = || {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+        recvmsg(
+            &forwarder,
+            &mut [IoSliceMut::new(&mut [0])],
+            &mut ancillary,
+            RecvFlags::CMSG_CLOEXEC,
+        )?;
+        Ok(match ancillary.drain().next() {
+            Some(RecvAncillaryMessage::ScmRights(mut descriptors)) => descriptors.next(),
+            _ => None,
+        })
+    };
+    let socket = forwarder.async_io(Interest::READABLE, receive).await?;
+    TcpStream::from_std(socket.ok_or(io::ErrorKind::ConnectionRefused)?.into())
+}
+
+/// Asks the heart in a directory to wake an instance.
+///
+/// # Errors
+/// If the heart is not running, or cannot start the instance.
+pub async fn wake(heart: &Path, instance: InstanceId) -> io::Result<()> {
+    let mut stream = connect(heart, WAKE_SOCKET).await?;
+    stream.write_u64(instance.0).await?;
+    stream.read_u8().await.map(drop)
+}
+
+async fn connect(directory: &Path, name: &str) -> io::Result<UnixStream> {
+    // Most instances have no socket, and this finds that out with one system call.
+    fs::metadata(directory.join(name))?;
+    UnixStream::connect(short_path(&File::open(directory)?, name)).await
+}
+
+/// A path that fits into the 108 bytes of a socket's address, for as long as the directory is open.
+fn short_path(directory: &File, name: &str) -> PathBuf {
+    format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()).into()
+}
