@@ -11,6 +11,7 @@ mod death;
 mod diagnosis;
 mod disks;
 mod drain;
+mod encryption;
 mod exclusive;
 mod handover;
 mod https;

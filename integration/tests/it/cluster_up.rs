@@ -221,7 +221,11 @@ async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
     )
 }
 
-async fn upgraded_ports_close_on_request(servers: &Servers) -> Result<()> {
+async fn close_ports_and_encrypt(servers: &Servers, advice: &str) -> Result<()> {
+    ensure_contains(
+        advice,
+        &["`pm cluster firewall close`", "`pm cluster encrypt`"],
+    )?;
     let connect = format!(
         "timeout 2 bash -c ': </dev/tcp/{}/20000'",
         servers.network.address(2)
@@ -229,14 +233,23 @@ async fn upgraded_ports_close_on_request(servers: &Servers) -> Result<()> {
     let line = format!(
         "pm runtime add network; {connect}; pm cluster firewall close; while {connect}; do :; done"
     );
-    servers.run(&line).await.map(drop)
+    servers.run(&line).await?;
+    let output = run_under(servers, "pm cluster encrypt", |router, host| {
+        Load::start(router, host, 2)
+    })
+    .await?;
+    ensure_contains(&output, &["is encrypted"])
 }
 
-/// Upgrades three machines while each gets requests, of which none may fail.
-async fn upgrade_under(servers: &Servers, load: fn(SocketAddr, &str) -> Load) -> Result<String> {
+/// Runs a command while each of three machines gets requests, of which none may fail.
+async fn run_under(
+    servers: &Servers,
+    command: &str,
+    load: fn(SocketAddr, &str) -> Load,
+) -> Result<String> {
     let host = "web.hello.default.example.test";
     let loads = [1, 2, 3].map(|machine| load(servers.port(machine, 80), host));
-    let output = servers.run("pm cluster upgrade").await?;
+    let output = servers.run(command).await?;
     for load in loads {
         load.wait_for(100).await?;
         load.stop().await.all_answered()?;
@@ -246,9 +259,18 @@ async fn upgrade_under(servers: &Servers, load: fn(SocketAddr, &str) -> Load) ->
 
 #[tokio::test]
 async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<()> {
+    upgrade_from(Released::THIRD).await
+}
+
+#[tokio::test]
+async fn soak_the_second_release_is_upgraded_without_losing_a_request() -> Result<()> {
+    upgrade_from(Released::SECOND).await
+}
+
+async fn upgrade_from(release: Released) -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let servers = Servers::boot(4).await?;
-    let released = Released::SECOND.program(servers.directory())?;
+    let released = release.program(servers.directory())?;
     let api = servers.port(1, 4250);
     let by_hand = format!(
         r#"old={}
@@ -286,20 +308,24 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
     let before = status(&servers).await?;
 
     // The released router closes kept connections without notice.
-    let output = upgrade_under(&servers, Load::start_without_keep_alive).await?;
+    let output = run_under(
+        &servers,
+        "pm cluster upgrade",
+        Load::start_without_keep_alive,
+    )
+    .await?;
 
     let last = output.lines().rfind(|line| line.contains("upgrading"));
     let leader = before.leader.context("a leader")?;
     let expected = format!("node {leader} from 0.1.0 to 0.1.0+");
     ensure_contains(last.unwrap_or_default(), &[&expected])?;
     ensure!(status(&servers).await?.protocol > before.protocol);
-    ensure_contains(&output, &["`pm cluster firewall close`"])?;
-    upgraded_ports_close_on_request(&servers).await?;
+    close_ports_and_encrypt(&servers, &output).await?;
     ensure_contains(&servers.run("pm cluster upgrade").await?, &["already runs"])?;
 
     for _ in 0..rounds(0, 0, 4) {
         servers.run("echo newer >>bin/pm").await?;
-        upgrade_under(&servers, |router, host| {
+        run_under(&servers, "pm cluster upgrade", |router, host| {
             Load::start_unpaced(router, host, 4)
         })
         .await?;

@@ -77,6 +77,8 @@ mod old_platforms;
 #[cfg(test)]
 mod openid;
 #[cfg(test)]
+mod own_networks;
+#[cfg(test)]
 mod packaging;
 #[cfg(test)]
 mod projects;
