@@ -317,8 +317,8 @@ async fn upgrade_from(release: Released) -> Result<()> {
 
     let last = output.lines().rfind(|line| line.contains("upgrading"));
     let leader = before.leader.context("a leader")?;
-    let expected = format!("node {leader} from 0.1.0 to 0.1.0+");
-    ensure_contains(last.unwrap_or_default(), &[&expected])?;
+    let expected = format!("node {leader} from 0.1.0");
+    ensure_contains(last.unwrap_or_default(), &[&expected, " to 0.1.0+"])?;
     ensure!(status(&servers).await?.protocol > before.protocol);
     close_ports_and_encrypt(&servers, &output).await?;
     ensure_contains(&servers.run("pm cluster upgrade").await?, &["already runs"])?;

@@ -112,7 +112,7 @@ impl Dialer {
             .mesh()
             .filter(|mesh| match (to.instance, to.inner_port) {
                 (_, Some(_)) => true,
-                (Some(_), None) => mesh.is_encrypted,
+                (Some(_), None) => mesh.is_encrypted && !to.address.ip().is_loopback(),
                 // An offered database may be on a node's machine, but not behind its tunnel.
                 (None, None) => mesh.is_encrypted && mesh.leads_to(to.address),
             });
@@ -122,7 +122,7 @@ impl Dialer {
                 .values()
                 .all(|node| node.address != to.address.ip())
         }) {
-            return Err(io::ErrorKind::HostUnreachable.into());
+            return Err(rustix::io::Errno::HOSTUNREACH.into());
         }
         match self.tunnel_to(mesh.as_deref(), to.address)? {
             Some((node, address)) => {

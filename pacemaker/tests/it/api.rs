@@ -101,6 +101,8 @@ async fn node_token_works_only_for_heart_and_router_endpoints() {
         "GET /v1/routers/certificates",
         "POST /v1/clock",
         "POST /v1/shutdowns",
+        "GET /v1/tunnels",
+        "PUT /v1/nodes/1/tunnel",
         "GET /v1/door",
         "GET /v1/sessions/current",
         "DELETE /v1/sessions/current",

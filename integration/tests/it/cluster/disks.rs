@@ -103,6 +103,8 @@ async fn pacemaker_whose_disk_fails_stops_without_losing_acknowledged_writes() -
             .leader_among(&cluster.pacemakers_except(&[victim]))
             .await?;
         history.wait_for(10).await?;
+        // The tunnel outlives the agent, and has files of the disk open.
+        cluster.network.cut_power(&[victim])?;
         cluster.wait_disk_released(victim).await?;
         cluster.start_agent(victim)?;
         cluster.wait_all_joined().await?;

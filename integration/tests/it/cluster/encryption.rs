@@ -39,7 +39,7 @@ async fn deploy_shop(cluster: &NamespaceCluster) -> Result<()> {
         instance_type(
             "web",
             "python3 shop.py",
-            json!({ "quantity": 3, "port": 8000, "protocol": "http1", "tcp": [format!("{TCP_PORT}:8000")] }),
+            json!({ "quantity": 3, "protocol": "http1", "tcp": [TCP_PORT.to_string()] }),
         ),
         instance_type(
             "api",

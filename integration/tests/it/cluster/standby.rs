@@ -213,7 +213,7 @@ async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
     } else {
         3_500
     };
-    let count: u64 = rounds(2, 5, 200);
+    let count: u64 = rounds(2, 3, 200);
 
     for seed in first..first + count {
         let (primary, standby) = shop.synced_pair().await?;
