@@ -344,8 +344,7 @@ impl LeaderLoop {
         match self.proposer.barrier_as_leader().await {
             Ok(()) => {
                 tracing::info!(term = status.term, "leading the cluster");
-                self.reports.reports.elected = self.replica.now();
-                self.reports.last_pass = None;
+                self.reports.begin_term(self.replica.now());
                 self.planner = Planner::default();
                 self.leadership = Some(status);
             }

@@ -21,13 +21,20 @@ pub(super) struct LatestReports {
     /// Hearts that have reported since the last plan.
     pub(super) reported: BTreeSet<NodeId>,
     /// When the last pass of this leader began.
-    pub(super) last_pass: Option<Timestamp>,
+    last_pass: Option<Timestamp>,
     /// The previous incarnation of each node's heart. Its reports come too late.
     previous_hearts: BTreeMap<NodeId, u64>,
     previous_routers: BTreeMap<NodeId, u64>,
 }
 
 impl LatestReports {
+    /// Forgets the hearts' reports of an earlier term. They would undo what another leader has recorded since.
+    pub(super) fn begin_term(&mut self, now: Timestamp) {
+        self.reports.hearts.clear();
+        self.reported.clear();
+        (self.reports.elected, self.last_pass) = (now, None);
+    }
+
     /// Notices if this process was stalled. Nodes were not silent just because it did not hear them, so each gets
     /// another TTL, as after an election.
     pub(super) fn begin_pass(&mut self, now: Timestamp) {
@@ -158,6 +165,23 @@ mod tests {
         assert_eq!(record(7, 3, 5), (false, 6, 4), "overtaken");
         assert_eq!(record(8, 1, 0), (true, 0, 1), "the router has restarted");
         assert_eq!(record(7, 9, 6), (false, 0, 1), "from before the restart");
+    }
+
+    #[test]
+    fn reelected_leader_does_not_plan_with_reports_of_its_earlier_term() {
+        let mut reports = LatestReports::default();
+        let report = Report {
+            cluster: String::new(),
+            node: NodeId(1),
+            heart: Some(HeartReport::default()),
+            router: None,
+        };
+        reports.record(report.clone(), Timestamp(1_000));
+
+        reports.begin_term(Timestamp(9_000));
+
+        assert!(reports.reports.hearts.is_empty());
+        assert!(reports.record(report, Timestamp(9_500)));
     }
 
     #[test]
