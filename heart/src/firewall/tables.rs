@@ -54,7 +54,7 @@ impl Table {
             ));
         }
         let mut chains = vec![closing_chains("tunnel", [port].into(), &mesh.admitted)];
-        // Open connections keep their way. So the rules stay when encryption is turned off, but get no more packets.
+        // Open connections still need NAT, so turning encryption off skips the rules instead of removing them.
         let skipped = if mesh.is_encrypted {
             "tcp flags & (syn | ack) != syn"
         } else {

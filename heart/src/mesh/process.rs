@@ -101,7 +101,7 @@ impl TunnelProcess {
             return Ok(());
         }
         earlier.as_ref().map(request_stop).transpose()?;
-        // Rewriting the file needs no more space, and its content is worthless after a power cut.
+        // Overwriting the file works on a full disk, and it need not survive a power cut.
         fs::write(
             tunnel_directory(heart).join(RECORD),
             serde_json::to_vec(&started)?,

@@ -185,7 +185,7 @@ fn finalize(
     Ok((response, None))
 }
 
-/// Where the response to a forwarded request comes from.
+/// The source of the response to a forwarded request.
 enum ResponseSource {
     /// With the copy that its body fills, if it is cacheable.
     Backend(BackendResponse, Option<Box<PartialFile>>),

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::machine::control_groups::ROOT;
 
-/// How long a reading of memory and processors is reused. It takes a dozen files, and reports and statistics together
+/// The lifetime of a reading of memory and processors. It takes a dozen files, and reports and statistics together
 /// ask three times a second. Just under a second, so that each second of the statistics has its own.
 const READING_TTL: Duration = Duration::from_millis(900);
 

@@ -1,7 +1,7 @@
 //! Lets the kernel carry the connections from an own network to managed servers on the same machine.
 //!
 //! A path exists only while its server listens, and the machine's firewall lets it through. At other times, new
-//! connections reach the relay, which waits for the server. Open connections keep their way.
+//! connections reach the relay, which waits for the server. Open connections are not affected.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
