@@ -2,10 +2,13 @@
 //!
 //! This module is pure: the pacemaker seals and opens the secrets.
 
+pub mod references;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use crate::api::settings::SettingView;
 use crate::application::ServiceSpec;
 use crate::application::image::interpolation::interpolate;
 use crate::assignment::ServiceCredentials;
@@ -16,6 +19,37 @@ pub const SEALED: &str = "sealed";
 /// The prefix of a variable made from credentials: `MARK service MARK template`. Variables from manifests cannot
 /// contain it.
 const MARKER: char = '\u{1}';
+
+/// The variables that nodes add, each with a description in place of its value, which differs between instances. The
+/// API cannot list them, because released clients refuse reserved names.
+const PLATFORM_VARIABLES: [(&str, &str); 15] = [
+    ("PORT", "the port to listen on; not for workers"),
+    ("PM_PORT", "the same as PORT"),
+    ("PM_PUBLIC_URL", "the type's URL, if it is public"),
+    ("PM_URLS", "the URLs of all public types"),
+    ("PM_SERVICES", "the credentials of all services"),
+    ("PM_METADATA", "the application, release and tags"),
+    ("PM_INSTANCE", "the instance's number"),
+    ("PM_INSTANCE_TYPE", "the instance's type"),
+    ("PM_CRON_KEY", "the signing key, if there are crons"),
+    ("HOME", "the application's directory"),
+    ("LANG", "the locale"),
+    ("PATH", "the directories with programs"),
+    ("TMPDIR", "the directory for temporary files"),
+    ("SSL_CERT_FILE", "the trusted certificate authorities"),
+    ("NODE_EXTRA_CA_CERTS", "the same as SSL_CERT_FILE"),
+];
+
+/// The names and descriptions of the platform's variables, except those that `others` override for all types.
+pub fn platform_variables(
+    others: &[SettingView],
+) -> impl Iterator<Item = (&'static str, &'static str)> {
+    PLATFORM_VARIABLES.into_iter().filter(move |(name, _)| {
+        !others
+            .iter()
+            .any(|other| other.instance_type.is_none() && other.name.as_str() == *name)
+    })
+}
 
 /// Adds the variables of services to those of a manifest. They are [filled in](fill) when the secrets have been
 /// opened.
@@ -113,10 +147,16 @@ pub fn mark_templates(env: &mut BTreeMap<String, String>) {
     }
 }
 
+fn is_template(value: &str) -> bool {
+    value
+        .strip_prefix(MARKER)
+        .is_some_and(|rest| rest.starts_with(MARKER))
+}
+
 /// Removes the variables that [`mark_templates`] has marked, and returns their templates.
 pub fn take_templates(env: &mut BTreeMap<String, String>) -> BTreeMap<String, String> {
     let prefix = format!("{MARKER}{MARKER}");
-    let marked = env.extract_if(.., |_, value| value.starts_with(&prefix));
+    let marked = env.extract_if(.., |_, value| is_template(value));
     marked
         .map(|(name, value)| (name, value.replacen(&prefix, "", 1)))
         .collect()

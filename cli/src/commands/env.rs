@@ -10,6 +10,7 @@ use clap::{Args, Subcommand, ValueHint};
 use common::api::settings::{
     CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView, describe_overrides,
 };
+use common::credentials::platform_variables;
 use common::id::{ApplicationName, InstanceTypeName};
 use common::secret::Secret;
 use common::settings::VariableName;
@@ -22,6 +23,8 @@ use crate::error::CommandResult;
 use crate::terminal::output::table;
 use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value;
+
+const COLUMNS: [&str; 4] = ["NAME", "FOR", "VALUE", "SOURCE"];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EnvVerb {
@@ -87,7 +90,7 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
                 inherited: (!connection.output.is_json()).then_some(true),
             };
             let settings = list(connection, application, &filter).await?;
-            connection.print(&settings, |all| describe(all))
+            connection.print(&settings, |all| describe_with_platform(all))
         }
         EnvVerb::Export { application } => export(connection, application).await,
         EnvVerb::Set(arguments) => set::run(connection, arguments).await,
@@ -140,7 +143,38 @@ pub(crate) async fn list(
 /// A table of settings, without the values of secrets.
 pub(crate) fn describe(settings: &[SettingView]) -> String {
     let rows = settings.iter().map(|one| row(one, settings));
-    table(&["NAME", "FOR", "VALUE", "SOURCE"], rows)
+    table(&COLUMNS, rows)
+}
+
+fn describe_with_platform(settings: &[SettingView]) -> String {
+    let platform = platform_variables(settings).map(|(name, description)| {
+        vec![
+            name.to_owned(),
+            "all types".to_owned(),
+            format!("({description})"),
+            "platform".to_owned(),
+        ]
+    });
+    let rows = settings.iter().map(|one| row(one, settings));
+    table(&COLUMNS, rows.chain(platform))
+}
+
+/// Formats a `.env` file, and names the values that a library may misread.
+fn format_dotenv<'a>(
+    connection: &Connection,
+    variables: impl Iterator<Item = (&'a str, &'a str)> + Clone,
+) -> String {
+    let ambiguous = variables
+        .clone()
+        .filter(|(_, value)| !dotenv::is_portable(value));
+    let names: Vec<&str> = ambiguous.map(|(name, _)| name).collect();
+    if !names.is_empty() {
+        connection.inform(&format!(
+            "notice: libraries disagree about the quotes, backslashes or `$` in {}: check what yours reads",
+            names.join(", ")
+        ));
+    }
+    dotenv::write(variables)
 }
 
 fn row(setting: &SettingView, all: &[SettingView]) -> Vec<String> {
@@ -170,7 +204,7 @@ async fn export(connection: &Connection, name: &ApplicationName) -> CommandResul
             0 => String::new(),
             count => format!("# {count} more apply to a single instance type: see `pm env list`\n"),
         };
-        dotenv::write(shown) + &secrets.collect::<String>() + &others
+        format_dotenv(connection, shown) + &secrets.collect::<String>() + &others
     })
 }
 

@@ -2,6 +2,7 @@
 
 use agent::now;
 use clap::Args;
+use common::api::definitions::Stopped;
 use common::api::services::OrderView;
 use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, VersionView};
 use common::id::ApplicationName;
@@ -51,6 +52,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
         let rows = views.iter().map(overview);
         let mut text = table(&["APPLICATION", "CURRENT", "RUNNING", "JOB", "URL"], rows);
         for view in views {
+            text.extend(maintenance(view));
             text.push_str(&missing_data(view));
             text.push_str(&restarted_instances(view));
             text.push_str(&unreachable_instances(view));
@@ -59,6 +61,25 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             text.push_str(&expiry(view));
         }
         text
+    })
+}
+
+/// The line about maintenance, during which visitors do not reach the running instances.
+fn maintenance(view: &ApplicationView) -> Option<String> {
+    let line = view
+        .routing
+        .iter()
+        .find(|line| line.starts_with("maintenance is on"))?;
+    Some(format!("{}: {}\n", view.name, printable(line)))
+}
+
+/// What is stopped on purpose.
+fn stopped(view: &ApplicationView) -> Option<&'static str> {
+    Some(match view.stopped.as_ref()? {
+        Stopped::All => "stopped",
+        Stopped::Background => "workers and crons stopped",
+        Stopped::Publishing => "stopped for publishing",
+        Stopped::Unscrubbed => "stopped until its data is scrubbed",
     })
 }
 
@@ -226,10 +247,11 @@ fn overview(view: &ApplicationView) -> Vec<String> {
                 )
             })
     });
+    let note = stopped(view).map_or_else(String::new, |state| format!(" ({state})"));
     vec![
         view.name.clone(),
         optional(view.current.as_ref()),
-        format!("{running}/{wanted}"),
+        format!("{running}/{wanted}{note}"),
         optional(view.job.as_ref()),
         view.urls.first().cloned().unwrap_or_default(),
     ]
@@ -258,6 +280,7 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
         optional(view.current.as_ref()),
         optional(view.previous.as_ref()),
     );
+    text.extend(stopped(view).map(|state| format!("state        {state}\n")));
     if let Some(job) = view.job {
         text.push_str(&format!("job          {job} is in progress\n"));
     }
@@ -400,9 +423,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn repeatedly_failing_cron_is_reported_below_the_table() {
-        let view = ApplicationView {
+    fn chores() -> ApplicationView {
+        ApplicationView {
             services: Vec::new(),
             id: ApplicationId(1),
             name: "chores".to_owned(),
@@ -424,11 +446,28 @@ mod tests {
             keep: Vec::new(),
             routing: Vec::new(),
             weight: None,
-        };
+            stopped: None,
+        }
+    }
+
+    #[test]
+    fn repeatedly_failing_cron_is_reported_below_the_table() {
+        let view = chores();
 
         let text = detail(&view, &[]);
 
         let expected = "cron web/clean of chores failed 4 times in a row: answered 500 \u{fffd}[2J; `pm cron history chores web/clean` shows details\n";
         assert!(text.ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn stopped_application_does_not_look_broken() {
+        let view = ApplicationView {
+            stopped: Some(Stopped::All),
+            ..chores()
+        };
+
+        assert_eq!(overview(&view)[2], "0/0 (stopped)");
+        assert!(detail(&view, &[]).contains("state        stopped\n"));
     }
 }

@@ -21,7 +21,7 @@ pub(crate) enum WorkspaceVerb {
     List,
     /// Create a workspace.
     Create(CreateArguments),
-    /// Change the variables, tags and policy of a workspace, and show them.
+    /// Change the variables, secrets, tags and policy of a workspace, and show them.
     Set(change::SetArguments),
     /// Delete a workspace that has no applications.
     Delete {
@@ -113,7 +113,9 @@ async fn list(connection: &Connection) -> CommandResult {
 
 async fn set(connection: &Connection, arguments: &change::SetArguments) -> CommandResult {
     let stub = &arguments.stub;
-    let wanted = arguments.change(&change::find(connection, stub).await?.policy);
+    let before = change::find(connection, stub).await?;
+    let mut wanted = arguments.change(&before.policy);
+    arguments.add_secrets(&before, &mut wanted)?;
     if wanted != WorkspaceChange::default() {
         change::send(connection, stub, &wanted).await?;
         connection.inform("Each application gets this with its next deployment or restart.");

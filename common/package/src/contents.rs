@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CString, OsStr, OsString};
+use std::io::Read as _;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,9 @@ pub const EXCLUDED_NAMES: &[&str] = &[".git", ".hg", ".svn", ".paasmaker"];
 
 /// Lists what else not to pack of a source, in gitignore's syntax.
 pub const PMIGNORE: &str = ".pmignore";
+
+/// The first line of the files that `pm env pull` writes. They are left out of sources, whatever their names.
+pub const PULLED_HEADER: &str = "# Written by `pm env pull`, which replaces it. It contains secrets: do not commit or deploy it.\n";
 
 /// Lists what git ignores.
 pub(super) const GITIGNORE: &str = ".gitignore";
@@ -125,6 +129,7 @@ impl Contents {
         let limits = Limits::default();
         let mut walk = Walk {
             directory,
+            origin,
             ignore_files,
             limits,
             rules: Rules::default(),
@@ -161,6 +166,7 @@ impl Contents {
 /// The state while reading a directory.
 struct Walk<'a> {
     directory: &'a Path,
+    origin: Origin,
     /// Names of files that list what not to pack. Later ones win.
     ignore_files: &'static [&'static str],
     limits: Limits,
@@ -225,6 +231,9 @@ impl Walk<'_> {
                 kind
             }
             FileType::Symlink => self.link(parent, &relative, &name, &found)?,
+            FileType::RegularFile if self.origin == Origin::Source && is_pulled(parent, &name) => {
+                return Ok(self.skip(relative, Reason::PulledSecrets));
+            }
             FileType::RegularFile => Some(self.file(&relative, &found)?),
             FileType::Socket => return Ok(self.skip(relative, Reason::Socket)),
             FileType::Fifo => return Ok(self.skip(relative, Reason::Pipe)),
@@ -384,6 +393,15 @@ impl Walk<'_> {
     }
 }
 
+/// True if a file starts with [`PULLED_HEADER`], with any line ending. Packing reports unreadable files.
+fn is_pulled(parent: &OwnedFd, name: &OsStr) -> bool {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let mut start = [0_u8; PULLED_HEADER.len()];
+    openat(parent, name, flags, Mode::empty())
+        .is_ok_and(|file| fs::File::from(file).read_exact(&mut start).is_ok())
+        && start.starts_with(PULLED_HEADER.trim_end().as_bytes())
+}
+
 /// The names in a directory, in the order in which they are packed.
 fn names(directory: &OwnedFd) -> Result<Vec<OsString>, Errno> {
     let mut names = Vec::new();
@@ -426,4 +444,26 @@ pub(super) fn read_error(directory: &Path, relative: &Path, source: io::Error) -
 
 pub(super) fn padded(size: u64) -> u64 {
     size.checked_next_multiple_of(BLOCK_BYTES).unwrap_or(size)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pulled_secrets_are_left_out_with_a_notice() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(".env"), "A=1\n").unwrap();
+        fs::write(
+            directory.path().join("live"),
+            format!("{PULLED_HEADER}A=2\n"),
+        )
+        .unwrap();
+
+        let contents = Contents::from_source(directory.path()).unwrap();
+
+        assert_eq!(contents.entries.len(), 1);
+        let notice = SkippedFile::notice(&contents.skipped).unwrap();
+        assert!(notice.contains("live (it has secrets"), "{notice}");
+    }
 }

@@ -25,6 +25,8 @@ pub enum Reason {
     Vanished,
     /// It was being written, and became shorter each time it was read.
     Changing,
+    /// `pm env pull` wrote it.
+    PulledSecrets,
 }
 
 impl SkippedFile {
@@ -57,6 +59,7 @@ impl fmt::Display for SkippedFile {
             Reason::Device => "a device",
             Reason::Vanished => "it disappeared meanwhile",
             Reason::Changing => "it was being written",
+            Reason::PulledSecrets => "it has secrets from `pm env pull`",
         };
         write!(f, "{} ({reason})", self.path.display())
     }

@@ -17,7 +17,7 @@ mod pack;
 mod rules;
 mod unpack;
 
-pub use contents::{Contents, EXCLUDED_NAMES, PMIGNORE};
+pub use contents::{Contents, EXCLUDED_NAMES, PMIGNORE, PULLED_HEADER};
 pub use copy::{copy_tree, time_of_deployment};
 pub use error::{LargeFile, PackError};
 pub use git_ignored::GitIgnored;

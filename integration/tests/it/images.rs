@@ -346,6 +346,9 @@ async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_n
         .success()?
         .stdout;
     assert_eq!(output, "hello, world 6379\n-NOAUTH\n");
+    let again = deploy(&dev, "stack", &[(".env", "WORD=bye\n")]).await?;
+    let notices = again.success()?.stderr;
+    assert!(notices.contains("stay as they are: WORD;"), "{notices}");
     let privileged = format!("{compose}  other:\n    image: busybox:1\n    privileged: true\n");
     let refused = deploy(&dev, "stack", &[("compose.yaml", &privileged)])
         .await?

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{DevProcess, PmOutput, TestApp};
+use integration::{DevProcess, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
 
 const SECRET: &str = "open-sesame-4711";
@@ -149,6 +149,54 @@ async fn settings_change_without_losing_requests_and_roll_back_with_their_releas
     let last = last.context("there is the third change")?;
     assert_eq!(last["change"], "set `LEVEL`");
     assert_eq!(last["repeats"], 1);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn workspace_secrets_and_references_reach_the_application_and_are_listed() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let home = dev.directory().join("config");
+    let arguments = ["workspace", "set", "default", "--secret", "API_KEY"];
+    let shown = PmOutput::with_input(&home, &arguments, SECRET)
+        .await?
+        .success()?
+        .stdout;
+    assert!(shown.contains("secrets    API_KEY"), "{shown}");
+    dev.pm(&["env", "set", "bot", "LEVEL=${{app.hostname}}"])
+        .await?
+        .success()?;
+    let application = TestApp::command("bot", "python3 -u server.py %(port)d")?;
+    application.file("server.py", SERVER)?;
+
+    dev.pm(&["deploy", application.argument()?])
+        .await?
+        .success()?;
+
+    let host = DevProcess::host("bot");
+    let answer = dev.get(&host, &format!("/hook/{SECRET}")).await?;
+    assert_eq!(answer.text(), format!("{SECRET} {host}"));
+    let printed = dev.pm(&["run", "bot", "--", "printenv", "LEVEL"]).await?;
+    assert_eq!(printed.success()?.stdout.trim(), host);
+    let requests = eventually("the router has logged the request", || async {
+        let output = dev.pm(&["logs", "bot", "--requests"]).await.ok()?;
+        output.stdout.contains("/hook/").then_some(output.stdout)
+    })
+    .await?;
+    assert!(requests.contains("/hook/••• "), "{requests}");
+    let listed = dev.pm(&["env", "list", "bot"]).await?.success()?.stdout;
+    for (name, source) in [("API_KEY", "workspace"), ("PORT", "platform")] {
+        let is_row = |line: &str| line.starts_with(name) && line.ends_with(source);
+        assert!(listed.lines().any(is_row), "{listed}");
+    }
+    let unknown = dev
+        .pm(&["env", "set", "bot", "A=${{services.db.url}}"])
+        .await?;
+    assert!(unknown.failure()?.stderr.contains("unknown service `db`"));
+    let removed = dev
+        .pm(&["workspace", "set", "default", "--env", "API_KEY="])
+        .await?;
+    assert!(!removed.success()?.stdout.contains("API_KEY"));
     dev.mark_passed();
     Ok(())
 }

@@ -223,7 +223,21 @@ fn expand(value: &str, known: &BTreeMap<String, String>) -> String {
     result + rest
 }
 
-/// Formats variables so that every library reads back the same values.
+/// False for a value that libraries read differently, however it is quoted.
+#[must_use]
+pub fn is_portable(value: &str) -> bool {
+    if needs_double_quotes(value) {
+        return !value.contains(['"', '\\', '$', '`']);
+    }
+    // python-dotenv interprets these even in single quotes.
+    !(value.contains("${") || value.contains(r"\\") || value.ends_with('\\'))
+}
+
+fn needs_double_quotes(value: &str) -> bool {
+    value.contains(['\'', '\r'])
+}
+
+/// Formats variables so that [`parse`] reads back the same values, as do libraries if they are [portable](is_portable).
 #[must_use]
 pub fn write<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let is_plain = |value: &str| {
@@ -233,10 +247,12 @@ pub fn write<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> Str
     };
     let line = |(name, value): (&str, &str)| match value {
         value if is_plain(value) => format!("{name}={value}\n"),
-        value if !value.contains(['\'', '\n']) => format!("{name}='{value}'\n"),
+        value if !needs_double_quotes(value) => format!("{name}='{value}'\n"),
         value => {
             let value = value.replace('\\', "\\\\").replace('"', "\\\"");
-            let value = value.replace('\n', "\\n").replace('$', "\\$");
+            let value = value.replace('\n', "\\n").replace('\r', "\\r");
+            // Node and Python keep the backslash of `\$`, so only substitutions get one.
+            let value = value.replace("${", "\\${").replace("$(", "\\$(");
             format!("{name}=\"{value}\"\n")
         }
     };
@@ -334,5 +350,23 @@ mod tests {
         let text = write(names.into_iter().zip(values));
         let found: Vec<String> = read(&text).into_values().collect();
         assert_eq!(found, values);
+    }
+
+    #[test]
+    fn awkward_values_are_written_without_needless_backslashes() {
+        for (value, written, portable) in [
+            ("{\n\"a\": 1\n}", "'{\n\"a\": 1\n}'", true),
+            ("it's\r\n", r#""it's\r\n""#, true),
+            ("it's$ecret", r#""it's$ecret""#, false),
+            ("it's \"so\"", r#""it's \"so\"""#, false),
+            (r"\\server", r"'\\server'", false),
+            ("${HOME}", "'${HOME}'", false),
+        ] {
+            let text = write([("A", value)]);
+
+            assert_eq!(text, format!("A={written}\n"));
+            assert_eq!(read(&text)["A"], value);
+            assert_eq!(is_portable(value), portable, "{value}");
+        }
     }
 }

@@ -12,7 +12,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
 use common::assignment::ServiceCredentials;
-use common::credentials::{self, SEALED};
+use common::credentials::{self, SEALED, references};
 use common::manifest::service::serverless;
 use common::secret::{Hidden, Secret};
 use pacemaker_core::records::settings::Sealed;
@@ -146,6 +146,7 @@ impl Sealer {
             credentials::forward(&mut known);
             *service = Hidden::new(Value::Object(known));
         }
+        references::resolve_services(env, secrets, services, &opened.borrow());
         let templates = credentials::take_templates(env);
         for (name, value) in &mut *env {
             if let Some(filled) = credentials::fill(value, services) {
@@ -227,6 +228,10 @@ mod tests {
         .unwrap();
         let (mut env, mut secrets) = (BTreeMap::new(), BTreeSet::new());
         credentials::add_variables(&mut env, &[spec], &services);
+        env.insert(
+            "PGPASSWORD".to_owned(),
+            "${{services.db.password}}".to_owned(),
+        );
 
         sealer
             .open_services(&mut services, &mut env, &mut secrets)
@@ -234,7 +239,8 @@ mod tests {
 
         assert_eq!(env["NAME"], "shop");
         assert_eq!(env["LOGIN"], "me:0123456789");
-        assert_eq!(secrets, BTreeSet::from(["LOGIN".to_owned()]));
+        assert_eq!(env["PGPASSWORD"], "0123456789");
+        assert_eq!(Vec::from_iter(secrets), ["LOGIN", "PGPASSWORD"]);
     }
 
     #[test]

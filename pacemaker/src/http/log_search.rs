@@ -1,5 +1,7 @@
 //! Searches in the logs of an application.
 
+mod masking;
+
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -10,6 +12,7 @@ use common::api::logs::{GREP_MAX_BYTES, LogEntry, LogSearch, NodeLogSearch, SEAR
 use common::id::ApplicationId;
 use futures_util::StreamExt as _;
 use http::header::CONTENT_TYPE;
+use logs::Pattern;
 
 use crate::http::Api;
 use crate::http::endpoint::{Route, raw};
@@ -26,13 +29,30 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn search(
     State(api): State<Arc<Api>>,
     Path(application): Path<ApplicationId>,
-    Query(search): Query<LogSearch>,
+    Query(mut search): Query<LogSearch>,
 ) -> ApiResult<Response> {
     check(&search).map_err(|reason| Failure::bad_request("search_invalid", reason))?;
-    if !api.read(|state| state.applications().contains_key(&application)) {
+    let has_requests = search.requests || search.request.is_some();
+    let secrets = api.read(|state| {
+        let found = state.applications().get(&application)?;
+        Some(if has_requests {
+            masking::secrets_of(found, &api.context.sealer)
+        } else {
+            Vec::new()
+        })
+    });
+    let Some(secrets) = secrets else {
         let detail = format!("There is no application {application}.");
         return Err(Failure::not_found("application_not_found", detail));
-    }
+    };
+    let grep = search
+        .grep
+        .as_deref()
+        .filter(|_| !secrets.is_empty() && search.request.is_none());
+    let pattern =
+        Pattern::new(grep).map_err(|error| Failure::internal("preparing a search", &error))?;
+    // Routers would count the matches in secrets, and the missing lines would give them away.
+    let tail = search.tail.take_if(|_| grep.is_some());
     let logs = api.instance_logs.clone();
     let entries = match search.request.clone() {
         None => logs.search(application, search),
@@ -46,6 +66,10 @@ async fn search(
                 Failure::not_found("request_not_found", detail)
             })?,
     };
+    let mut entries = masking::mask(entries, secrets, pattern);
+    if let Some(count) = tail {
+        entries = masking::tail(entries, count);
+    }
     let chunks = entries
         .ready_chunks(CHUNK_ENTRIES)
         .map(|chunk| json_lines(&chunk));

@@ -7,8 +7,10 @@ use common::api::NoQuery;
 use common::api::settings::{
     CHANGE, ChangeSettings, LIST, LIST_MANIFEST, SettingFilter, SettingView, SettingsChanged,
 };
+use common::assignment::service_credentials;
+use common::credentials::references;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
-use common::secret::is_secret_name;
+use common::secret::{Secret, is_secret_name};
 use common::settings::{VALUE_MAX_BYTES, VariableName};
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome};
@@ -72,6 +74,19 @@ async fn list_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Ve
 fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
     let services = state.service_variables(application, application.current_or_newest());
     let mut views = type_variables(state, application);
+    let version = application.current_or_newest();
+    for name in version
+        .into_iter()
+        .flat_map(|one| one.workspace_secrets.keys())
+    {
+        views.retain(|view| view.name != *name);
+        views.push(SettingView {
+            name: name.clone(),
+            instance_type: None,
+            value: None,
+            source: Some("workspace".to_owned()),
+        });
+    }
     views.retain(|view| !services.contains_key(view.name.as_str()));
     views.extend(services.iter().filter_map(|(name, service)| {
         Some(SettingView {
@@ -86,10 +101,7 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
 
 /// The variables of each instance type. A deployment merges those of the workspace into the manifest's.
 fn type_variables(state: &State, application: &Application) -> Vec<SettingView> {
-    let workspaces = state.workspaces();
-    let workspace = workspaces
-        .iter()
-        .find(|one| one.id == application.workspace);
+    let workspace = state.home_workspace(application);
     let source = |name: &str| {
         let mut names = workspace.iter().flat_map(|one| one.variables.keys());
         if names.any(|one| one.as_str() == name) {
@@ -121,6 +133,7 @@ async fn change(
     let (workspace, name) = (&request.workspace, &request.application);
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     let secrets = known_secrets(&api, workspace, name);
+    api.read(|state| check_references(state, &request, &secrets))?;
     let set = request.changes.iter().filter(|one| one.value.is_some());
     let set: Vec<VariableName> = set.map(|one| one.name.clone()).collect();
     let read_by_build = api.read(|state| read_by_build(state, &request));
@@ -176,6 +189,39 @@ async fn change(
             Vec::new()
         },
     })
+}
+
+/// Refuses references that would stay literal. Before the first release, the services are not known yet.
+fn check_references(
+    state: &State,
+    request: &ChangeSettings,
+    secrets: &BTreeSet<(Option<InstanceTypeName>, VariableName)>,
+) -> ApiResult<()> {
+    let current = find(state, &request.workspace, &request.application)
+        .and_then(Application::current_version);
+    let services = current.map(|version| {
+        let provisioned = version.credentials.clone();
+        provisioned.unwrap_or_else(|| service_credentials(&version.spec.services))
+    });
+    let refuse =
+        |detail: String| Failure::unprocessable("invalid", "A reference is not valid.", detail);
+    for change in request.changes.iter().filter(|change| !change.is_secret) {
+        let name = &change.name;
+        let value = change.value.as_ref().map_or("", Secret::reveal);
+        if references::has_reference(value)
+            && secrets.contains(&(change.instance_type.clone(), name.clone()))
+        {
+            return Err(refuse(format!(
+                "`{name}` is a secret, and references in secrets are not resolved; remove it first with `pm env unset`."
+            )));
+        }
+        if let Some(services) = &services
+            && let Some(unknown) = references::describe_unknown(value, services)
+        {
+            return Err(refuse(format!("`{name}` refers to {unknown}.")));
+        }
+    }
+    Ok(())
 }
 
 /// The variables of a change that the current version's build probably read.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::api::runs::{HEART_RUN, HeartRun};
 use common::assignment::AssignedInstance;
+use common::credentials::references;
 use common::frames::{FrameKind, frame};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
 use common::public_url::RouterPorts;
@@ -119,6 +120,16 @@ impl OneOffs {
         prepared: Result<(NodeId, AssignedInstance), Rejection>,
     ) -> Result<(NodeId, AssignedInstance), OneOffError> {
         let (node, mut assigned) = prepared.map_err(OneOffError::Refused)?;
+        self.replica.read(|state| {
+            state
+                .addresses(self.routers)
+                .complete_urls(&mut assigned.subject);
+        });
+        references::resolve_application(
+            &mut assigned.env,
+            &assigned.secrets,
+            &assigned.subject.urls,
+        );
         self.sealer.open_all(&mut assigned.env, &assigned.secrets)?;
         let AssignedInstance {
             env,
@@ -128,11 +139,6 @@ impl OneOffs {
         } = &mut assigned;
         self.sealer.open_services(services, env, secrets)?;
         assigned.cron_key = assigned.cron_key.map(|key| self.sealer.cron_key(&key));
-        self.replica.read(|state| {
-            state
-                .addresses(self.routers)
-                .complete_urls(&mut assigned.subject);
-        });
         Ok((node, assigned))
     }
 

@@ -13,17 +13,15 @@ use common::credentials::{FORWARDED, address, forward};
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName};
 use common::manifest::service::KINDS;
 use futures_util::future::select_all;
-use pacemaker_client::dotenv;
+use package::PULLED_HEADER;
 use serde_json::{Map, Value, json};
 
+use super::format_dotenv;
 use crate::commands::service::{FORWARDED_PORT, Tunnel, output_of};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::session;
 use crate::terminal::value;
-
-/// The first line of the file. Only a file that starts with it is replaced.
-const HEADER: &str = "# Written by `pm env pull`, which replaces it. It contains secrets: do not commit or deploy it.\n";
 
 /// The variable with the credentials of all services.
 const SERVICES: &str = "PM_SERVICES";
@@ -60,7 +58,7 @@ pub(super) async fn run(
     let is_session = session::is_active();
     if !is_session
         && file.exists()
-        && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEADER.as_bytes()))
+        && !std::fs::read(file).is_ok_and(|text| text.starts_with(PULLED_HEADER.as_bytes()))
     {
         return Err(
             failed("the file exists, and this command has not written it".to_owned()).next(
@@ -91,8 +89,9 @@ pub(super) async fn run(
         tunnels.push(tunnel);
     }
     variables.insert(SERVICES.to_owned(), json!(services).to_string());
-    let text = HEADER.to_owned()
-        + &dotenv::write(
+    let text = PULLED_HEADER.to_owned()
+        + &format_dotenv(
+            connection,
             variables
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.as_str())),

@@ -3,6 +3,7 @@
 use agent::random_text;
 use clap::Args;
 use common::api::settings::SettingChange;
+use common::credentials::references::has_reference;
 use common::id::ApplicationName;
 use common::secret::{Secret, is_secret_name};
 use common::settings::VariableName;
@@ -20,6 +21,7 @@ use crate::terminal::suggestion::with_workspace;
   pm env set shop LOG_LEVEL=debug WORKERS=4
   pm env set shop DATABASE_PASSWORD         # asks for the value, or reads it from standard input
   pm env set shop SECRET_KEY --generate     # makes a random value
+  pm env set shop 'PGHOST=${{services.db.hostname}}' 'ORIGIN=${{app.url}}'
 Other users of this machine can read what you write after `=`, and so can everybody who may see the application's
 settings. The current release restarts with the new settings, without losing a request.")]
 pub(crate) struct SetArguments {
@@ -94,7 +96,7 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
         let name = &setting.name;
         let value = match &setting.value {
             Some(value) => {
-                if is_secret_name(name.as_str()) && !value.is_empty() {
+                if is_secret_name(name.as_str()) && !value.is_empty() && !has_reference(value) {
                     connection.inform(&format!(
                         "`{name}` looks like a secret, but everybody who may see the settings can read it; to keep it secret, use `pm env set {} {name}`, which asks for the value",
                         with_workspace(arguments.application.as_str(), &connection.workspace)

@@ -73,7 +73,24 @@ pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> CommandRe
             (application, Some(RuleChange::Networks { networks }))
         }
     };
+    if matches!(
+        verb,
+        AccessVerb::Password { remove: false, .. } | AccessVerb::Login { is_on: true, .. }
+    ) && let Some(warning) = tcp_warning(&connection.application(application).await?.routing)
+    {
+        connection.inform(&warning);
+    }
     apply(connection, application, change, describe).await
+}
+
+/// A warning if the description of an application's routing has a TCP port.
+fn tcp_warning(routing: &[String]) -> Option<String> {
+    let port = routing
+        .iter()
+        .find(|line| line.contains(" accepts TCP at "))?;
+    Some(format!(
+        "warning: {port}, but passwords and the login protect only HTTP; `pm route access allow` limits who can connect"
+    ))
 }
 
 fn describe(rules: &RulesView) -> String {
@@ -90,4 +107,17 @@ fn describe(rules: &RulesView) -> String {
             .map(|name| format!("The `access` of `{name}` in the manifest applies too.\n")),
     );
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_come_with_a_warning_about_tcp_ports() {
+        let warning = tcp_warning(&["`echo` accepts TCP at echo.test:7007".to_owned()]);
+
+        assert!(warning.unwrap().contains("echo.test:7007, but passwords"));
+        assert_eq!(tcp_warning(&["maintenance is on".to_owned()]), None);
+    }
 }

@@ -8,6 +8,7 @@ use common::settings::VariableName;
 use common::time::Span;
 use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 
+use crate::commands::login::Secrets;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::value;
@@ -23,6 +24,9 @@ pub(crate) struct SetArguments {
     /// A variable for all its applications, or removes one without a value; may be repeated.
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = variable)]
     variables: Vec<(VariableName, String)>,
+    /// A secret for all its applications, from the terminal or standard input; `--env NAME=` removes it; may be repeated.
+    #[arg(long = "secret", value_name = "NAME")]
+    secrets: Vec<VariableName>,
     /// A tag that applications see in PM_METADATA, or removes one without a value; may be repeated.
     #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = value::pair)]
     tags: Vec<(String, String)>,
@@ -92,7 +96,42 @@ impl SetArguments {
                 .map(|(name, value)| (name.clone(), non_empty(value)))
                 .collect(),
             policy: Some(policy).filter(|policy| policy != before),
+            ..WorkspaceChange::default()
         }
+    }
+
+    /// Removes the secrets that `--env NAME=` names, and reads the new ones, which replace variables of the same name.
+    pub(super) fn add_secrets(
+        &self,
+        before: &Workspace,
+        change: &mut WorkspaceChange,
+    ) -> CommandResult {
+        let action = format!("change workspace `{}`", self.stub);
+        for name in before.secrets.iter().chain(&self.secrets) {
+            let Some(value) = change.variables.remove(name) else {
+                continue;
+            };
+            if value.is_some() {
+                let error = CommandError::usage(action, format!("`{name}` is a secret"));
+                return Err(error.next(format!(
+                    "set it with `--secret {name}`, or remove it with `--env {name}=`"
+                )));
+            }
+            change.secrets.insert(name.clone(), None);
+        }
+        let mut input = Secrets::new(&action);
+        for name in &self.secrets {
+            let value = if self.secrets.len() == 1 {
+                input.read_multiline(name.as_str())?
+            } else {
+                input.ask(name.as_str())?
+            };
+            change.secrets.insert(name.clone(), Some(value));
+            if before.variables.contains_key(name) {
+                change.variables.insert(name.clone(), None);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -179,6 +218,7 @@ pub(super) fn describe(
     Workspace {
         tags,
         variables,
+        secrets,
         policy,
         ..
     }: &Workspace,
@@ -198,6 +238,7 @@ pub(super) fn describe(
         .iter()
         .map(|(name, value)| format!("{name}={value}"))
         .collect();
+    let secrets: Vec<&str> = secrets.iter().map(VariableName::as_str).collect();
     let after = |span: Span| {
         if span < Span::seconds(60) {
             format!("after {span}")
@@ -207,6 +248,7 @@ pub(super) fn describe(
     };
     let lines = [
         ("variables", variables.join(" ")),
+        ("secrets", secrets.join(" ")),
         ("tags", pairs(tags)),
         ("node tags", pairs(&policy.node_tags)),
         (

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use common::manifest::service::REDIS;
+use common::manifest::service::{POSTGRES, REDIS};
 
 use super::super::Unknown;
 use super::super::draft::Draft;
-use super::service::Service;
+use super::service::{Service, relative};
 use crate::draft::database::{Database, PARTS};
 
 /// The publishers whose images are the plain servers. Others add extensions, so their images run as they are.
@@ -88,9 +88,39 @@ pub(super) fn add(
         {
             draft.warn(format!("{reason}: the scripts that initialize `{name}` do not run: use `pm service import APP {name}`"));
         }
+        if plugin == POSTGRES {
+            report_unused_data(server, draft);
+        }
         draft.databases.push(database);
     }
     Ok(())
+}
+
+/// Explains how to carry over the data that a replaced PostgreSQL has in a directory of this machine.
+fn report_unused_data(server: &Service<'_>, draft: &mut Draft) {
+    let mounts = server.items("volumes").filter_map(|node| {
+        let field = |key: &str| server.interpolate(node.get(key)?);
+        server
+            .interpolate(node)
+            .or_else(|| Some(format!("{}:{}", field("source")?, field("target")?)))
+    });
+    for mount in mounts {
+        let (source, target) = mount.split_once(':').unwrap_or_default();
+        let is_data = target.starts_with("/var/lib/postgresql") || target.starts_with("/bitnami");
+        if !is_data || !source.starts_with(['.', '/', '~']) {
+            continue;
+        }
+        let (name, cause) = (server.name, &server.cause);
+        let text = format!(
+            "{cause}: `{name}` does not use any data in {source}: to carry it over, run `docker compose exec -T {name} pg_dump -U USER DATABASE | pm service import APP {name}`"
+        );
+        // A directory that seems empty may have data too: usually only the container's user can read it.
+        if relative(source).is_some_and(|path| (server.source.has_entries)(&path)) {
+            draft.warn(text);
+        } else {
+            draft.notice(text);
+        }
+    }
 }
 
 /// The variables of a database apply to all types, so none of them may use one for another server.

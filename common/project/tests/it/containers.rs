@@ -192,3 +192,17 @@ fn only_new_projects_of_dotcloud_and_divio_get_their_fixed_port() {
         [None, None]
     );
 }
+
+#[test]
+fn data_of_a_replaced_postgresql_is_not_left_behind_silently() {
+    let compose = "services:
+  web: {image: shop, ports: ['80:80']}
+  db: {image: 'postgres:17', volumes: ['./pgdata:/var/lib/postgresql/data']}
+";
+    let files = [("compose.yaml", compose), ("pgdata/PG_VERSION", "17")];
+
+    let detected = detect_as(&files, &[], Approach::Best).unwrap();
+
+    let notices = detected.notices.join("\n");
+    assert!(notices.contains("./pgdata: to carry it over"), "{notices}");
+}

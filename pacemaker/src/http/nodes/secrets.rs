@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::{Assignment, ServiceCredentials};
-use common::credentials::{self, SEALED};
+use common::credentials::{self, SEALED, references};
 use common::secret::{Hidden, MASK, Secret, is_secret_name, texts_to_mask};
 use serde_json::Value;
 
@@ -26,6 +26,16 @@ pub(super) fn disclose(
     caller: &Caller,
     sealer: &Sealer,
 ) -> ApiResult<Assignment> {
+    for instance in &mut assignment.instances {
+        references::resolve_application(
+            &mut instance.env,
+            &instance.secrets,
+            &instance.subject.urls,
+        );
+    }
+    for build in &mut assignment.builds {
+        references::resolve_application(&mut build.env, &build.secrets, &build.subject.urls);
+    }
     if caller.user().is_some() {
         redact(&mut assignment);
         return Ok(assignment);

@@ -71,6 +71,7 @@ async fn rules_set_with_the_cli_apply_at_each_router_and_survive_a_rollback() ->
 
 async fn requests_are_held(shop: &Shop) -> Result<()> {
     shop.pm("maintenance on shop --hold 300ms").await?;
+    assert!(shop.pm("status").await?.contains("shop: maintenance is on"));
     for router in ROUTERS {
         let started = Instant::now();
         assert_eq!(status(shop.get(router, "/")).await?, 503);

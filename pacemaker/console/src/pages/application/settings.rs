@@ -6,6 +6,7 @@ use axum::Router;
 use common::api::settings::{
     CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
 };
+use common::credentials::platform_variables;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName};
 use common::secret::Secret;
 use common::settings::VariableNameError;
@@ -94,10 +95,8 @@ fn types(app: &ApplicationPage, chosen: &str) -> Markup {
 }
 
 fn list(app: &ApplicationPage, settings: &[SettingView]) -> Markup {
-    if settings.is_empty() {
-        return html! { p .empty { "No variables yet." } };
-    }
     html! {
+        @if settings.is_empty() { p .empty { "No variables yet, except those of the platform." } }
         table .rows {
             thead { tr { th { "Variable" } th { "Value" } th { "Source" } th { span .unseen { "Actions" } } } }
             tbody { @for setting in settings {
@@ -118,6 +117,14 @@ fn list(app: &ApplicationPage, settings: &[SettingView]) -> Markup {
                             button .quiet { "Remove" }
                         }
                     } }
+                }
+            }
+            @for (name, description) in platform_variables(settings) {
+                tr {
+                    th scope="row" { code { (name) } }
+                    td .value { em { (description) } }
+                    td { "platform" }
+                    td .actions {}
                 }
             } }
         }

@@ -1,0 +1,223 @@
+//! References in variables: `${{services.NAME.KEY}}`, `${{app.url}}` and `${{app.hostname}}`.
+//!
+//! Secrets, references without a target, and all other text stay literal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::{FORWARDED, is_template};
+use crate::assignment::ServiceCredentials;
+use crate::id::InstanceTypeName;
+use crate::secret::texts_to_mask;
+use crate::settings::VALUE_MAX_BYTES;
+
+const OPENING: &str = "${{";
+
+#[derive(Clone, Copy)]
+enum Reference<'a> {
+    Credential { service: &'a str, key: &'a str },
+    Url,
+    Hostname,
+}
+
+/// Parses the text after an [`OPENING`], and returns the rest with the reference.
+fn parse(text: &str) -> Option<(Reference<'_>, &str)> {
+    let (path, rest) = text.split_once("}}")?;
+    let reference = match path.trim() {
+        "app.url" => Reference::Url,
+        "app.hostname" => Reference::Hostname,
+        path => {
+            let (service, key) = path.strip_prefix("services.")?.rsplit_once('.')?;
+            Reference::Credential { service, key }
+        }
+    };
+    Some((reference, rest))
+}
+
+fn references(value: &str) -> impl Iterator<Item = Reference<'_>> {
+    let parsed = value.split(OPENING).skip(1).filter_map(parse);
+    parsed.map(|(reference, _)| reference)
+}
+
+/// True if a value contains a reference.
+#[must_use]
+pub fn has_reference(value: &str) -> bool {
+    references(value).next().is_some()
+}
+
+/// Describes the first unknown service or key that a value refers to, with the known names.
+#[must_use]
+pub fn describe_unknown(value: &str, services: &ServiceCredentials) -> Option<String> {
+    references(value).find_map(|reference| {
+        let Reference::Credential { service, key } = reference else {
+            return None;
+        };
+        let Some(credentials) = services.get(service) else {
+            let names: Vec<&str> = services.keys().map(String::as_str).collect();
+            let names = if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(", ")
+            };
+            return Some(format!(
+                "the unknown service `{service}` (known services: {names})"
+            ));
+        };
+        let keys = credentials.reveal().as_object()?.keys().map(String::as_str);
+        let keys: Vec<&str> = keys.filter(|known| *known != FORWARDED).collect();
+        let names = keys.join(", ");
+        (!keys.contains(&key))
+            .then(|| format!("the unknown key `{key}` of `{service}` (known keys: {names})"))
+    })
+}
+
+/// Resolves the references to the application, with the URL of the type `web`, or else the first one.
+pub fn resolve_application(
+    env: &mut BTreeMap<String, String>,
+    secrets: &BTreeSet<String>,
+    urls: &BTreeMap<InstanceTypeName, String>,
+) {
+    let Some((_, url)) = urls.iter().min_by_key(|(name, _)| name.as_str() != "web") else {
+        return;
+    };
+    let url = url.trim_end_matches('/');
+    let hostname = url
+        .split("://")
+        .nth(1)
+        .and_then(|address| address.split(':').next());
+    for (_, value) in env.iter_mut().filter(|(name, _)| !secrets.contains(*name)) {
+        *value = substitute(value, |reference| match reference {
+            Reference::Url => Some(url.to_owned()),
+            Reference::Hostname => hostname.map(str::to_owned),
+            Reference::Credential { .. } => None,
+        });
+    }
+}
+
+/// Resolves the references to opened credentials. A variable becomes a secret if it gets one of the `passwords`, or a
+/// parameter that logs mask.
+pub fn resolve_services(
+    env: &mut BTreeMap<String, String>,
+    secrets: &mut BTreeSet<String>,
+    services: &ServiceCredentials,
+    passwords: &[String],
+) {
+    for (name, value) in env {
+        if secrets.contains(name) {
+            continue;
+        }
+        *value = substitute(value, |reference| {
+            let Reference::Credential { service, key } = reference else {
+                return None;
+            };
+            let credential: &Value = services.get(service)?.reveal().get(key)?;
+            let text = credential
+                .as_str()
+                .map_or_else(|| credential.to_string(), str::to_owned);
+            let masked = texts_to_mask("PM_SERVICES", &json!({ key: credential }).to_string());
+            if !masked.is_empty() || passwords.iter().any(|password| text.contains(password)) {
+                secrets.insert(name.clone());
+            }
+            Some(text)
+        });
+    }
+}
+
+/// Replaces references until the result is as long as a variable may be.
+fn substitute(value: &str, mut value_of: impl FnMut(Reference<'_>) -> Option<String>) -> String {
+    let mut parts = value.split(OPENING);
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let parsed = parse(part).filter(|_| result.len() < VALUE_MAX_BYTES);
+        match parsed.and_then(|(reference, rest)| Some((value_of(reference)?, rest))) {
+            // A template is interpolated afterwards, which must not change a password.
+            Some((text, rest)) if is_template(value) => {
+                result.extend([text.replace('$', "$$").as_str(), rest])
+            }
+            Some((text, rest)) => result.extend([text.as_str(), rest]),
+            None => result.extend([OPENING, part]),
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::credentials::{fill_templates, mark_templates, take_templates};
+    use crate::secret::Hidden;
+
+    fn services() -> ServiceCredentials {
+        let credentials = json!({ "password": "pa$word", "port": 5432 });
+        ServiceCredentials::from([("db".to_owned(), Hidden::new(credentials))])
+    }
+
+    fn variable(value: &str) -> BTreeMap<String, String> {
+        BTreeMap::from([("A".to_owned(), value.to_owned())])
+    }
+
+    #[test]
+    fn references_are_resolved_and_other_text_stays_literal() {
+        let urls = BTreeMap::from(["api", "web"].map(|name| {
+            (
+                InstanceTypeName::parse(name).unwrap(),
+                format!("https://{name}.test:8443/"),
+            )
+        }));
+        let literal = "$A ${B} ${{app.name}} ${{services.other.url}} ${{app.url";
+        for (value, expected, is_secret) in [
+            ("${{app.url}}/in", "https://web.test:8443/in", false),
+            (
+                "${{ app.hostname }}:${{services.db.port}}",
+                "web.test:5432",
+                false,
+            ),
+            ("me:${{services.db.password}}", "me:pa$word", true),
+            (literal, literal, false),
+        ] {
+            let (mut env, mut secrets) = (variable(value), BTreeSet::new());
+
+            resolve_application(&mut env, &secrets, &urls);
+            resolve_services(&mut env, &mut secrets, &services(), &[]);
+
+            assert_eq!(env, variable(expected));
+            assert_eq!(secrets.contains("A"), is_secret, "{value}");
+        }
+    }
+
+    #[test]
+    fn secrets_stay_literal() {
+        let mut env = variable("${{services.db.port}}");
+
+        resolve_services(
+            &mut env,
+            &mut BTreeSet::from(["A".to_owned()]),
+            &services(),
+            &[],
+        );
+
+        assert_eq!(env, variable("${{services.db.port}}"));
+    }
+
+    #[test]
+    fn compose_interpolation_does_not_change_a_password() {
+        let mut env = variable("${USER:-me}:${{services.db.password}}");
+        let mut secrets = BTreeSet::new();
+        mark_templates(&mut env);
+
+        resolve_services(&mut env, &mut secrets, &services(), &[]);
+        fill_templates(take_templates(&mut env), &mut env, &mut secrets);
+
+        assert_eq!(env, variable("me:pa$word"));
+    }
+
+    #[test]
+    fn unknown_targets_are_described_with_the_known_names() {
+        let describe = |value: &str| describe_unknown(value, &services()).unwrap_or_default();
+
+        assert!(describe("${{services.pg.port}}").ends_with("(known services: db)"));
+        assert!(describe("${{services.db.host}}").ends_with("(known keys: password, port)"));
+        assert_eq!(describe("${{services.db.port}} ${{other}}"), "");
+    }
+}

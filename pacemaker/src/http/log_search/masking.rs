@@ -1,0 +1,144 @@
+//! Masks an application's secrets in the paths of logged requests. Routers cannot, because they never get secrets.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, VecDeque};
+use std::future::ready;
+
+use common::api::logs::{LogEntry, LogLine};
+use common::secret::{MASK, texts_to_mask};
+use common::url_path;
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
+use logs::Pattern;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::settings::Value;
+
+use crate::auth::sealing::Sealer;
+
+type Entries = BoxStream<'static, LogEntry>;
+
+/// The texts to mask for all releases, longest first, because one may contain another.
+pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<String> {
+    let mut sealed = BTreeSet::new();
+    for version in application.versions.values() {
+        for (_, name, value) in version.settings.iter() {
+            if let Value::Secret(secret) = value {
+                sealed.insert((name, secret));
+            }
+        }
+        sealed.extend(version.workspace_secrets.iter());
+    }
+    let texts = sealed.into_iter().filter_map(|(name, secret)| {
+        let value = sealer.open(name.as_str(), &secret.0).ok()?;
+        Some(texts_to_mask(name.as_str(), &value))
+    });
+    let mut texts: Vec<String> = texts.flatten().collect();
+    texts.sort_by_key(|text| Reverse(text.len()));
+    texts
+}
+
+/// Masks requests, and drops those that matched only in a secret, which searches would reveal letter by letter.
+pub(super) fn mask(entries: Entries, secrets: Vec<String>, pattern: Pattern) -> Entries {
+    let masked = entries.filter_map(move |mut entry| {
+        let is_wanted = match &mut entry {
+            LogEntry::Line(line) => {
+                !mask_request(line, &secrets) || pattern.matches(line.line.as_bytes())
+            }
+            LogEntry::Warning { .. } => true,
+        };
+        ready(is_wanted.then_some(entry))
+    });
+    masked.boxed()
+}
+
+/// Returns true if the line had a secret.
+fn mask_request(line: &mut LogLine, secrets: &[String]) -> bool {
+    let Some(request) = &mut line.request else {
+        return false;
+    };
+    let hide = |path: &str| {
+        let found = secrets
+            .iter()
+            .filter(|secret| path.contains(secret.as_str()));
+        found.fold(path.to_owned(), |path, secret| {
+            path.replace(secret.as_str(), MASK)
+        })
+    };
+    let mut path = hide(&request.path);
+    if let Some(decoded) = url_path::decode(&path).filter(|decoded| hide(decoded) != *decoded) {
+        path = hide(&decoded);
+    }
+    if path == request.path {
+        return false;
+    }
+    let printable = |path: &str| path.replace(char::is_control, "?");
+    line.line = line
+        .line
+        .replace(&printable(&request.path), &printable(&path));
+    request.path = printable(&path);
+    true
+}
+
+/// The warnings, and then the last `count` lines.
+pub(super) fn tail(mut entries: Entries, count: u32) -> Entries {
+    let last = async move {
+        let (mut warnings, mut lines) = (Vec::new(), VecDeque::new());
+        while let Some(entry) = entries.next().await {
+            match entry {
+                LogEntry::Line(_) => lines.push_back(entry),
+                LogEntry::Warning { .. } => warnings.push(entry),
+            }
+            if lines.len() > count as usize {
+                lines.pop_front();
+            }
+        }
+        stream::iter(warnings.into_iter().chain(lines))
+    };
+    stream::once(last).flatten().boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn request(path: &str) -> LogEntry {
+        let request = json!({ "remote": "", "method": "GET", "path": path, "status": 200, "bytes_out": 0, "duration_us": 1 });
+        LogEntry::Line(Box::new(LogLine {
+            line: format!("GET shop{path} status=200"),
+            request: Some(serde_json::from_value(request).unwrap()),
+            ..LogLine::default()
+        }))
+    }
+
+    fn search(paths: [&str; 3], grep: &str) -> Entries {
+        let entries = stream::iter(paths.map(request)).boxed();
+        mask(
+            entries,
+            vec!["47:sesame".to_owned()],
+            Pattern::new(Some(grep)).unwrap(),
+        )
+    }
+
+    #[tokio::test]
+    async fn secrets_in_paths_are_masked_even_if_encoded() {
+        let paths = ["/hook/47:sesame", "/hook/47%3asesame", "/hook/a%20b"];
+
+        let found: Vec<_> = search(paths, "hook").collect().await;
+
+        assert_eq!(
+            found,
+            ["/hook/•••", "/hook/•••", "/hook/a%20b"].map(request)
+        );
+    }
+
+    #[tokio::test]
+    async fn search_for_part_of_a_secret_does_not_find_it() {
+        let paths = ["/session/1", "/session/2", "/hook/47:sesame"];
+
+        let found: Vec<_> = tail(search(paths, "ses"), 1).collect().await;
+
+        assert_eq!(found, [request("/session/2")]);
+    }
+}
