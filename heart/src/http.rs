@@ -4,6 +4,7 @@
 mod instance_logs;
 mod software;
 mod wake;
+mod written_files;
 
 use std::sync::Arc;
 
@@ -56,6 +57,7 @@ pub(crate) fn routes(
         .with_state(Arc::new(runs))
         .merge(instance_logs::routes(executor.directories.clone()))
         .merge(software::routes())
+        .merge(written_files::routes(executor.directories.clone()))
         .route_layer(from_fn_with_state(gate, authorize));
     (routes.merge(wake_routes), requests)
 }

@@ -320,6 +320,10 @@ impl Tasks {
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.monitor.run());
+        tasks.spawn(crate::instances::keep::retained::enforce_limits(
+            self.executor.directories.clone(),
+            self.stopping.clone(),
+        ));
         tasks.spawn(crate::output::instance_logs::enforce_limits(
             self.executor.directories.clone(),
             self.main_loop.assignments.clone(),

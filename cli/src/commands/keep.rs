@@ -16,23 +16,19 @@ use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
-use crate::terminal::confirm;
-use crate::terminal::suggestion::{command_with_yes, typed, typed_application};
+use crate::terminal::suggestion::{typed, typed_application};
 
 /// Arguments of `pm keep`.
 #[derive(Debug, Args)]
 pub(crate) struct KeepArguments {
     /// The application.
     application: ApplicationName,
-    /// Directories and files below the application's directory [default: list the kept ones].
+    /// Directories and files below the application's directory, or directories of its image [default: list the kept ones].
     #[arg(value_name = "PATH")]
     paths: Vec<String>,
-    /// Stop keeping the paths from the next deployment on. Their data stays in the service `kept`.
+    /// Stop keeping the paths from the next deployment on. Their data stays in the service `kept` or `image-volumes`.
     #[arg(long, requires = "paths")]
     remove: bool,
-    /// Skip the confirmation prompt, which appears if instances on several machines have written files.
-    #[arg(long)]
-    yes: bool,
 }
 
 /// Changes or lists the kept paths.
@@ -40,14 +36,18 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
     let name = &arguments.application;
     let mut view = connection.application(name).await?;
     if !arguments.paths.is_empty() {
-        change(connection, &view, arguments).await?;
+        let request = KeepRequest {
+            paths: arguments.paths.clone(),
+            remove: arguments.remove,
+        };
+        change(connection, &view, request).await?;
         view = connection.application(name).await?;
     }
     let result = json!({ "keep": view.keep });
     connection.print(&result, |_| {
         let (paths, typed) = (keep::describe(&view.keep), typed_application(&view));
         if arguments.remove {
-            format!("The next deployment of `{name}` no longer keeps these paths, unless its manifest does. Their data stays in the service `kept`.")
+            format!("The next deployment of `{name}` no longer keeps these paths, unless its manifest does. Their data stays in the service `kept` (`image-volumes` for an image).")
         } else if view.keep.is_empty() {
             format!("`{name}` keeps no paths; `pm keep {typed} PATH` adds one.")
         } else if view.current.is_none() {
@@ -58,55 +58,39 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
     })
 }
 
+/// Keeps paths and follows the job, without printing a result.
+pub(crate) async fn add(
+    connection: &Connection,
+    name: &ApplicationName,
+    paths: &[String],
+) -> CommandResult {
+    let view = connection.application(name).await?;
+    let request = KeepRequest {
+        paths: paths.to_vec(),
+        remove: false,
+    };
+    change(connection, &view, request).await
+}
+
 async fn change(
     connection: &Connection,
     view: &ApplicationView,
-    arguments: &KeepArguments,
+    request: KeepRequest,
 ) -> CommandResult {
     let action = format!("change the kept paths of `{}`", view.name);
-    if !arguments.remove && !arguments.yes {
-        confirm_several_machines(view, &arguments.paths, &action)?;
-    }
-    let request = KeepRequest {
-        paths: arguments.paths.clone(),
-        remove: arguments.remove,
-    };
     let send = async || connection.change(&CHANGE, view.id, &request, &action).await;
-    let changed = when_idle(connection, &arguments.application, send).await?;
-    if view.keep.is_empty() && !arguments.remove {
+    let changed = when_idle(connection, &view.name, send).await?;
+    if view.keep.is_empty() && !request.remove {
         let line = format!("notice: from now on, {COST_NOTICE}");
         connection.inform(&line);
     }
     if let Some(started) = changed.job {
         follow(connection, started.job, &action).await?;
-        warn_unkept(connection, &arguments.application, Some(view)).await;
+        if view.versions.len() > 1 || !view.gone.is_empty() {
+            connection.inform("notice: if an earlier instance wrote the same file as a later one, such as a database, its copy is in `.pm-not-carried-*`: in `/data/kept`, or in the kept directory of an image");
+        }
     }
     Ok(())
-}
-
-/// Asks before files are left behind: only those on one machine are carried over.
-fn confirm_several_machines(
-    view: &ApplicationView,
-    paths: &[String],
-    action: &str,
-) -> CommandResult {
-    let instances: Vec<&InstanceView> = current(view).into_iter().flat_map(instances).collect();
-    let Some(first) = instances.first() else {
-        return Ok(());
-    };
-    let has_written = |one: &InstanceView| one.usage.iter().any(|usage| !usage.unkept.is_empty());
-    let mut others = instances.iter().filter(|one| one.node != first.node);
-    let Some(other) = others.find(|one| has_written(one)) else {
-        return Ok(());
-    };
-    let warning = format!(
-        "Only the files on node {} are carried over. Those of instance {} on node {} are deleted; `pm app exec` can copy them first.",
-        first.node, other.id, other.node
-    );
-    let paths: Vec<String> = paths.iter().map(|path| typed(path)).collect();
-    let command = format!("keep {} {}", view.name, paths.join(" "));
-    let yes_command = command_with_yes(&command, &view.workspace);
-    confirm::ask(&warning, &view.name, action, &yes_command)
 }
 
 fn instances(version: &VersionView) -> impl Iterator<Item = &InstanceView> {
@@ -136,35 +120,6 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
         "{} has written {list}, which the next deployment or restart does not keep; `{command}` does{cost}\n",
         view.name
     )
-}
-
-/// Warns at the end of a job about files that the replaced version has left behind, and those that the new one will.
-/// `before` is the application before the job.
-pub(crate) async fn warn_unkept(
-    connection: &Connection,
-    name: &ApplicationName,
-    before: Option<&ApplicationView>,
-) {
-    // The job itself has succeeded, so failures of this extra check are ignored.
-    let Ok(view) = connection.application(name).await else {
-        return;
-    };
-    let replaced = before
-        .and_then(current)
-        .filter(|one| Some(one.number) != view.current);
-    let lost_files = replaced.and_then(|version| Some((version.number, written(&view, version)?)));
-    let line = if let Some((number, Written { list, command })) = lost_files {
-        format!(
-            "release {number} had written {list}, which the new instances do not have; to get these files back, run `pm release promote {} {number}` now, then `{command}`",
-            typed_application(&view)
-        )
-    } else {
-        unkept_files(&view)
-    };
-    if !line.is_empty() {
-        let line = format!("warning: {}", line.trim_end());
-        connection.inform(&line);
-    }
 }
 
 fn current(view: &ApplicationView) -> Option<&VersionView> {

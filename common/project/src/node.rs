@@ -124,7 +124,12 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
     let mut servers = SERVERS
         .iter()
         .filter(|(tool, _)| *tool != "next" || !source.has("server.js"));
-    if is_for_production(&"start") {
+    // `nest start` compiles the project again at each start.
+    let compiles =
+        script(package, "start").is_some_and(|command| command.trim().starts_with("nest start"));
+    if compiles && script(package, "build").is_some() && is_for_production(&"start:prod") {
+        draft.serve(Program::Shell("npm run start:prod".to_owned()), FILE);
+    } else if is_for_production(&"start") {
         draft.serve(Program::Shell("npm start".to_owned()), FILE);
     } else if let Some((_, server)) = servers.find(|(tool, _)| uses(package, tool)) {
         draft.serve(Program::Shell((*server).to_owned()), FILE);

@@ -1,7 +1,7 @@
 //! Directories and files of the package that persist across versions (`application.keep`).
 //!
 //! They are stored in an ordinary directory service, [`SERVICE`], under their own paths. So placement, backups,
-//! restores and moves need not know about them.
+//! restores and moves need not know about them. An absolute path is a directory of an image, and becomes a volume.
 //!
 //! To read how a path is first kept, read `pacemaker/core/src/applications/keep.rs`, which stops the instances that
 //! wrote to it, and then `heart/src/keep.rs`, which carries their files over.
@@ -14,6 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::FILESYSTEM;
+use super::image::absolute_path;
 use crate::application::{HOME, ServiceSpec, VersionSpec};
 use crate::id::{InstanceId, PluginName, ServiceName};
 use crate::secret::Hidden;
@@ -30,6 +31,9 @@ pub const KEY: &str = "application.keep";
 /// The directory in that service in which files are collected before they are moved into place.
 pub const STAGE: &str = ".pm-carrying";
 
+/// The route of a heart that takes an application's ID and paths, and returns the bytes that it could carry over.
+pub const WRITTEN_BYTES: &str = "/v1/heart/written-bytes";
+
 /// Kept paths of one version. Each is a mount in every sandbox; real applications need fewer than ten.
 pub const PATHS_MAX: usize = 64;
 
@@ -39,9 +43,9 @@ const PATH_MAX_BYTES: usize = 255;
 /// The cost of keeping files, for notices.
 pub const COST_NOTICE: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts";
 
-/// A path below the application's directory, without `.`, `..` or a leading slash.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(try_from = "String", into = "String")]
+/// A path below the application's directory, without `.`, `..` or a leading slash; or an absolute one in an image.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(into = "String")]
 pub struct KeptPath(String);
 
 /// Why a path cannot be kept.
@@ -70,6 +74,16 @@ pub enum KeepError {
     NameTaken,
     #[error("`filesystemlinker` links `{0}`: keep exactly this path, or one outside of it")]
     Linked(String),
+    #[error(
+        "an image keeps directories by their absolute paths, such as `/srv`: not `/`, `/dev`, `/proc` or `/sys`"
+    )]
+    NotInImage,
+    #[error(
+        "an image keeps only directories: name the one that contains `{0}`, or add a slash if this is one"
+    )]
+    FileInImage(String),
+    #[error("volumes are stored in a directory `image-volumes`, but another service has this name")]
+    VolumesNameTaken,
 }
 
 impl KeptPath {
@@ -115,6 +129,41 @@ impl KeptPath {
         Ok(path)
     }
 
+    /// Reads the absolute path of a directory in an image.
+    ///
+    /// # Errors
+    /// If it cannot be a volume, or looks like a file.
+    pub fn in_image(text: &str) -> Result<Self, KeepError> {
+        if text.contains(['*', '?', '$']) {
+            return Err(KeepError::Pattern);
+        }
+        let path = Self(absolute_path(text).ok_or(KeepError::NotInImage)?);
+        if ["/dev", "/proc", "/sys"]
+            .iter()
+            .any(|one| path.path().starts_with(one))
+        {
+            Err(KeepError::NotInImage)
+        } else if path.is_directory() {
+            Ok(path)
+        } else if text.ends_with('/') {
+            Ok(Self(format!("{path}/")))
+        } else {
+            Err(KeepError::FileInImage(path.0))
+        }
+    }
+
+    /// True for a directory of an image.
+    #[must_use]
+    pub fn is_in_image(&self) -> bool {
+        self.0.starts_with('/')
+    }
+
+    /// The path from the top of the package or image.
+    #[must_use]
+    pub fn relative(&self) -> &Path {
+        Path::new(self.0.trim_matches('/'))
+    }
+
     /// The path without a slash at its end.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -148,6 +197,18 @@ impl TryFrom<String> for KeptPath {
     }
 }
 
+impl<'de> Deserialize<'de> for KeptPath {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let path = if text.starts_with('/') {
+            Self::in_image(&text)
+        } else {
+            Self::try_from(text)
+        };
+        path.map_err(serde::de::Error::custom)
+    }
+}
+
 impl From<KeptPath> for String {
     fn from(path: KeptPath) -> Self {
         path.0
@@ -168,6 +229,21 @@ pub fn describe(paths: &[KeptPath]) -> String {
 }
 
 impl VersionSpec {
+    /// True if a kept path or a volume covers the `path` of some [`UnkeptFiles`].
+    #[must_use]
+    pub fn persists(&self, written: &str) -> bool {
+        let written = Path::new(written);
+        if written.is_absolute() {
+            return self.images().any(|image| image.has_volume_for(written));
+        }
+        let has_package = self.images().count() < self.instance_types.len();
+        has_package
+            && self
+                .keep
+                .iter()
+                .any(|kept| written.starts_with(kept.path()))
+    }
+
     /// Keeps more paths, and adds the service that stores them. If it is the first directory, all types become
     /// exclusive. `keep` takes over from a `filesystemlinker` for the same path.
     ///
@@ -175,6 +251,9 @@ impl VersionSpec {
     /// If the paths conflict with the rest of the version, which may have been changed by then.
     pub fn add_kept_paths(&mut self, paths: &[KeptPath]) -> Result<(), KeepError> {
         for path in paths {
+            if path.is_in_image() {
+                self.add_volume(path)?;
+            }
             if !path.is_in(&self.keep) {
                 self.unlink(path)?;
                 self.keep.retain(|known| !path.covers(known));
@@ -184,7 +263,7 @@ impl VersionSpec {
         if self.keep.len() > PATHS_MAX {
             return Err(KeepError::TooMany);
         }
-        if self.keep.is_empty() || self.add_directory(SERVICE) {
+        if self.keep.iter().all(KeptPath::is_in_image) || self.add_directory(SERVICE) {
             Ok(())
         } else {
             Err(KeepError::NameTaken)
@@ -246,6 +325,9 @@ pub struct AssignedKeep {
     /// Those of the paths whose files must first be carried over from `writers`, unless that has been done.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub carried: Vec<KeptPath>,
+    /// The paths of new volumes for which `writers` are being stopped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub carried_volumes: Vec<String>,
     /// The instances that wrote to these paths before they were kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub writers: Vec<InstanceId>,
@@ -254,7 +336,7 @@ pub struct AssignedKeep {
 /// Files that an instance has written where they do not persist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnkeptFiles {
-    /// The directory or file that would have to be kept.
+    /// The directory or file that would have to be kept, as `pm keep` takes it: absolute in an image.
     pub path: String,
     /// The size of the files in bytes.
     pub bytes: u64,

@@ -278,6 +278,8 @@ impl Shared {
             subject: &assigned.subject,
             env: &assigned.env,
             directories: &assigned.directories,
+            keep: assigned.keep.as_ref(),
+            instance_type: assigned.run.as_ref().map(|run| &run.instance_type),
             instance: NO_INSTANCE,
             directory,
             port: None,

@@ -5,8 +5,13 @@
 //! ```
 //! The work is done by `keep/keep.sh`, as the application's user in the sandbox that has the files. So it sees what
 //! the instance saw, and no link can lead it to files of the node. `sandbox/kept.rs` then mounts the directories.
+//!
+//! `retained` holds the files of removed instances. `recover` prepares those of earlier instances for the script, and
+//! fills the new volumes of images.
 
 pub(crate) mod record;
+pub(crate) mod recover;
+pub(crate) mod retained;
 mod written;
 
 use std::collections::BTreeMap;

@@ -32,6 +32,9 @@ const POLLS_PER_MEASUREMENT: u32 = 5;
 /// Below this many bytes, an instance has so few files that they are measured in every round.
 const SMALL_BYTES: u64 = 256 << 10;
 
+/// A measurement that takes less than this is also repeated in every round, so that new files are reported sooner.
+const QUICK_MEASUREMENT: Duration = Duration::from_millis(2);
+
 /// Measures what instances use.
 #[derive(Debug)]
 pub(crate) struct UsageMonitor {
@@ -48,6 +51,8 @@ struct WatchedRun {
     has_started: bool,
     /// True if the last measurement found that a restore has replaced its kept directories.
     was_stale: bool,
+    /// True if the last measurement of its files was quick.
+    is_quick: bool,
     /// None for a run without a sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
@@ -160,6 +165,7 @@ fn sync_runs(
                 pid,
                 has_started: false,
                 was_stale: false,
+                is_quick: false,
                 sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
                 directory,
                 last_sample: None,
@@ -190,12 +196,12 @@ impl WatchedRun {
         }
         // A copy of the package has many files, even if few were written.
         let is_layered = matches!(sandbox.files, Files::Layered { .. });
-        if measure_disk || self.usage.disk == 0 || is_layered && self.usage.disk < SMALL_BYTES {
+        let is_small = self.usage.disk == 0 || is_layered && self.usage.disk < SMALL_BYTES;
+        if measure_disk || is_small || self.is_quick {
+            let started = Instant::now();
             self.usage.disk = written(sandbox, &self.directory);
-            // `pm keep` does not apply to images.
-            if sandbox.image.is_none() {
-                self.usage.unkept = keep::unkept_files(&self.directory);
-            }
+            self.usage.unkept = keep::unkept_files(&self.directory);
+            self.is_quick = started.elapsed() < QUICK_MEASUREMENT;
         }
     }
 

@@ -5,6 +5,7 @@
 //! <data>/packages/<digest>/{tree,about.json}   <data>/packages/partial/…
 //! <data>/trees/<version>-<digest>-<user>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
+//! <data>/retained/<id>/{layer,keep.json,retained.json}, or `code` in place of `layer`
 //! <data>/data/<application>/{<service>,@replaced/<service>/…}
 //! <data>/releases/<job>, <data>/peers/<instance>
 //! <data>/house, house.json, trial, projects
@@ -154,6 +155,11 @@ impl Directories {
         }
     }
 
+    /// The directories of removed instances that had written data.
+    pub(crate) fn retained(&self) -> PathBuf {
+        self.root.join("retained")
+    }
+
     /// The logs of removed instances.
     pub(crate) fn kept_logs(&self) -> KeptLogs {
         KeptLogs::new(self.logs())
@@ -284,6 +290,15 @@ impl WorkDirectory {
     /// The configuration of its image.
     pub(crate) fn image_config(&self) -> PathBuf {
         self.root.join("image.json")
+    }
+
+    pub(crate) fn has_image(&self) -> bool {
+        self.image_config().exists()
+    }
+
+    /// The record of its removal, if its files are retained.
+    pub(crate) fn retention_record(&self) -> PathBuf {
+        self.root.join("retained.json")
     }
 
     /// The record of its kept paths.

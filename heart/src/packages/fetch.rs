@@ -320,6 +320,8 @@ impl Packages {
             return Ok(());
         }
         self.evict_or_warn();
+        let missing = needed.saturating_sub(space.available());
+        crate::instances::keep::retained::prune(&self.directories, &[], missing);
         space.check(needed)
     }
 

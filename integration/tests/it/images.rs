@@ -150,6 +150,35 @@ async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() ->
     Ok(())
 }
 
+#[tokio::test]
+async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> Result<()> {
+    let (dev, registry) = cluster().await?;
+    registry
+        .push("acme/site:1", &SITE.replace("VOLUME /srv\n", ""))
+        .await?;
+    pm(&dev, "deploy acme/site:1").await?;
+    run_inside(&dev, "site", "echo stored > /srv/note; echo x > /etc/own").await?;
+    eventually("the status names the directory", || async {
+        let status = pm(&dev, "status site").await.ok()?;
+        status.contains("`pm keep site /srv`").then_some(())
+    })
+    .await?;
+
+    let restarted = dev.pm(&["restart", "site"]).await?.success()?.stderr;
+    dev.pm(&["keep", "site", "/srv/a.db"]).await?.failure()?;
+    pm(&dev, "keep site /srv").await?;
+
+    assert!(
+        restarted.contains("`pm keep site /srv` keeps these files"),
+        "{restarted}"
+    );
+    let note = dev.get(&DevProcess::host("site"), "/note").await?;
+    assert_eq!(note.text(), "stored\n");
+    assert_eq!(page(&dev, "site").await?, "first\n");
+    dev.mark_passed();
+    Ok(())
+}
+
 async fn send_webhook(dev: &DevProcess) -> Result<()> {
     let client = reqwest::Client::builder().no_proxy().build()?;
     let request = client.post(format!("{}/v1/registry-hook", dev.api()?));

@@ -112,3 +112,38 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
     dev.mark_passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
+    let (dev, application) = (DevProcess::start().await?, notes()?);
+    let pm = async |words: &str| {
+        let words: Vec<&str> = words.split(' ').collect();
+        dev.pm(&words).await?.success()
+    };
+    dev.pm(&["deploy", application.argument()?])
+        .await?
+        .success()?;
+    assert_eq!(counts(&dev, "/add").await?, "1 1 1");
+    pm("scale notes web=0").await?;
+    eventually("the instance is removed", || async {
+        let view = dev.application("notes").await.ok()?;
+        (!view.gone.is_empty()).then_some(())
+    })
+    .await?;
+    pm("scale notes web=1").await?;
+    // This request creates an empty database.
+    assert_eq!(counts(&dev, "/").await?, "0 0 0");
+    pm("env set notes COLOR=blue").await?;
+
+    pm("keep notes db.sqlite3 notes.txt uploads").await?;
+
+    assert_eq!(counts(&dev, "/").await?, "0 1 1");
+    let swap = "cp /data/kept/.pm-not-carried-*/instances/*/db.sqlite3 /data/kept; rm uploads/1";
+    dev.pm(&["run", "notes", "--", "sh", "-ec", swap])
+        .await?
+        .success()?;
+    pm("restart notes").await?;
+    assert_eq!(counts(&dev, "/").await?, "1 0 1");
+    dev.mark_passed();
+    Ok(())
+}

@@ -1,17 +1,23 @@
 //! Kept paths: the endpoint of `pm keep`, and the paths that a deployment keeps in addition to its manifest's.
 
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
-use common::application::keep::{self, KeptPath, SQLITE_EXTENSIONS};
+use common::application::image::VOLUMES;
+use common::application::keep::{self, KeepError, KeptPath, SQLITE_EXTENSIONS};
 use common::application::{HOME, ServiceSpec, VersionSpec};
 use common::assignment::DISK_RESERVE_BYTES;
 use common::id::{ApplicationId, NodeId, WorkspaceStub};
 use common::manifest::Notice;
 use common::manifest::service::{self, MYSQL, POSTGRES};
+use common::node::Node;
 use common::protocol::ProtocolVersion;
 use common::size::ByteSize;
+use futures_util::future::join_all;
+use http::Method;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_core::records::applications::Application;
@@ -22,6 +28,9 @@ use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::raft::ProposeError;
 
+/// Enough for a heart to list some hundred thousand files, and shorter than clients wait.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&CHANGE, change)]
 }
@@ -30,30 +39,37 @@ async fn change(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, KeepRequest>,
 ) -> ApiResult<KeepChanged> {
-    let home = api.read(|state| {
-        let version = state.applications().get(&call.path)?.current_or_newest()?;
-        version.spec.home.clone()
+    let paths = api.read(|state| {
+        let application = state.applications().get(&call.path);
+        let spec = application
+            .and_then(Application::current_or_newest)
+            .map(|one| &one.spec);
+        let added = application.map_or_else(Vec::new, |one| one.keep.clone());
+        let paths = call.body.paths.iter().map(|text| {
+            // The path may be from before the application changed to or from an image.
+            let known = added
+                .iter()
+                .find(|one| call.body.remove && one.path() == Path::new(text));
+            known.cloned().map_or_else(|| parse_path(text, spec), Ok)
+        });
+        paths.collect::<Result<Vec<KeptPath>, _>>()
     });
-    let has_only_images = api.read(|state| {
-        let spec = &state
-            .applications()
-            .get(&call.path)?
-            .current_or_newest()?
-            .spec;
-        Some(spec.images().count() == spec.instance_types.len())
-    });
-    if has_only_images == Some(true) && !call.body.remove {
-        return Err(refusal(
-            "images keep their files in volumes: list the directories under `volumes` in the manifest or the compose file",
-        ));
+    let paths = paths.map_err(|error| refusal(&error.to_string()))?;
+    if !call.body.remove && paths.iter().any(KeptPath::is_in_image) {
+        // These would create the volume without what the instances have written.
+        let older = older_hearts(&api, ProtocolVersion::FOURTH).await?;
+        older.first().map_or(Ok(()), |node| Err(too_old(*node)))?;
     }
-    let parse = |text: &String| KeptPath::parse(text, home.as_deref().unwrap_or(HOME));
-    let paths = call.body.paths.iter().map(parse);
-    let paths = paths.collect::<Result<Vec<KeptPath>, _>>();
+    let node = if call.body.remove {
+        None
+    } else {
+        node_with_files(&api, call.path, &paths).await
+    };
     let command = Command::KeepPaths(KeepPaths {
         application: call.path,
-        paths: paths.map_err(|error| refusal(&error.to_string()))?,
+        paths,
         remove: call.body.remove,
+        node,
     });
     if !call.body.remove {
         check_hearts(&api).await?;
@@ -66,6 +82,58 @@ async fn change(
     })
 }
 
+/// The node with the most bytes at these paths, if there is a choice. Those of running instances come first, because
+/// their files are newer.
+async fn node_with_files(api: &Api, id: ApplicationId, paths: &[KeptPath]) -> Option<NodeId> {
+    let (nodes, running) = api.read(|state| {
+        let application = state.applications().get(&id)?;
+        let mut nodes = state.nodes();
+        let running = state.nodes_of_writers(application);
+        nodes.retain(|node| running.contains(&node.id) || !state.is_silent(node.id));
+        let has_choice = nodes.len() > 1 && !application.has_files;
+        (has_choice && state.protocol() >= ProtocolVersion::FOURTH).then_some((nodes, running))
+    })?;
+    let sizes = join_all(nodes.iter().map(|node| written_bytes(api, node, id, paths))).await;
+    let mut best: Option<(bool, u64, NodeId)> = None;
+    for (node, bytes) in nodes.iter().zip(sizes) {
+        let is_running = running.contains(&node.id);
+        match bytes {
+            None if is_running => return None,
+            None | Some(0) => {}
+            Some(bytes) => best = best.max(Some((is_running, bytes, node.id))),
+        }
+    }
+    best.map(|(_, _, node)| node)
+}
+
+/// Asks a node; none if it does not answer, is too old, or has no heart.
+async fn written_bytes(
+    api: &Api,
+    node: &Node,
+    id: ApplicationId,
+    paths: &[KeptPath],
+) -> Option<u64> {
+    let request = api
+        .nodes
+        .request(node, Method::POST, keep::WRITTEN_BYTES)
+        .ok()?;
+    let request = request.json(&(id, paths)).timeout(MEASURE_TIMEOUT);
+    request.send().await.ok()?.json().await.ok()
+}
+
+/// Reads a path of `pm keep`. If only some types have images, the absolute paths are theirs.
+fn parse_path(text: &str, spec: Option<&VersionSpec>) -> Result<KeptPath, KeepError> {
+    let Some(spec) = spec else {
+        return KeptPath::parse(text, HOME);
+    };
+    let images = spec.images().count();
+    if images == spec.instance_types.len() || images > 0 && text.starts_with('/') {
+        KeptPath::in_image(text)
+    } else {
+        KeptPath::parse(text, spec.home.as_deref().unwrap_or(HOME))
+    }
+}
+
 fn refusal(reason: &str) -> Failure {
     Failure::unprocessable(
         "invalid",
@@ -74,23 +142,23 @@ fn refusal(reason: &str) -> Failure {
     )
 }
 
-/// The live nodes whose hearts would ignore kept paths, and lose what is written there.
-async fn older_hearts(api: &Api) -> ApiResult<Vec<NodeId>> {
+/// The live nodes whose hearts are older than a protocol version. Before the third, they ignore kept paths.
+async fn older_hearts(api: &Api, protocol: ProtocolVersion) -> ApiResult<Vec<NodeId>> {
     let reports = api.leader.node_reports().await;
     let reports = reports.map_err(|_| ProposeError::NoLeader)?;
     let hearts = reports.hearts.iter();
-    let older = hearts.filter(|(_, heart)| heart.report.protocol < ProtocolVersion::THIRD);
+    let older = hearts.filter(|(_, heart)| heart.report.protocol < protocol);
     let older = older.map(|(node, _)| *node);
     Ok(api.read(|state| older.filter(|node| !state.is_silent(*node)).collect()))
 }
 
-async fn check_hearts(api: &Api) -> ApiResult<()> {
-    let older = older_hearts(api).await?;
+pub(super) async fn check_hearts(api: &Api) -> ApiResult<()> {
+    let older = older_hearts(api, ProtocolVersion::THIRD).await?;
     older.first().map_or(Ok(()), |node| Err(too_old(*node)))
 }
 
 /// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.
-async fn check_space(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
+pub(super) async fn check_space(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
     let reports = api.leader.node_reports().await;
     let reports = reports.map_err(|_| ProposeError::NoLeader)?;
     let writers = |state: &State| {
@@ -138,7 +206,11 @@ pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> Ap
         let current = state.applications().get(&id)?.current_version()?;
         Some(!current.spec.keep.is_empty())
     });
-    if keeps_paths == Some(true) && older_hearts(api).await?.contains(&node) {
+    if keeps_paths == Some(true)
+        && older_hearts(api, ProtocolVersion::THIRD)
+            .await?
+            .contains(&node)
+    {
         return Err(too_old(node));
     }
     Ok(())
@@ -204,7 +276,7 @@ pub(super) async fn add_kept_paths(
         messages.push(format!(
             "this release no longer keeps {}, and starts with the package's files there. The data stays in the service `{}`: `pm keep` with the same paths brings it back",
             keep::describe(&dropped),
-            keep::SERVICE
+            if dropped.iter().all(KeptPath::is_in_image) { VOLUMES } else { keep::SERVICE }
         ));
     }
     let notice = |message| Notice {
@@ -223,7 +295,7 @@ async fn suggest(
     blocker: Option<&'static str>,
 ) -> ApiResult<String> {
     let blocker = match blocker {
-        None if !older_hearts(api).await?.is_empty() => Some(NOT_UPGRADED),
+        None if !older_hearts(api, ProtocolVersion::THIRD).await?.is_empty() => Some(NOT_UPGRADED),
         blocker => blocker,
     };
     let paths = keep::describe(new);

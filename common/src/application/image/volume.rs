@@ -9,7 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ImageConfig, ImageSpec};
-use crate::application::VersionSpec;
+use crate::application::keep::{KeepError, KeptPath};
+use crate::application::{Program, VersionSpec};
 use crate::id::InstanceTypeName;
 
 /// The name of the directory service with the volumes of an application.
@@ -62,6 +63,12 @@ pub fn is_disposable(path: &str) -> bool {
 }
 
 impl Volume {
+    /// Its path as `pm keep` would name it, if it can.
+    #[must_use]
+    pub fn kept_path(&self) -> Option<KeptPath> {
+        KeptPath::in_image(&format!("{}/", self.path)).ok()
+    }
+
     /// Reads `NAME:/path`, or `/path` for a volume that only this type has.
     #[must_use]
     pub fn parse(text: &str, owner: &InstanceTypeName) -> Option<Self> {
@@ -84,6 +91,10 @@ impl Volume {
 }
 
 impl ImageSpec {
+    pub(crate) fn has_volume_for(&self, path: &Path) -> bool {
+        self.volumes.iter().any(|one| path.starts_with(&one.path))
+    }
+
     /// The volumes of the image that would lose their data, because the manifest does not mention them.
     #[must_use]
     pub fn unlisted_volumes(&self, config: &ImageConfig) -> Vec<String> {
@@ -105,6 +116,25 @@ impl ImageSpec {
 }
 
 impl VersionSpec {
+    /// Gives each image its own volume at a kept path, unless it has one for it.
+    pub(crate) fn add_volume(&mut self, path: &KeptPath) -> Result<(), KeepError> {
+        for spec in &mut self.instance_types {
+            if let Program::Image(image) = &mut spec.runtime.program
+                && !image.has_volume_for(path.path())
+            {
+                image
+                    .volumes
+                    .extend(Volume::parse(&path.to_string(), &spec.name));
+                if image.volumes.len() > VOLUMES_MAX {
+                    return Err(KeepError::TooMany);
+                }
+            }
+        }
+        self.store_volumes()
+            .then_some(())
+            .ok_or(KeepError::VolumesNameTaken)
+    }
+
     /// Adds the service that stores the volumes, if there are any. Returns false if another service has its name.
     #[must_use]
     pub fn store_volumes(&mut self) -> bool {

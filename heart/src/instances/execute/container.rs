@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use common::application::image::{ImageConfig, ImageSpec, VOLUMES};
+use common::application::image::{ImageConfig, ImageSpec, VOLUMES, Volume};
+use common::application::keep::AssignedKeep;
 use common::application::{RuntimeSpec, StopSignal};
 use common::assignment::{Subject, service_of_directory};
-use common::id::InstanceId;
+use common::id::{InstanceId, InstanceTypeName};
 use common::instance::{Failure, FailureCode};
 use common::peers::AssignedNetwork;
 use package::{ImageTree, Limits};
@@ -16,11 +17,15 @@ use super::Shared;
 use super::own_network::OwnPorts;
 use crate::failure::failure;
 use crate::instances::keep;
+use crate::instances::keep::record::KeepRecord;
+use crate::instances::keep::recover::FileWriter;
 use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text};
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{
     DEFAULT_PORT, accounts, needs_sandbox, own_port, saved_config, unusable, volumes,
 };
+use crate::process::runs;
+use crate::process::shim::ProcessRecord;
 use crate::sandbox::{ImageRoot, Sandbox, UserRange, VolumeMount};
 
 /// The default variables that describe the node's system, and would be wrong in an image.
@@ -42,6 +47,9 @@ pub(crate) struct ContainedProcess<'a> {
     pub(crate) env: &'a BTreeMap<String, String>,
     /// The directories of its services.
     pub(crate) directories: &'a [String],
+    pub(crate) keep: Option<&'a AssignedKeep>,
+    /// Its type; none for release commands.
+    pub(crate) instance_type: Option<&'a InstanceTypeName>,
     pub(crate) instance: InstanceId,
     pub(crate) directory: &'a WorkDirectory,
     /// Its allocated port.
@@ -96,6 +104,45 @@ impl Shared {
         Ok(launch)
     }
 
+    /// Finds the instances that may have written to the path of a new volume, and waits for those that stop for it.
+    async fn new_volume(
+        &self,
+        process: &ContainedProcess<'_>,
+        volume: &Volume,
+    ) -> Result<volumes::NewVolume, Failure> {
+        let carry_over = process
+            .keep
+            .filter(|keep| keep.carried_volumes.contains(&volume.path));
+        let stopping = carry_over.map_or_else(Vec::new, |keep| keep.writers.clone());
+        let (directories, application) = (self.directories.clone(), process.subject.application_id);
+        let mut writers =
+            keep::blocking(move || FileWriter::list(&directories, application, &stopping)).await?;
+        writers.retain(|writer| {
+            let is_owner = writer.instance_type.as_ref().is_some_and(|name| {
+                process.instance_type == Some(name)
+                    || Volume::parse(&volume.path, name).as_ref() == Some(volume)
+            });
+            let kept = KeepRecord::read(&writer.directory)
+                .unwrap_or_default()
+                .paths;
+            is_owner && volume.kept_path().is_some_and(|path| !path.is_in(&kept))
+        });
+        for writer in writers.iter().filter(|writer| writer.is_current) {
+            let record = ProcessRecord::read(&writer.directory.run());
+            if let Some(record) = record.map_err(|error| keep::disk(&error))? {
+                let stopped = self
+                    .shutdown
+                    .run_until_cancelled(runs::wait(&record.shim))
+                    .await;
+                stopped.ok_or_else(|| failure(FailureCode::Aborted, "the start was canceled"))?;
+            }
+        }
+        Ok(volumes::NewVolume {
+            volume: volume.clone(),
+            writers,
+        })
+    }
+
     async fn add_volumes(
         &self,
         process: &ContainedProcess<'_>,
@@ -126,17 +173,20 @@ impl Shared {
         });
         sandbox.image.get_or_insert_default().volumes = mounts.collect();
         let guard = self.keep_locks.of(application).lock_owned().await;
+        let mut new = Vec::new();
+        // Inner volumes come first, so that they get their own files.
+        for volume in all.iter().rev() {
+            if store.join(&volume.name).symlink_metadata().is_err() {
+                new.push(self.new_volume(process, volume).await?);
+            }
+        }
         let directory = process.directory.clone();
         let created = tokio::task::spawn_blocking(move || {
             let _guard = guard;
             let tree = ImageTree::open(&directory.tree_or_code(), None, Limits::default())?;
-            all.iter()
+            new.iter()
                 .try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
-            keep::record_volumes(
-                &directory,
-                store,
-                all.iter().map(|volume| Path::new(&volume.name)),
-            )
+            keep::record_volumes(&directory, store, &all)
         });
         let created = created.await.map_err(io::Error::other).flatten();
         created.map_err(|error| {

@@ -12,6 +12,7 @@ use common::id::{ApplicationId, InstanceId};
 use host::remove_if_present;
 
 use super::Executor;
+use crate::instances::keep::retained;
 use crate::instances::local::Event;
 use crate::packages::fetch::Packages;
 
@@ -37,6 +38,7 @@ impl Executor {
                 if let Err(error) = kept_logs.prune(&deleted) {
                     tracing::warn!(%error, "could not remove the logs of a deleted application");
                 }
+                retained::prune(&shared.directories, &deleted, 0);
                 for application in &deleted {
                     let directories = &shared.directories;
                     for files in [directories.data(*application), directories.cache(*application)] {

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use crate::failure::failure;
 use crate::instances::keep::record::{KeepRecord, save_replaced_of_all};
+use crate::instances::keep::recover::{FileWriter, Recovery};
 use crate::instances::keep::{blocking, disk};
 use crate::instances::sandbox_planner::SandboxInputs;
 use crate::machine::directories::WorkDirectory;
@@ -23,10 +24,13 @@ use crate::process::environment::ProcessPaths;
 use crate::process::runs;
 use crate::process::script::Scripts;
 use crate::process::shim::{LogLimits, ProcessRecord, Secrets};
-use crate::sandbox::{DataDirectories, KeptMounts, Priority};
+use crate::sandbox::{DataDirectories, KeptMounts, Priority, chown_all};
 
 /// The time limit of one step: enough to copy a hundred gigabytes.
 const STEP_LIMIT: Span = Span::seconds(3600);
+
+/// The directory of the store in which the script finds the files of earlier instances.
+const EARLIER_FILES: &str = ".pm-earlier";
 
 /// A process with kept paths that is about to start.
 #[derive(Debug)]
@@ -87,14 +91,53 @@ impl KeepSetup<'_> {
                 .await?;
             done.push((writer, paths));
         }
-        if done.is_empty() {
+        let recovery = self.stage_earlier_files().await?;
+        if recovery.is_some() {
+            if done.is_empty() {
+                self.step("first", self.directory, Vec::new()).await?;
+            }
+            let arguments = [EARLIER_FILES.to_owned()]
+                .into_iter()
+                .chain(to_arguments(&self.keep.paths));
+            self.step("recover", self.directory, arguments.collect())
+                .await?;
+        } else if done.is_empty() {
             return Ok(());
         }
         self.step("store", self.directory, Vec::new()).await?;
         tracing::info!(application = %self.subject.application_id, "carried written files over to the kept paths");
         blocking(move || {
+            recovery.iter().try_for_each(Recovery::finish)?;
             let mut done = done.into_iter();
             done.try_for_each(|(writer, paths)| KeepRecord::record_carried(&writer, paths))
+        })
+        .await
+    }
+
+    /// Puts what earlier instances wrote to newly kept paths into [`EARLIER_FILES`]; none if they wrote nothing.
+    async fn stage_earlier_files(&self) -> Result<Option<Recovery>, Failure> {
+        let (directories, keep) = (self.heart.directories.clone(), self.keep.clone());
+        let (application, store) = (
+            self.subject.application_id,
+            self.data().join(&keep.directory),
+        );
+        let user = self.heart.owner(self.home, self.subject)?;
+        blocking(move || {
+            let writers = FileWriter::list(&directories, application, &keep.writers)?;
+            let mut recovery = Recovery::begin(&store, user)?;
+            for path in &keep.paths {
+                if path.is_in(&keep.carried) || store.join(path.path()).symlink_metadata().is_err()
+                {
+                    recovery.merge(&writers, path)?;
+                }
+            }
+            if !recovery.result().exists() {
+                return Ok(None);
+            }
+            chown_all(&recovery.result(), user)?;
+            host::remove_if_present(&store.join(EARLIER_FILES))?;
+            fs::rename(recovery.result(), store.join(EARLIER_FILES))?;
+            Ok(Some(recovery))
         })
         .await
     }

@@ -329,6 +329,8 @@ impl Shared {
             subject: &assigned.subject,
             env: &assigned.env,
             directories: &assigned.directories,
+            keep: assigned.keep.as_ref(),
+            instance_type: Some(&assigned.instance_type),
             instance: assigned.id,
             directory: &prepared.directory,
             port: launch.port,

@@ -1,4 +1,4 @@
-//! Deletes an instance's directory, and keeps its log for a while.
+//! Deletes an instance's directory, and keeps its log and the data that it wrote for a while.
 
 use std::io;
 
@@ -7,6 +7,7 @@ use host::remove_if_present;
 
 use super::{Executor, Shared};
 use crate::crash_point::CrashPoint;
+use crate::instances::keep::retained;
 use crate::instances::local::Event;
 
 impl Executor {
@@ -30,17 +31,25 @@ impl Executor {
 
 impl Shared {
     async fn delete(&self, application: ApplicationId, instance: InstanceId) -> io::Result<()> {
+        // A carry-over must not miss files that are being moved.
+        let guard = self.keep_locks.of(application).lock_owned().await;
         let permit = self.removals.acquire().await;
         let _permit = permit.expect("the semaphore is never closed");
         let directory = self.directories.instance(instance);
         let kept_logs = self.directories.kept_logs();
-        let crash = self.crash;
+        let (directories, crash) = (self.directories.clone(), self.crash);
         host::blocking(move || {
+            let log = logs::StoredLog::live(directory.log(), &directories.logs());
+            let instance_type = log.and_then(|log| log.owner.instance_type);
             if let Err(error) = kept_logs.keep(application, instance, &directory.log()) {
                 // A full disk must not prevent the deletion of the directory.
                 tracing::warn!(%instance, %error, "could not keep the log of a removed instance");
             }
             crate::instances::keep::save_replaced(&directory)?;
+            if let Err(error) = retained::retain(&directories, application, instance, instance_type) {
+                tracing::warn!(%instance, %error, "could not retain the files that a removed instance had written");
+            }
+            drop(guard);
             remove_if_present(directory.root())?;
             crash.at(CrashPoint::AfterRemove);
             Ok(())

@@ -1,4 +1,4 @@
-# Usage: first|collect|store|place STORE STAGE ARGUMENTS…
+# Usage: first|collect|recover|store|place STORE STAGE ARGUMENTS…
 # Runs as the application's user in its directory. Each step can be repeated after it was killed.
 shopt -s nullglob dotglob
 step=$1 store=$2 stage=$2/$3
@@ -11,7 +11,7 @@ discard() { if is_directory "$1"; then chmod -R u+rwX -- "$1"; fi; rm -rf -- "$1
 # The newer of a file and its SQLite log, which gets the writes until a checkpoint.
 newest() { if [[ $1-wal -nt $1 ]]; then printf %s "$1-wal"; else printf %s "$1"; fi; }
 
-# Moves the entries of directory $1 that $2 lacks there; with `newer` also those that are newer.
+# Moves the entries of directory $1 that $2 lacks there; with `newer` also those that are newer, with `all` every file.
 # An SQLite database and its journal only move together.
 merge() {
   local from to ending
@@ -22,7 +22,8 @@ merge() {
       continue
     elif is_directory "$from" && is_directory "$to"; then
       merge "$from" "$to" "$3"
-    elif ! exists "$to" || [[ $3 == newer && -f $to && -f $from && $(newest "$from") -nt $(newest "$to") ]]; then
+    elif ! exists "$to" || [[ $3 == all && -f $to && -f $from ]] ||
+      [[ $3 == newer && -f $to && -f $from && $(newest "$from") -nt $(newest "$to") ]]; then
       if is_directory "$from"; then chmod u+w -- "$from"; fi
       for ending in -wal -shm -journal; do
         if [[ -f $from && -f $from$ending ]]; then
@@ -55,6 +56,23 @@ collect() {
     if [[ $(readlink -- "$stage/one/$path") == "$store/$path" ]]; then rm -- "$stage/one/$path"; fi
   done
   merge "$stage/one" "$stage/all" newer
+}
+
+# Adds the files of earlier instances, which the heart has put into directory $1 of the store. No current instance has
+# written them, so they only replace files of the package. The rest of that directory is set aside.
+recover() {
+  local earlier=$store/$1 aside=$store/.pm-not-carried-$EPOCHSECONDS-earlier path new=()
+  shift
+  for path; do
+    if ! exists "$store/${path%/}" && ! exists "$stage/all/${path%/}"; then new+=("$path"); fi
+  done
+  collect "${new[@]}"
+  if is_directory "$earlier/files"; then merge "$earlier/files" "$stage/all" all; fi
+  if [[ -n $(find "$earlier" ! -type d -print -quit) ]]; then
+    mv -T --backup=numbered -- "$earlier" "$aside"
+    echo "several instances had written the same files; the older ones are in $aside" >&2
+  fi
+  discard "$earlier"
 }
 
 # Moves what was collected into the store, once it is on disk. Files that the store has are never replaced: the
@@ -104,9 +122,9 @@ place() {
 }
 
 # An incomplete copy must not keep the disk full.
-trap 'if (($?)) && [[ $step == first || $step == collect ]]; then discard "$stage"; fi' EXIT
+trap 'if (($?)) && [[ $step == first || $step == collect || $step == recover ]]; then discard "$stage"; fi' EXIT
 
 case $step in
   first) discard "$stage"; collect "$@" ;;
-  collect | store | place) "$step" "$@" ;;
+  collect | recover | store | place) "$step" "$@" ;;
 esac

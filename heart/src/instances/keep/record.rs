@@ -11,6 +11,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use common::application::image::Volume;
 use common::application::keep::KeptPath;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{AtFlags, Mode, OFlags, openat, renameat, unlinkat};
@@ -117,17 +118,20 @@ fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
 }
 
 /// Records the volumes of an image, which a restore replaces like kept directories. Blocks.
-pub(crate) fn record_volumes<'a>(
+pub(crate) fn record_volumes(
     directory: &WorkDirectory,
     store: PathBuf,
-    names: impl Iterator<Item = &'a Path>,
+    volumes: &[Volume],
 ) -> io::Result<()> {
     let _guard = lock_records();
     let opened = File::open(&store)?;
-    let directories = names
+    let directories = volumes
+        .iter()
+        .map(|volume| Path::new(&volume.name))
         .filter_map(|name| Some((name.to_owned(), inode_of_directory(&opened, name)?)))
         .collect();
     KeepRecord {
+        paths: volumes.iter().filter_map(Volume::kept_path).collect(),
         store,
         directories,
         ..KeepRecord::default()

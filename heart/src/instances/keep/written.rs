@@ -1,14 +1,15 @@
 //! Finds data that a process has written where it does not persist.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use common::application::keep::{KeptPath, UnkeptFiles};
+use common::application::keep::{KeptPath, SQLITE_EXTENSIONS, UnkeptFiles};
 use common::assignment::Subject;
 use common::instance::{Failure, FailureCode};
 use common::workspace::DEFAULT_WORKSPACE;
@@ -17,10 +18,10 @@ use rustix::fs::{Dir, OFlags};
 use super::record::{KeepRecord, SIDECAR_SUFFIXES};
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
-use crate::sandbox::open_below;
+use crate::sandbox::{descriptor_path, open_below};
 
 /// Directories whose files programs can make again.
-const DISPOSABLE: [&str; 18] = [
+const DISPOSABLE: [&str; 23] = [
     "__pycache__",
     "node_modules",
     "cache",
@@ -37,12 +38,55 @@ const DISPOSABLE: [&str; 18] = [
     ".gunicorn",
     ".next",
     ".npm",
+    ".nuxt",
+    ".parcel-cache",
     ".pki",
+    ".svelte-kit",
+    ".turbo",
+    ".vite",
     ".venv",
 ];
 
 /// Extensions of such files.
 const DISPOSABLE_FILES: [&str; 6] = ["pyc", "log", "pid", "lock", "tmp", "cache"];
+
+/// Directories that compilers, bundlers and Django's `collectstatic` fill.
+const BUILD_OUTPUT: [&str; 11] = [
+    "_build",
+    "_site",
+    "admin/css",
+    "admin/img",
+    "admin/js",
+    "build",
+    "dist",
+    "public/assets",
+    "static/rest_framework",
+    "staticfiles",
+    ".output",
+];
+
+/// Extensions of the files that they generate.
+const GENERATED_FILES: [&str; 7] = ["js", "cjs", "mjs", "ts", "css", "map", "tsbuildinfo"];
+
+/// Directories of an image that belong to its system.
+const SYSTEM_DIRECTORIES: [&str; 16] = [
+    "bin",
+    "dev",
+    "etc",
+    "lib",
+    "run",
+    "sbin",
+    "usr/bin",
+    "usr/lib",
+    "usr/local/bin",
+    "usr/local/etc",
+    "usr/local/lib",
+    "usr/sbin",
+    "var/lib/apt",
+    "var/lib/dpkg",
+    "var/lock",
+    "var/run",
+];
 
 /// Directories of a package that are meant for data. Keeping another one could freeze the code in it.
 const DATA_DIRECTORIES: [&str; 7] = [
@@ -68,12 +112,19 @@ pub(crate) fn unkept_files(directory: &WorkDirectory) -> Vec<UnkeptFiles> {
     for (file, bytes) in written_since(directory, since) {
         *sizes.entry(path_to_keep(directory, &file)).or_default() += bytes;
     }
-    let found = sizes.into_iter().map(|(path, bytes)| UnkeptFiles {
-        path: path.to_string_lossy().into_owned(),
-        bytes,
+    let found = sizes.into_iter().filter_map(|(path, bytes)| {
+        let path = path.to_string_lossy().into_owned();
+        let path = if directory.has_image() {
+            KeptPath::in_image(&format!("/{path}/"))
+        } else {
+            KeptPath::try_from(path)
+        };
+        Some(UnkeptFiles {
+            path: path.ok()?.into(),
+            bytes,
+        })
     });
     let mut found: Vec<UnkeptFiles> = found.collect();
-    found.retain(|one| KeptPath::try_from(one.path.clone()).is_ok());
     found.sort_by_key(|one| std::cmp::Reverse(one.bytes));
     found.truncate(REPORTED_MAX);
     found
@@ -95,6 +146,11 @@ pub(crate) fn check_no_lost_database(
     let Some((path, _)) = files.find(|(path, _)| is_database(path)) else {
         return Ok(());
     };
+    let to_keep = if directory.has_image() {
+        Path::new("/").join(path_to_keep(directory, &path))
+    } else {
+        path.clone()
+    };
     let path = path.to_string_lossy();
     let application = match subject.workspace_stub.as_str() {
         DEFAULT_WORKSPACE => subject.application.to_string(),
@@ -102,7 +158,7 @@ pub(crate) fn check_no_lost_database(
     };
     let text = format!(
         "they wrote to the SQLite database `{path}`, which no instance would see. Keep it with `pm keep {application} {}` or `keep` in the manifest, or use a database service, and deploy again. If it is not needed, let the last command delete it",
-        common::launch::quoted(&path)
+        common::launch::quoted(&to_keep.to_string_lossy())
     );
     Err(failure(FailureCode::ReleaseFailed, text))
 }
@@ -111,52 +167,149 @@ fn modified(path: &Path) -> io::Result<SystemTime> {
     fs::metadata(path)?.modified()
 }
 
-/// The files that were written after a time and may be data, with their sizes. Files that vanish are skipped.
-fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec<(PathBuf, u64)> {
+/// Lists up to `limit` entries of a process outside its kept paths, each directory before its entries. It follows no
+/// link, enters only the directories that `enters` accepts, and skips entries that vanish.
+fn list_entries(
+    directory: &WorkDirectory,
+    limit: usize,
+    enters: impl Fn(&Path) -> bool,
+) -> Vec<(PathBuf, Metadata)> {
     let Ok(root) = File::open(directory.written()) else {
         return Vec::new();
     };
     let kept_paths = KeepRecord::read(directory).unwrap_or_default().paths;
-    let (mut open, mut found, mut count) = (vec![PathBuf::new()], Vec::new(), 0);
+    let (mut open, mut found) = (vec![PathBuf::new()], Vec::new());
     while let Some(parent) = open.pop() {
         let opened = open_below(&root, &Path::new(".").join(&parent), OFlags::DIRECTORY);
         let entries = opened.and_then(Dir::new).into_iter().flatten();
         for entry in entries.map_while(Result::ok) {
-            count += 1;
-            if count > ENTRIES_MAX {
+            if found.len() >= limit {
                 return found;
             }
             let name = OsStr::from_bytes(entry.file_name().to_bytes());
             let path = parent.join(name);
             let owner = strip_sidecar_suffix(&path);
-            if name == "." || name == ".." || kept_paths.iter().any(|one| one.path() == owner) {
+            if name == "." || name == ".." || kept_paths.iter().any(|one| one.relative() == owner) {
                 continue;
             }
             let opened = open_below(&root, &path, OFlags::PATH | OFlags::NOFOLLOW);
             let Some(metadata) = opened.ok().and_then(|file| file.metadata().ok()) else {
                 continue;
             };
-            let is_new = metadata.modified().is_ok_and(|time| time > since);
-            if metadata.is_dir() && !is_one_of(Some(name), &DISPOSABLE) {
-                open.push(path);
-            } else if metadata.is_file()
-                && metadata.len() > 0
-                && is_new
-                && !is_one_of(path.extension(), &DISPOSABLE_FILES)
-            {
-                found.push((owner, metadata.len()));
+            if metadata.is_dir() && enters(&path) {
+                open.push(path.clone());
             }
+            found.push((path, metadata));
         }
     }
     found
 }
 
-fn is_one_of(name: Option<&OsStr>, names: &[&str]) -> bool {
+/// The files that may be data, among up to `limit` entries.
+fn data_files(directory: &WorkDirectory, limit: usize) -> Vec<(PathBuf, Metadata)> {
+    let has_image = directory.has_image();
+    let mut found = list_entries(directory, limit, |path| {
+        let is_system = has_image && is_one_of(Some(path.as_os_str()), &SYSTEM_DIRECTORIES);
+        !is_system && !is_one_of(path.file_name(), &DISPOSABLE)
+    });
+    found
+        .retain(|(path, metadata)| metadata.is_file() && metadata.len() > 0 && !is_generated(path));
+    found
+}
+
+/// The files that were written after a time and may be data, with their sizes.
+fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec<(PathBuf, u64)> {
+    data_files(directory, ENTRIES_MAX)
+        .into_iter()
+        .filter(|(_, metadata)| metadata.modified().is_ok_and(|time| time > since))
+        .map(|(path, metadata)| (strip_sidecar_suffix(&path), metadata.len()))
+        .collect()
+}
+
+/// Removes the entries that are still those of the package from a list, and returns them. A layer has none. A database
+/// has changed if its journal has.
+fn take_unchanged(
+    directory: &WorkDirectory,
+    entries: &mut Vec<(PathBuf, Metadata)>,
+) -> Vec<(PathBuf, Metadata)> {
+    if !directory.code().is_dir() {
+        return Vec::new();
+    }
+    let copied = fs::metadata(directory.package_size()).ok();
+    let copied = copied.map(|marker| (marker.mtime(), marker.mtime_nsec()));
+    let changed: BTreeSet<PathBuf> = entries
+        .iter()
+        .filter(|(_, one)| copied.is_some_and(|copied| (one.ctime(), one.ctime_nsec()) > copied))
+        .map(|(path, _)| strip_sidecar_suffix(path))
+        .collect();
+    entries
+        .extract_if(.., |(path, _)| {
+            !changed.contains(&strip_sidecar_suffix(path))
+        })
+        .collect()
+}
+
+/// True if an instance has ever written data outside its kept paths. Blocks.
+pub(super) fn has_data(directory: &WorkDirectory) -> bool {
+    let mut files = data_files(directory, usize::MAX);
+    take_unchanged(directory, &mut files);
+    !files.is_empty()
+}
+
+/// Everything that an instance has changed at or below a path that it does not keep. Blocks.
+pub(super) fn changes(directory: &WorkDirectory, path: &Path) -> Vec<(PathBuf, Metadata)> {
+    let enters = |one: &Path| one.starts_with(path) || path.starts_with(one);
+    let mut entries = list_entries(directory, usize::MAX, enters);
+    entries.retain(|(one, _)| one == path || strip_sidecar_suffix(one).starts_with(path));
+    take_unchanged(directory, &mut entries);
+    entries
+}
+
+/// Deletes the files of an instance's own copy of the package that it has not changed. Blocks.
+pub(super) fn remove_unchanged(directory: &WorkDirectory) -> io::Result<()> {
+    let root = File::open(directory.written())?;
+    let mut entries = list_entries(directory, usize::MAX, |_| true);
+    for (path, metadata) in take_unchanged(directory, &mut entries).iter().rev() {
+        let parent = Path::new(".").join(path.with_file_name(""));
+        let parent = open_below(&root, &parent, OFlags::PATH | OFlags::DIRECTORY)?;
+        let entry = descriptor_path(&parent).join(path.file_name().unwrap_or_default());
+        // Directories with changes stay, and so do the files of read-only ones.
+        if metadata.is_dir() {
+            fs::remove_dir(entry).ok();
+        } else {
+            fs::remove_file(entry).ok();
+        }
+    }
+    Ok(())
+}
+
+fn is_build_output(directory: &Path) -> bool {
+    BUILD_OUTPUT.iter().any(|name| directory.ends_with(name))
+}
+
+/// True for a file that a program can make again. Some store uploads or a database next to their compiled code.
+fn is_generated(file: &Path) -> bool {
+    let is_below = |names: &[&str]| file.iter().any(|name| is_one_of(Some(name), names));
+    let is_code = is_one_of(file.extension(), &GENERATED_FILES);
+    if is_one_of(file.extension(), &DISPOSABLE_FILES) {
+        true
+    } else if file.ancestors().any(is_build_output) {
+        let owner = strip_sidecar_suffix(file);
+        let is_database = SQLITE_EXTENSIONS
+            .iter()
+            .any(|one| owner.to_string_lossy().ends_with(one));
+        is_code || !(is_database || is_below(&["data", "upload", "uploads"]))
+    } else {
+        is_code && !is_below(&DATA_DIRECTORIES)
+    }
+}
+
+pub(super) fn is_one_of(name: Option<&OsStr>, names: &[&str]) -> bool {
     name.is_some_and(|name| names.iter().any(|one| name.eq_ignore_ascii_case(one)))
 }
 
 /// The database that a journal belongs to; any other path is returned unchanged.
-fn strip_sidecar_suffix(path: &Path) -> PathBuf {
+pub(super) fn strip_sidecar_suffix(path: &Path) -> PathBuf {
     let text = path.to_str().unwrap_or_default();
     let database = SIDECAR_SUFFIXES
         .iter()
@@ -164,7 +317,7 @@ fn strip_sidecar_suffix(path: &Path) -> PathBuf {
     database.map_or_else(|| path.to_owned(), PathBuf::from)
 }
 
-/// The outermost directory of a file that has no code, or else the file itself.
+/// The outermost directory of a file that has no code, or else the file itself. Images only keep directories.
 fn path_to_keep(directory: &WorkDirectory, file: &Path) -> PathBuf {
     let is_new = |path: &Path| match modified(&directory.package_size()) {
         Ok(copied) if directory.code().is_dir() => {
@@ -175,8 +328,34 @@ fn path_to_keep(directory: &WorkDirectory, file: &Path) -> PathBuf {
         _ => directory.tree().join(path).symlink_metadata().is_err(),
     };
     let parents = file.ancestors().skip(1);
-    let parents = parents.filter(|path| path.file_name().is_some());
+    let parents = parents.filter(|path| path.file_name().is_some() && !is_build_output(path));
     let suitable =
         parents.filter(|path| is_one_of(path.file_name(), &DATA_DIRECTORIES) || is_new(path));
-    suitable.last().unwrap_or(file).to_owned()
+    let parent = file.parent().filter(|_| directory.has_image());
+    suitable.last().or(parent).unwrap_or(file).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn build_output_is_not_data_but_uploads_next_to_it_are() {
+        for file in [
+            "dist/files/files.module.js",
+            "staticfiles/logo.png",
+            "static/admin/img/search.svg",
+            "public/bundle.css",
+        ] {
+            assert!(is_generated(Path::new(file)), "{file}");
+        }
+        for file in [
+            "dist/uploads/a.jpg",
+            "dist/a.db-wal",
+            "uploads/a.js",
+            "db.json",
+        ] {
+            assert!(!is_generated(Path::new(file)), "{file}");
+        }
+    }
 }

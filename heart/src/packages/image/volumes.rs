@@ -1,5 +1,5 @@
-//! Creates the volumes of an image. A new one starts with the image's files at its path, and later versions never
-//! change it.
+//! Creates the volumes of an image. A new one starts with the image's files at its path and what instances have
+//! written there. Later versions never change it.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,31 +7,35 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::Path;
 
 use common::application::image::Volume;
-use host::{create_private_directory, remove_if_present, set_owner, sync_directory};
+use host::{create_private_directory, set_owner, sync_directory};
 use package::ImageTree;
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with, syncfs};
 
-use crate::sandbox::descriptor_path;
+use crate::instances::keep::recover::{FileWriter, Recovery};
+use crate::sandbox::{descriptor_path, open_below};
 
-/// The directory next to the service in which a volume is filled. Only the heart can enter it.
-const STAGING_DIR: &str = "@filling";
+/// A volume to create, and the instances whose files it starts with.
+#[derive(Debug)]
+pub(crate) struct NewVolume {
+    pub(crate) volume: Volume,
+    pub(crate) writers: Vec<FileWriter>,
+}
 
-/// Creates a volume in `store`, unless it exists. If the image has no such directory, it is empty and belongs to
-/// `user`. Blocks.
+/// Creates a volume in `store`, unless it exists. If the image has no such directory, it belongs to `user`. Blocks.
 pub(crate) fn create(
-    volume: &Volume,
+    new: &NewVolume,
     store: &Path,
     tree: &ImageTree,
     user: Option<u32>,
 ) -> io::Result<()> {
+    let NewVolume { volume, writers } = new;
     let target = store.join(&volume.name);
     if target.symlink_metadata().is_ok() {
         return Ok(());
     }
-    let staging = store.with_file_name(STAGING_DIR);
-    remove_if_present(&staging)?;
-    create_private_directory(&staging)?;
-    let staged = staging.join("volume");
+    let mut recovery = Recovery::begin(store, user)?;
+    let staged = recovery.files().join(volume.path.trim_start_matches('/'));
+    create_private_directory(staged.parent().unwrap_or(store))?;
     match tree.resolve(Path::new(&volume.path), OFlags::DIRECTORY) {
         Ok(original) => copy(&descriptor_path(&original).join("."), &staged)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -41,11 +45,29 @@ pub(crate) fn create(
         }
         Err(error) => return Err(error),
     }
+    if let Some(path) = volume.kept_path() {
+        recovery.merge(writers, &path)?;
+        // An instance that still runs may have replaced a directory with a link meanwhile.
+        open_below(
+            &File::open(recovery.files())?,
+            path.relative(),
+            OFlags::DIRECTORY,
+        )?;
+    }
+    if recovery.set_aside().exists() {
+        // The image may serve this directory, so the name cannot be guessed.
+        let number = getrandom::u64().map_err(io::Error::other)?;
+        set_owner(&recovery.set_aside(), user)?;
+        fs::rename(
+            recovery.set_aside(),
+            staged.join(format!(".pm-not-carried-{number:x}")),
+        )?;
+    }
     // After a power cut, it must be complete or missing.
-    syncfs(File::open(&staging)?)?;
+    syncfs(File::open(store)?)?;
     renameat_with(CWD, &staged, CWD, &target, RenameFlags::NOREPLACE)?;
     sync_directory(store)?;
-    fs::remove_dir(staging)
+    recovery.finish()
 }
 
 /// Copies a file, a link or a directory with its owners, modes and times.

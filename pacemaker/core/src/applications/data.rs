@@ -41,6 +41,16 @@ impl State {
         application: &mut Application,
         version: &mut Version,
     ) -> Result<(), Rejection> {
+        self.bind_to_written_files(application, version, None)
+    }
+
+    /// The same, but an application's first kept paths go to the node `written_on` if it can run the version.
+    pub(super) fn bind_to_written_files(
+        &self,
+        application: &mut Application,
+        version: &mut Version,
+        written_on: Option<NodeId>,
+    ) -> Result<(), Rejection> {
         if version.directories().next().is_none() {
             return Ok(());
         }
@@ -50,8 +60,20 @@ impl State {
         // Files can only be carried over to kept paths on the node where they were written.
         let is_first_keep = !version.spec.keep.is_empty() && !application.has_files;
         let writers = is_first_keep.then(|| self.nodes_of_writers(application));
-        let node = writers.unwrap_or_default().first().copied().or(node);
-        let node = node.or_else(|| self.node_for_files(&version.spec));
+        let earlier = || self.last_node_of(application, &version.spec);
+        let node = writers
+            .and_then(|nodes| nodes.first().copied().or_else(earlier))
+            .or(node);
+        let written_on = written_on.filter(|id| {
+            is_first_keep
+                && self
+                    .nodes
+                    .get(id)
+                    .is_some_and(|node| can_run(node, &version.spec))
+        });
+        let node = written_on
+            .or(node)
+            .or_else(|| self.node_for_files(&version.spec));
         let Some(record) = node.and_then(|node| self.nodes.get(&node)) else {
             return Err(RejectionCode::NotOffered.with(format!(
                     "no node can run every instance type of `{}`, which its files (`paasmaker.service.filesystem`) require: change `placement` or `runtime`, or what the nodes have (`pm node show N`)",
@@ -59,7 +81,9 @@ impl State {
                 ),
             ));
         };
-        self.check_writers(application, version, record.node.id)?;
+        if written_on.is_none() {
+            self.check_writers(application, version, record.node.id)?;
+        }
         application.data_node = node;
         let key = Some(record.node.description.key.as_str());
         version.pin_to_data_node(key);
@@ -73,6 +97,22 @@ impl State {
         stranded.next().map_or(Ok(()), |spec| {
             Err(RejectionCode::NotOffered.with(self.describe_stranded(record, spec.name.as_str())))
         })
+    }
+
+    /// The node of the application's latest instance, even a removed one, among those that can run a version.
+    fn last_node_of(&self, application: &Application, spec: &VersionSpec) -> Option<NodeId> {
+        if self.protocol < ProtocolVersion::FOURTH {
+            return None;
+        }
+        let placed = application
+            .versions
+            .values()
+            .flat_map(|one| self.instances_of(one));
+        let removed = application.gone.iter().map(|one| (one.id, one.node));
+        let all = placed.map(|one| (one.id, one.node)).chain(removed);
+        let suitable =
+            all.filter(|(_, node)| self.nodes.get(node).is_some_and(|node| can_run(node, spec)));
+        suitable.max().map(|(_, node)| node)
     }
 
     /// Explains that a type cannot run on the node that has its files.
@@ -101,14 +141,16 @@ impl State {
 
     /// Returns the node that can run every type of a version and has the fewest instances.
     fn node_for_files(&self, spec: &VersionSpec) -> Option<NodeId> {
-        let suits_all = |node: &&NodeRecord| {
-            let mut types = spec.instance_types.iter();
-            node.takes_instances() && types.all(|one| suits(&node.node.description, one))
-        };
-        let nodes = self.nodes.values().filter(suits_all);
+        let nodes = self.nodes.values().filter(|node| can_run(node, spec));
         let best = nodes.min_by_key(|node| (node.instances.len(), node.node.id));
         best.map(|node| node.node.id)
     }
+}
+
+/// True if a node can run every type of a version.
+fn can_run(node: &NodeRecord, spec: &VersionSpec) -> bool {
+    let mut types = spec.instance_types.iter();
+    node.takes_instances() && types.all(|one| suits(&node.node.description, one))
 }
 
 impl Transition<'_> {

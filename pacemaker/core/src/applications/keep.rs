@@ -6,6 +6,7 @@
 //! The heart carries the files over before the next process starts, whichever version that belongs to. So release
 //! commands, a failed deployment and a rollback all find the same data.
 
+use common::application::image::VOLUMES;
 use common::application::keep::{self, AssignedKeep, KeepError, KeptPath};
 use common::assignment::with_provider;
 use common::id::{ApplicationId, ApplicationName, InstanceId, NodeId, WorkspaceStub};
@@ -36,11 +37,21 @@ pub struct KeepPaths {
     pub paths: Vec<KeptPath>,
     /// True if later deployments no longer keep them.
     pub remove: bool,
+    /// The node on which files were written to the paths. It stores them, unless the application has files elsewhere.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
 }
 
 impl LogCommand for KeepPaths {
     fn needs(&self) -> Option<Feature> {
-        Some(KEEP)
+        let has_volume = self.paths.iter().any(KeptPath::is_in_image);
+        Some(if has_volume {
+            Feature::fourth("kept paths of images")
+        } else if self.node.is_some() {
+            Feature::fourth("choosing the node of kept paths")
+        } else {
+            KEEP
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -78,6 +89,10 @@ impl KeepPaths {
     fn paths_after(&self, application: &Application) -> Result<Vec<KeptPath>, Rejection> {
         let mut paths = application.keep.clone();
         for path in &self.paths {
+            // The order decides which of two nested paths have their own volumes.
+            if !self.remove && path.is_in_image() && paths.contains(path) {
+                continue;
+            }
             let count = paths.len();
             paths.retain(|known| known.path() != path.path());
             if !self.remove {
@@ -106,7 +121,9 @@ impl KeepPaths {
         result.map_err(|error| refusal(&error))?;
         application.check_names(&version.spec.services)?;
         change.state.check_data(&application, &version)?;
-        change.state.bind_to_files(&mut application, &mut version)?;
+        change
+            .state
+            .bind_to_written_files(&mut application, &mut version, self.node)?;
         let summary = format!("keeps {}", self.describe());
         let outcome = change.begin_renewal(self.application, version, summary)?;
         change.bind(self.application, application.data_node);
@@ -131,8 +148,8 @@ impl Version {
         }
         // Otherwise, its services are created before it starts.
         let has_services = self.credentials.is_some() || !self.instances.is_empty();
-        let added = spec.services.get(self.spec.services.len());
-        if let Some(service) = added.filter(|_| has_services) {
+        let added = spec.services.iter().skip(self.spec.services.len());
+        for service in added.filter(|_| has_services) {
             let mut credentials = self.service_credentials();
             credentials.extend([with_provider(service, directory_credentials(&service.name))]);
             self.credentials = Some(credentials);
@@ -145,14 +162,32 @@ impl Version {
 impl Application {
     /// The kept paths of a version's processes.
     pub(crate) fn assigned_keep(&self, version: &Version) -> Option<AssignedKeep> {
-        let paths = &version.spec.keep;
-        let mut directories = version.directories();
-        let service = directories.find(|one| one.name.as_str() == keep::SERVICE)?;
-        let carried = self.carry_over.paths.iter().filter(|one| one.is_in(paths));
-        (!paths.is_empty()).then(|| AssignedKeep {
+        let all = &version.spec.keep;
+        // Hearts get the paths of images as volumes.
+        let paths: Vec<KeptPath> = all
+            .iter()
+            .filter(|one| !one.is_in_image())
+            .cloned()
+            .collect();
+        let store = if paths.is_empty() {
+            VOLUMES
+        } else {
+            keep::SERVICE
+        };
+        let service = version
+            .directories()
+            .find(|one| one.name.as_str() == store)?;
+        let carried = self.carry_over.paths.iter().filter(|one| one.is_in(all));
+        let (volumes, carried): (Vec<_>, Vec<_>) =
+            carried.cloned().partition(KeptPath::is_in_image);
+        (!all.is_empty()).then(|| AssignedKeep {
             directory: self.directory(&service.name),
-            paths: paths.clone(),
-            carried: carried.cloned().collect(),
+            paths,
+            carried,
+            carried_volumes: volumes
+                .iter()
+                .map(|one| one.path().display().to_string())
+                .collect(),
             writers: self.carry_over.writers.clone(),
         })
     }

@@ -1,0 +1,280 @@
+//! Merges what the instances of an application wrote to a path before it was kept, including removed instances.
+//!
+//! If several wrote the same file, the latest one's is used, and the others are set aside. The heart does this outside
+//! of a sandbox, so it follows no link, and writes only to a directory that no application can enter.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::fs::{self, File, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
+use std::path::{Path, PathBuf};
+
+use common::application::keep::KeptPath;
+use common::id::{ApplicationId, InstanceId, InstanceTypeName};
+use host::{create_private_directory, remove_if_present, set_owner};
+use logs::StoredLog;
+use rustix::fs::OFlags;
+use rustix::io::Errno;
+
+use super::record::KeepRecord;
+use super::retained::RetainedInstance;
+use super::written::{changes, is_one_of, strip_sidecar_suffix};
+use crate::machine::directories::{Directories, WorkDirectory};
+use crate::sandbox::{descriptor_path, open_below};
+
+/// Files that mark the directory of PostgreSQL, MySQL, MongoDB or LevelDB. A mix of two such directories is corrupt.
+const DATABASE_MARKERS: [&str; 4] = ["PG_VERSION", "ibdata1", "WiredTiger", "CURRENT"];
+
+/// An instance on this node, which may have been removed.
+#[derive(Clone, Debug)]
+pub(crate) struct FileWriter {
+    pub(crate) directory: WorkDirectory,
+    pub(crate) instance_type: Option<InstanceTypeName>,
+    /// True if it belongs to the release that was current when the path was first kept.
+    pub(crate) is_current: bool,
+}
+
+impl FileWriter {
+    /// All instances of an application whose files are on this node. Blocks.
+    pub(crate) fn list(
+        directories: &Directories,
+        application: ApplicationId,
+        current: &[InstanceId],
+    ) -> io::Result<Vec<Self>> {
+        let paths = [
+            logs::list(&directories.instances())?,
+            logs::list(&directories.retained())?,
+        ];
+        let writers = paths
+            .concat()
+            .into_iter()
+            .map(WorkDirectory::at)
+            .filter_map(|directory| {
+                let (owner, instance_type, is_current) =
+                    match StoredLog::live(directory.log(), &directories.logs()) {
+                        Some(StoredLog { owner, .. }) => (
+                            owner.application,
+                            owner.instance_type,
+                            current.contains(&owner.instance),
+                        ),
+                        None => {
+                            let record = RetainedInstance::read(&directory).ok()?;
+                            (record.application, record.instance_type, false)
+                        }
+                    };
+                (owner == application).then_some(Self {
+                    directory,
+                    instance_type,
+                    is_current,
+                })
+            });
+        Ok(writers.collect())
+    }
+
+    /// Its changes at a path that have not been carried over. Blocks.
+    pub(crate) fn changes_at(&self, path: &KeptPath) -> Vec<(PathBuf, Metadata)> {
+        if self.directory.has_image() != path.is_in_image() {
+            return Vec::new();
+        }
+        let mut found = changes(&self.directory, path.relative());
+        // The path itself cannot become a link, and a volume cannot become a file.
+        found.retain(|(entry, metadata)| {
+            let is_below = entry
+                .parent()
+                .is_some_and(|parent| parent.starts_with(path.relative()));
+            is_below || metadata.is_dir() || metadata.is_file() && !path.is_in_image()
+        });
+        found
+    }
+}
+
+/// A directory next to a service in which files are merged. It is removed when dropped.
+#[derive(Debug)]
+pub(crate) struct Recovery {
+    root: PathBuf,
+    user: Option<u32>,
+    copied: BTreeSet<PathBuf>,
+    carried: Vec<(WorkDirectory, KeptPath)>,
+}
+
+impl Recovery {
+    /// Begins without files. The caller holds the application's lock.
+    pub(crate) fn begin(store: &Path, user: Option<u32>) -> io::Result<Self> {
+        let root = store.with_file_name("@filling");
+        remove_if_present(&root)?;
+        Ok(Self {
+            root,
+            user,
+            copied: BTreeSet::new(),
+            carried: Vec::new(),
+        })
+    }
+
+    /// The directory with the files to use, and those that were set aside.
+    pub(crate) fn result(&self) -> PathBuf {
+        self.root.join("result")
+    }
+
+    /// The files to use, under their whole paths.
+    pub(crate) fn files(&self) -> PathBuf {
+        self.result().join("files")
+    }
+
+    /// The files that were set aside, in a directory for each instance. It exists only if there are any.
+    pub(crate) fn set_aside(&self) -> PathBuf {
+        self.result().join("instances")
+    }
+
+    /// Copies what was written to a path. Blocks.
+    pub(crate) fn merge(&mut self, writers: &[FileWriter], path: &KeptPath) -> io::Result<()> {
+        let mut all: Vec<_> = writers
+            .iter()
+            .map(|one| (one, one.changes_at(path)))
+            .collect();
+        all.retain(|(_, entries)| !entries.is_empty());
+        all.sort_by_cached_key(|(writer, entries)| {
+            let times = entries.iter().map(|(_, one)| one.modified().ok());
+            Reverse((writer.is_current, times.max()))
+        });
+        let mut taken: BTreeSet<PathBuf> = BTreeSet::new();
+        for (writer, entries) in all {
+            let markers = entries.iter().filter(|(entry, metadata)| {
+                metadata.is_file() && is_one_of(entry.file_name(), &DATABASE_MARKERS)
+            });
+            let databases: Vec<&Path> = markers.filter_map(|(entry, _)| entry.parent()).collect();
+            // The files of a database stay together.
+            let unit_of = |entry: &Path| match databases.iter().find(|one| entry.starts_with(one)) {
+                Some(database) => database.to_path_buf(),
+                None => strip_sidecar_suffix(entry),
+            };
+            // Without an image, `keep.sh` copies the files of the current instances.
+            if path.is_in_image() || !writer.is_current {
+                let source = File::open(writer.directory.written())?;
+                let id = writer.directory.root().file_name().unwrap_or_default();
+                for (entry, metadata) in &entries {
+                    let is_taken = unit_of(entry).ancestors().any(|one| taken.contains(one))
+                        || !metadata.is_dir() && self.copied.contains(&self.files().join(entry));
+                    let target = if is_taken {
+                        self.set_aside().join(id)
+                    } else {
+                        self.files()
+                    };
+                    self.copy(&source, entry, &target)?;
+                }
+                self.carried.push((writer.directory.clone(), path.clone()));
+            }
+            let files = entries.iter().filter(|(_, metadata)| !metadata.is_dir());
+            taken.extend(files.map(|(entry, _)| unit_of(entry)));
+        }
+        Ok(())
+    }
+
+    /// Copies an entry and the directories above it.
+    fn copy(&mut self, source: &File, entry: &Path, target: &Path) -> io::Result<()> {
+        if !target.exists() {
+            create_private_directory(target)?;
+            set_owner(target, self.user)?;
+        }
+        let mut path = PathBuf::new();
+        for name in entry {
+            path.push(name);
+            let copy = target.join(&path);
+            if self.copied.insert(copy.clone()) {
+                copy_entry(source, &path, &copy)?;
+            }
+            if !copy.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that the files are in the service, so that they do not return after the application has deleted them.
+    pub(crate) fn finish(&self) -> io::Result<()> {
+        let mut carried = self.carried.iter();
+        carried
+            .try_for_each(|(writer, path)| KeepRecord::record_carried(writer, vec![path.clone()]))
+    }
+}
+
+impl Drop for Recovery {
+    fn drop(&mut self) {
+        if let Err(error) = remove_if_present(&self.root) {
+            tracing::warn!(path = %self.root.display(), %error, "could not remove a copy of written files");
+        }
+    }
+}
+
+/// Copies a file, a link, or a directory without its entries, in place of what the image has there.
+fn copy_entry(source: &File, path: &Path, copy: &Path) -> io::Result<()> {
+    let original = match open_below(source, path, OFlags::PATH | OFlags::NOFOLLOW) {
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(()),
+        opened => opened?,
+    };
+    let metadata = original.metadata()?;
+    if !(metadata.is_dir() && copy.symlink_metadata().is_ok_and(|found| found.is_dir())) {
+        remove_if_present(copy)?;
+    }
+    if metadata.is_dir() {
+        fs::create_dir_all(copy)?;
+        fs::set_permissions(copy, Permissions::from_mode(metadata.mode() | 0o700))?;
+    } else if metadata.is_file() {
+        let mut file = File::create_new(copy)?;
+        io::copy(&mut File::open(descriptor_path(&original))?, &mut file)?;
+        file.set_modified(metadata.modified()?)?;
+        file.set_permissions(Permissions::from_mode(metadata.mode() & 0o777))?;
+    } else if metadata.is_symlink() {
+        let destination = rustix::fs::readlinkat(&original, "", Vec::new())?;
+        symlink(&*destination.to_string_lossy(), copy)?;
+    } else {
+        // A socket, or the mark of a file that the instance has deleted.
+        return Ok(());
+    }
+    lchown(copy, Some(metadata.uid()), Some(metadata.gid()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn databases_are_not_mixed_and_links_are_not_followed() {
+        let heart = tempfile::tempdir().unwrap();
+        let writer = |id: &str, files: &[&str]| {
+            let directory = WorkDirectory::at(heart.path().join(id));
+            for name in files {
+                let file = directory.written().join("srv").join(name);
+                host::write_private(&file, id.as_bytes()).unwrap();
+            }
+            fs::write(directory.image_config(), "{}").unwrap();
+            FileWriter {
+                directory,
+                instance_type: None,
+                is_current: id == "2",
+            }
+        };
+        let old = writer("1", &["a.db", "a.db-wal", "photo", "link/file", "pg/1"]);
+        let new = writer("2", &["a.db", "pg/PG_VERSION"]);
+        symlink(heart.path(), new.directory.written().join("srv/link")).unwrap();
+        let mut recovery = Recovery::begin(&heart.path().join("store"), None).unwrap();
+
+        recovery
+            .merge(&[old, new], &KeptPath::in_image("/srv").unwrap())
+            .unwrap();
+
+        let (used, aside) = (
+            recovery.files().join("srv"),
+            recovery.set_aside().join("1/srv"),
+        );
+        assert_eq!(fs::read(used.join("a.db")).unwrap(), b"2");
+        assert_eq!(fs::read(aside.join("a.db")).unwrap(), b"1");
+        assert!(used.join("photo").exists() && used.join("link").is_symlink());
+        for name in ["a.db-wal", "link/file", "pg/1"] {
+            assert!(
+                aside.join(name).exists() && !used.join(name).exists(),
+                "{name}"
+            );
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Retains what removed instances wrote outside kept paths, so that `pm keep` can still bring it back.
+//!
+//! ```text
+//! <data>/instances/7 ──(instance 7 is removed)──► <data>/retained/7
+//! ```
+
+use std::cmp::Reverse;
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use common::id::{ApplicationId, InstanceId, InstanceTypeName};
+use host::{create_private_directory, remove_if_present};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::written::{has_data, remove_unchanged};
+use crate::machine::directories::{Directories, WorkDirectory};
+
+/// Long enough to notice missing files after a weekend or a few days off.
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The share of the disk for retained files. Most of them are never asked for.
+const BUDGET_PERCENT: u64 = 10;
+/// Retained files are given up to leave this much free, or as much as their budget on a small disk.
+const FREE_MIN_BYTES: u64 = 500_000_000;
+/// The most retained instances of a node, because each check reads all their records.
+const INSTANCES_MAX: usize = 1000;
+/// The time between two checks of these limits, as for logs.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The record of a removed instance whose files are retained.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct RetainedInstance {
+    pub(super) application: ApplicationId,
+    pub(super) instance_type: Option<InstanceTypeName>,
+    removed: SystemTime,
+    bytes: u64,
+}
+
+impl RetainedInstance {
+    pub(super) fn read(directory: &WorkDirectory) -> io::Result<Self> {
+        let text = fs::read(directory.retention_record())?;
+        Ok(serde_json::from_slice(&text)?)
+    }
+}
+
+/// Moves the directory of an instance that is being removed, if it has written data. Blocks.
+pub(crate) fn retain(
+    directories: &Directories,
+    application: ApplicationId,
+    instance: InstanceId,
+    instance_type: Option<InstanceTypeName>,
+) -> io::Result<()> {
+    let directory = directories.instance(instance);
+    if !has_data(&directory) {
+        return Ok(());
+    }
+    let needed = [
+        directory.code(),
+        directory.layer(),
+        directory.package_size(),
+        directory.keep_record(),
+        directory.image_config(),
+    ];
+    for path in logs::list(directory.root())? {
+        if !needed.contains(&path) {
+            remove_if_present(&path)?;
+        }
+    }
+    remove_unchanged(&directory)?;
+    let record = RetainedInstance {
+        application,
+        instance_type,
+        removed: SystemTime::now(),
+        bytes: host::directory_size(directory.root()),
+    };
+    host::write_private(&directory.retention_record(), &serde_json::to_vec(&record)?)?;
+    create_private_directory(&directories.retained())?;
+    let target = directories.retained().join(instance.to_string());
+    remove_if_present(&target)?;
+    fs::rename(directory.root(), target)
+}
+
+/// Enforces the limits until the heart ends.
+pub(crate) async fn enforce_limits(directories: Directories, shutdown: CancellationToken) {
+    let mut interval = host::ticker(CHECK_INTERVAL);
+    while shutdown
+        .run_until_cancelled(interval.tick())
+        .await
+        .is_some()
+    {
+        let directories = directories.clone();
+        // This fails only while the process ends.
+        drop(tokio::task::spawn_blocking(move || prune(&directories, &[], 0)).await);
+    }
+}
+
+/// Removes the files of `deleted` applications and those beyond the limits, and frees `missing_bytes` if the retained
+/// files are enough for that. Blocks.
+pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missing_bytes: u64) {
+    static LOCK: Mutex<()> = Mutex::new(());
+    let _guard = LOCK.lock();
+    let remove = |directory: &WorkDirectory| {
+        // The record goes first, so that a partly removed directory is never carried over.
+        let removed = remove_if_present(&directory.retention_record())
+            .and_then(|()| remove_if_present(directory.root()));
+        if let Err(error) = removed {
+            tracing::warn!(path = %directory.root().display(), %error, "could not delete the files of a removed instance");
+        }
+    };
+    let mut all = Vec::new();
+    for path in logs::list(&directories.retained()).unwrap_or_default() {
+        let directory = WorkDirectory::at(path);
+        match RetainedInstance::read(&directory) {
+            Ok(record) if !deleted.contains(&record.application) => all.push((directory, record)),
+            // The system may be able to read it the next time.
+            Err(error)
+                if error
+                    .raw_os_error()
+                    .is_some_and(|code| code != libc::ENOENT) => {}
+            Ok(_) | Err(_) => remove(&directory),
+        }
+    }
+    let retained = all.iter().map(|(_, record)| record.bytes).sum();
+    let disk = host::used_bytes(directories.root()).zip(host::free_bytes(directories.root()));
+    let budget = disk.map_or(retained, |(used, free)| budget(used, free, retained));
+    let budget = budget.min(retained.checked_sub(missing_bytes).unwrap_or(retained));
+    for (directory, record) in beyond_limits(all, SystemTime::now(), budget) {
+        tracing::info!(application = %record.application, bytes = record.bytes, "deleting the files that a removed instance had written");
+        remove(&directory);
+    }
+}
+
+/// The bytes that may be retained on a disk whose `used` bytes include `retained` ones.
+fn budget(used: u64, free: u64, retained: u64) -> u64 {
+    let share = (used + free) / 100 * BUDGET_PERCENT;
+    share.min((free + retained).saturating_sub(FREE_MIN_BYTES.min(share)))
+}
+
+/// The instances to give up: expired ones, those that exceed the budget alone, and then the oldest.
+fn beyond_limits(
+    mut all: Vec<(WorkDirectory, RetainedInstance)>,
+    now: SystemTime,
+    budget: u64,
+) -> Vec<(WorkDirectory, RetainedInstance)> {
+    all.sort_by_key(|(_, record)| Reverse(record.removed));
+    let (mut bytes, mut count) = (0_u64, 0_usize);
+    all.retain(|(_, record)| {
+        if record.removed + RETENTION < now || record.bytes > budget {
+            return true;
+        }
+        bytes += record.bytes;
+        count += 1;
+        bytes > budget || count > INSTANCES_MAX
+    });
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sizes of the instances that are given up, among some with these ages in days and sizes.
+    fn given_up(instances: &[(u64, u64)], budget: u64) -> Vec<u64> {
+        let now = SystemTime::now();
+        let all = instances.iter().map(|&(days, bytes)| {
+            let record = RetainedInstance {
+                application: ApplicationId(1),
+                instance_type: None,
+                removed: now - Duration::from_secs(days * 24 * 3600),
+                bytes,
+            };
+            (WorkDirectory::at("unused".into()), record)
+        });
+        let surplus = beyond_limits(all.collect(), now, budget);
+        surplus.iter().map(|(_, record)| record.bytes).collect()
+    }
+
+    #[test]
+    fn files_expire_after_a_week() {
+        assert_eq!(given_up(&[(6, 1), (8, 2)], 100), [2]);
+    }
+
+    #[test]
+    fn the_oldest_files_go_first_but_not_for_some_that_never_fit() {
+        assert_eq!(given_up(&[(3, 30), (1, 50), (2, 40)], 100), [30]);
+        assert_eq!(given_up(&[(3, 30), (1, 500)], 100), [500]);
+    }
+
+    #[test]
+    fn the_budget_shrinks_when_the_disk_is_short() {
+        assert_eq!(budget(500, 500, 80), 100);
+        assert_eq!(budget(950, 50, 80), 30);
+        assert_eq!(budget(1000, 0, 80), 0);
+    }
+
+    #[test]
+    fn only_data_is_retained_and_it_is_deleted_with_its_application() {
+        let heart = tempfile::tempdir().unwrap();
+        let directories = Directories::new(heart.path().to_owned());
+        for (id, name) in [(1, "photo.jpg"), (2, "server.log")] {
+            let written = directories.instance(InstanceId(id)).written();
+            fs::create_dir_all(&written).unwrap();
+            fs::write(written.join(name), "x").unwrap();
+            retain(&directories, ApplicationId(5), InstanceId(id), None).unwrap();
+        }
+        let before = logs::list(&directories.retained()).unwrap();
+
+        prune(&directories, &[ApplicationId(5)], 0);
+
+        assert_eq!(before, [directories.retained().join("1")]);
+        assert!(!before[0].exists());
+    }
+}
