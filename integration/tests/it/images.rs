@@ -179,6 +179,50 @@ async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> R
     Ok(())
 }
 
+#[tokio::test]
+async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_pull() -> Result<()>
+{
+    let (dev, registry) = cluster().await?;
+    let image = |step: u8| format!("{SITE}ENV STEP={step}\n");
+    registry.push("acme/site:1", &image(1)).await?;
+    registry.push("acme/site:2", &image(2)).await?;
+    pm(&dev, "deploy acme/site:1 --volume /notes").await?;
+    run_inside(&dev, "site", "echo stored > /notes/a").await?;
+    pm(&dev, "deploy acme/site:2").await?;
+    assert_eq!(
+        run_inside(&dev, "site", "echo $STEP $(cat /notes/a)").await?,
+        "2 stored\n"
+    );
+
+    let compose = "services:
+  web:
+    image: acme/site:1
+    ports: ['8080:80']
+    environment: {COLOR: blue}
+    volumes: ['notes:/notes']
+";
+    let state = || run_inside(&dev, "stack", "echo $STEP $COLOR $(cat /notes/a)");
+    deploy(&dev, "stack", &[("compose.yaml", compose)])
+        .await?
+        .success()?;
+    run_inside(&dev, "stack", "echo stored > /notes/a").await?;
+    registry.push("acme/site:1", &image(3)).await?;
+    deploy(
+        &dev,
+        "stack",
+        &[("compose.yaml", &compose.replace("blue", "red"))],
+    )
+    .await?
+    .success()?;
+    assert_eq!(state().await?, "1 red stored\n");
+    pm(&dev, "deploy stack --pull").await?;
+    assert_eq!(state().await?, "3 red stored\n");
+    pm(&dev, "deploy acme/site:2 --name stack").await?;
+    assert_eq!(state().await?, "2 red stored\n");
+    dev.mark_passed();
+    Ok(())
+}
+
 async fn send_webhook(dev: &DevProcess) -> Result<()> {
     let client = reqwest::Client::builder().no_proxy().build()?;
     let request = client.post(format!("{}/v1/registry-hook", dev.api()?));

@@ -31,6 +31,8 @@ mod databases;
 #[cfg(test)]
 mod death;
 #[cfg(test)]
+mod definitions;
+#[cfg(test)]
 mod deletion;
 #[cfg(test)]
 mod demand;

@@ -1,5 +1,7 @@
 //! Applications that come from a repository whenever something is pushed there.
 
+mod scrubbing;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -148,6 +150,19 @@ fn push_event(repository: &str, branch: &str) -> Value {
     })
 }
 
+fn pull_request_event(action: &str, from: &str) -> Value {
+    let repository = |name: &str| json!({ "full_name": name });
+    json!({
+        "action": action,
+        "repository": repository("acme/shop"),
+        "pull_request": {
+            "number": 7,
+            "head": { "ref": "idea", "repo": repository(from) },
+            "base": { "ref": "main", "repo": repository("acme/shop") },
+        },
+    })
+}
+
 async fn wait_for_body(dev: &DevProcess, text: &str) -> Result<()> {
     eventually(&format!("the shop says {text}"), || async {
         (body(dev, "shop").await.ok()? == text).then_some(())
@@ -235,29 +250,17 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
         .await?
         .success()?;
     forge.push("idea", "an idea").await?;
-    let request = |action: &str, from: &str| {
-        let repository = |name: &str| json!({ "full_name": name });
-        json!({
-            "action": action,
-            "repository": repository("acme/shop"),
-            "pull_request": {
-                "number": 7,
-                "head": { "ref": "idea", "repo": repository(from) },
-                "base": { "ref": "main", "repo": repository("acme/shop") },
-            },
-        })
-    };
     let read = async |path: &str| {
         let answer = dev.get("web.shop.shop-pr-7.localhost", path).await?;
         anyhow::Ok((answer.status, answer.text()))
     };
 
     let from_fork = hook
-        .deliver("pull_request", &request("opened", "eve/shop"))
+        .deliver("pull_request", &pull_request_event("opened", "eve/shop"))
         .await?;
     assert!(from_fork.1.contains("are not deployed"), "{}", from_fork.1);
     let same_repo = hook
-        .deliver("pull_request", &request("opened", "acme/shop"))
+        .deliver("pull_request", &pull_request_event("opened", "acme/shop"))
         .await?;
     assert_eq!(same_repo, (202, "#7 will be deployed.\n".to_owned()));
     eventually("the preview asks for a login", || async {
@@ -275,7 +278,7 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
     assert_eq!(body(&dev, "shop").await?, "first");
 
     let closed = hook
-        .deliver("pull_request", &request("closed", "acme/shop"))
+        .deliver("pull_request", &pull_request_event("closed", "acme/shop"))
         .await?;
     assert_eq!(closed.0, 202, "{}", closed.1);
     let is_gone = || async {
@@ -287,7 +290,7 @@ async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
     assert_eq!(body(&dev, "shop").await?, "first");
 
     // Nobody tells of its end when the repository is not connected any more.
-    hook.deliver("pull_request", &request("reopened", "acme/shop"))
+    hook.deliver("pull_request", &pull_request_event("reopened", "acme/shop"))
         .await?;
     eventually("it is there again", || async {
         (read("/").await.ok()?.0 == 401).then_some(())

@@ -16,6 +16,14 @@ pub(crate) async fn deploy(dev: &DevProcess, application: &TestApp) -> Result<()
         .map(|_| ())
 }
 
+/// Runs `pm` with the words of a line, and expects it to succeed. The text after ` <<< ` is its standard input.
+pub(crate) async fn pm_line(dev: &DevProcess, line: &str) -> Result<PmOutput> {
+    let (command, input) = line.split_once(" <<< ").unwrap_or((line, ""));
+    let words: Vec<&str> = command.split_whitespace().collect();
+    let output = PmOutput::with_input(&dev.config_home(), &words, input).await?;
+    output.success().with_context(|| format!("pm {command}"))
+}
+
 /// What the application answers at `/` through the router.
 pub(crate) async fn body(dev: &DevProcess, application: &str) -> Result<String> {
     let answer = dev.get(&DevProcess::host(application), "/").await?;

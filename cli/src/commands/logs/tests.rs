@@ -81,6 +81,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         expires: None,
         routing: Vec::new(),
         weight: None,
+        stopped: None,
     }
 }
 

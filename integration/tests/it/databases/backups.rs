@@ -148,7 +148,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     // A deletion is undone by deploying and restoring.
     let deleted = pm(dev, "delete shop --yes").await?;
     assert!(
-        deleted.contains("A final backup of `db` is kept for a week"),
+        deleted.contains("`pm app undelete shop` brings it back"),
         "{deleted}"
     );
     deploy(dev, &shop).await?;

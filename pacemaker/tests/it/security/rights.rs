@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use common::api::tokens::CreateToken;
 use common::api::{
     account, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
-    crons, dns, domains, git, imports, instances, jobs, log_drains, nodes, notifications, offers,
-    packages, recovery, registries, repositories, routes, rules, runs, runtimes, services,
-    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, users, why, workspaces,
+    crons, definitions, dns, documents, domains, git, imports, instances, jobs, log_drains, nodes,
+    notifications, offers, packages, recovery, registries, repositories, routes, rules, runs,
+    runtimes, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, users,
+    why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -215,6 +216,15 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", applications::REBUILD.path, User(Developer)),
     ("put", applications::SCALE.path, User(Developer)),
     ("post", applications::ACT_ON_VERSION.path, User(Developer)),
+    ("post", definitions::SET.path, User(Developer)),
+    ("post", definitions::ROLL_BACK_CODE.path, User(Developer)),
+    ("post", definitions::STOP.path, User(Developer)),
+    ("post", definitions::START.path, User(Developer)),
+    ("post", definitions::PUBLISH.path, User(Developer)),
+    ("post", definitions::UNDELETE.path, User(Operator)),
+    ("post", definitions::SET_PREVIEWS.path, User(Developer)),
+    ("get", documents::EXPORT.path, Anywhere(Developer)),
+    ("post", documents::APPLY.path, Anywhere(Developer)),
     ("post", runs::RUN.path, User(Developer)),
     ("post", runs::START.path, User(Developer)),
     ("get", settings::LIST.path, User(Developer)),
@@ -370,6 +380,18 @@ fn check_table(document: &Value) {
     );
 }
 
+/// All endpoints and their dry runs, which need the same roles.
+fn with_dry_runs(document: &Value) -> Vec<(&str, &str, Permission)> {
+    let mut all = Vec::new();
+    for &(method, path, permission) in PERMISSIONS {
+        let dry_run = document["paths"][path][method]["x-dry-run"]["path"].as_str();
+        all.push((method, path, permission));
+        all.extend(dry_run.map(|path| (method, path, permission)));
+    }
+    assert!(all.len() > PERMISSIONS.len(), "no dry run is documented");
+    all
+}
+
 struct Sender {
     caller: Caller,
     client: reqwest::Client,
@@ -493,10 +515,11 @@ async fn every_endpoint_admits_only_its_intended_callers() {
     let document = senders[0]
         .client
         .get(format!("{}{}", cluster.url, cluster::DOCUMENT.path));
-    check_table(&document.send().await.unwrap().json().await.unwrap());
+    let document: Value = document.send().await.unwrap().json().await.unwrap();
+    check_table(&document);
 
     let mut mismatches = Vec::new();
-    for (method, path, permission) in PERMISSIONS {
+    for (method, path, permission) in &with_dry_runs(&document) {
         // What exists may be looked at; what is changed does not exist.
         let node = if *path == nodes::ASSIGNMENT.path {
             "2"
