@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod crons;
 #[cfg(test)]
+mod definitions;
+#[cfg(test)]
 mod generators;
 #[cfg(test)]
 mod golden;

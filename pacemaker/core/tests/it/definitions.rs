@@ -1,0 +1,218 @@
+//! The definition of an application, the operations on it, and their comparison.
+//!
+//! Every application here is called `hello`, so its workspace identifies it. `requests` derives commands as the API
+//! does, and this file plays the leader's part in their jobs.
+
+mod differences;
+mod generators;
+mod overrides;
+mod previews;
+mod properties;
+mod requests;
+mod risks;
+mod stopping;
+mod untouched;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::comparison::Difference;
+use common::assignment::service_credentials;
+use common::id::{ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, WorkspaceStub};
+use common::job::JobState;
+use common::time::Span;
+use common::workspace::PREVIEW_OF;
+use pacemaker_core::command::{
+    Command, CreateWorkspace, Outcome, RecordBackup, RecordServices, Rejection,
+};
+use pacemaker_core::definition::Baseline;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::definitions::Definition;
+use pacemaker_core::services::DueBackup;
+
+use crate::world::{Behaviour, World};
+
+const DEFAULT: &str = "default";
+const LIVE: &str = "live";
+const PREVIEW: &str = "preview";
+
+fn hello() -> ApplicationName {
+    ApplicationName::parse("hello").unwrap()
+}
+
+fn stub(workspace: &str) -> WorkspaceStub {
+    workspace.parse().unwrap()
+}
+
+fn type_name(name: &str) -> InstanceTypeName {
+    InstanceTypeName::parse(name).unwrap()
+}
+
+/// A manifest with the types `web` and `worker`, and one more line for the application and for each type.
+fn manifest(application: &str, web: &str, worker: &str) -> String {
+    format!(
+        "manifest: {{format: 1}}
+application:
+  name: hello
+  {application}
+instances:
+  - name: web
+    runtime: {{plugin: paasmaker.runtime.shell, version: 1, parameters: {{launch_command: serve}}}}
+    {web}
+  - name: worker
+    standalone: true
+    runtime: {{plugin: paasmaker.runtime.shell, version: 1, parameters: {{launch_command: work}}}}
+    {worker}
+"
+    )
+}
+
+/// A cluster that runs a manifest in `DEFAULT`, with the empty workspaces `LIVE` and `PREVIEW`.
+fn world_with(manifest: &str) -> World {
+    let mut world = World::new(66, 1);
+    deploy(&mut world, DEFAULT, manifest);
+    add_workspaces(&mut world);
+    world
+}
+
+fn add_workspaces(world: &mut World) {
+    let original = application(world, DEFAULT).id;
+    let preview_tags = BTreeMap::from([(PREVIEW_OF.to_owned(), serde_json::json!(original.0))]);
+    for (name, tags) in [(LIVE, BTreeMap::new()), (PREVIEW, preview_tags)] {
+        let create = CreateWorkspace {
+            name: name.to_owned(),
+            stub: stub(name),
+            tags,
+        };
+        world.apply(&Command::CreateWorkspace(create)).unwrap();
+    }
+}
+
+fn application<'a>(world: &'a World, workspace: &str) -> &'a Application {
+    world.state.deployed_to(&stub(workspace), &hello()).unwrap()
+}
+
+fn definition(world: &World, workspace: &str) -> Definition {
+    world.state.definition(&stub(workspace), &hello())
+}
+
+/// The instance and process ID of each live process of a type in the current release.
+fn processes(world: &World, workspace: &str, of: &str) -> BTreeSet<(InstanceId, u32)> {
+    let current = application(world, workspace).current_version().unwrap();
+    let all = world
+        .hearts
+        .values()
+        .flat_map(|heart| heart.processes.values());
+    all.filter(|one| {
+        one.is_alive
+            && one.assigned.instance_type.as_str() == of
+            && current.instances.contains(&one.assigned.id)
+    })
+    .map(|one| (one.assigned.id, one.pid))
+    .collect()
+}
+
+/// Applies a command, and returns the comparison of the API's response. A refusal must leave no trace.
+fn submit(world: &mut World, command: &Command) -> Result<(Outcome, Vec<Difference>), Rejection> {
+    let (before, mut baselines) = (world.state.clone(), Vec::new());
+    Baseline::record(&mut baselines, &before, command);
+    let result = world.apply(command);
+    assert!(
+        result.is_ok() || world.state == before,
+        "{result:?} left a trace"
+    );
+    let comparison = baselines
+        .iter()
+        .flat_map(|one| one.compare(&world.state, &world.reports));
+    Ok((result?, comparison.collect()))
+}
+
+/// Submits a command, and waits for its job to succeed.
+fn try_run(world: &mut World, command: &Command) -> Result<Vec<Difference>, Rejection> {
+    let (outcome, comparison) = submit(world, command)?;
+    if let Outcome::Job { job, .. } = outcome {
+        assert_eq!(
+            finish(world, job),
+            JobState::Succeeded,
+            "{:#?}",
+            world.job(job)
+        );
+    }
+    Ok(comparison)
+}
+
+fn run(
+    world: &mut World,
+    request: impl FnOnce(&mut World) -> requests::Request,
+) -> Vec<Difference> {
+    let command = request(world).unwrap();
+    try_run(world, &command).unwrap()
+}
+
+fn deploy(world: &mut World, workspace: &str, manifest: &str) -> Vec<Difference> {
+    run(world, |world| requests::deploy(world, workspace, manifest))
+}
+
+/// Changes the definition in `DEFAULT`.
+fn edit(world: &mut World, change: impl FnOnce(&mut Definition)) -> Vec<Difference> {
+    run(world, |world| requests::edit(world, DEFAULT, change))
+}
+
+/// Begins a job whose release has this behaviour.
+fn begin(world: &mut World, command: &Command, behaviour: Behaviour) -> JobId {
+    let Outcome::Job {
+        job,
+        application,
+        version,
+    } = world.apply(command).unwrap()
+    else {
+        panic!("{command:?} began no job");
+    };
+    world.behaviours.insert((application, version), behaviour);
+    job
+}
+
+fn finish(world: &mut World, job: JobId) -> JobState {
+    serve_until(world, |world| world.job(job).state.is_final());
+    world.job(job).state
+}
+
+/// Runs the cluster with providers that create, back up and restore services.
+fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
+    let deadline = world.now.after(Span::seconds(60));
+    while !condition(world) {
+        assert!(
+            world.now < deadline,
+            "stuck: {:#?}",
+            world.state.jobs(None, None, 3)
+        );
+        for due in world.state.wanted_backups() {
+            end_order(world, due, None);
+        }
+        for work in world.state.service_work(Generation(0)) {
+            let record = RecordServices {
+                job: work.job,
+                credentials: service_credentials(&work.services),
+            };
+            world.apply(&Command::RecordServices(record)).unwrap();
+        }
+        world.step();
+    }
+}
+
+fn end_order(world: &mut World, due: DueBackup, failure: Option<&str>) {
+    let backup = due
+        .order
+        .restore
+        .is_none()
+        .then(|| (world.upload("backup"), BackupLocation::Pacemakers));
+    let record = RecordBackup {
+        application: due.application,
+        service: due.service,
+        order: due.order.order,
+        outcome: failure.map_or(Ok(backup), |reason| Err(reason.to_owned())),
+        restored_size: None,
+        reading: None,
+    };
+    world.apply(&Command::RecordBackup(record)).unwrap();
+}

@@ -1,0 +1,65 @@
+//! The keys of a manifest that `pm set` replaces.
+
+use common::application::VersionSpec;
+use common::manifest::{Fault, parse, parse_with};
+use pacemaker_core::records::definitions::Definition;
+
+use super::{manifest, type_name};
+
+/// Reads a manifest whose type `web` has one more line, and an override.
+fn overridden(line: &str, key: &str, value: &str) -> Result<VersionSpec, Vec<Fault>> {
+    parse_with(
+        &manifest("", line, ""),
+        &with_override(key, value).overrides,
+    )
+    .map(|checked| checked.spec)
+}
+
+fn with_override(key: &str, value: &str) -> Definition {
+    let mut definition = Definition::default();
+    definition.set(&type_name("web"), key, Some(value)).unwrap();
+    definition
+}
+
+#[test]
+fn an_override_has_the_effect_of_editing_the_manifest() {
+    for (line, key, value, edited) in [
+        ("", "health", "/up", "health: {path: /up}"),
+        (
+            "limits: {cpu: 2}",
+            "memory",
+            "1G",
+            "limits: {cpu: 2, memory: 1G}",
+        ),
+        ("health: {path: /up}", "health", "off", ""),
+        (
+            "limits: {cpu: 2, memory: 1G}",
+            "memory",
+            "OFF",
+            "limits: {cpu: 2}",
+        ),
+        ("", "scale.max", "off", ""),
+    ] {
+        let spec = overridden(line, key, value).unwrap();
+
+        assert_eq!(
+            spec,
+            parse(&manifest("", edited, "")).unwrap().spec,
+            "{key}={value}"
+        );
+    }
+}
+
+#[test]
+fn unknown_keys_and_invalid_values_are_refused() {
+    let unknown = Definition::default().set(&type_name("web"), "hostnames", Some("example.com"));
+
+    assert!(unknown.unwrap_err().message.contains("cannot be set"));
+    for (key, value) in [
+        ("limits.memroy", "1G"),
+        ("memory", "plenty"),
+        ("port", "70000"),
+    ] {
+        assert!(overridden("", key, value).is_err(), "{key}={value}");
+    }
+}

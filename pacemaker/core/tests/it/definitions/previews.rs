@@ -1,0 +1,166 @@
+//! The data of previews, and what they get from their original's workspace.
+
+use common::api::workspaces::WorkspaceChange;
+use common::job::JobState;
+use common::rights::UserRole;
+use common::workspace::WorkspaceLimits;
+use pacemaker_core::command::{ChangeWorkspace, Command, LimitWorkspace, RejectionCode, Restart};
+use pacemaker_core::records::users::{Grant, Scope};
+use pacemaker_core::users::Rights;
+
+use super::generators::SECRET;
+use super::{
+    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, finish, manifest, processes,
+    requests, run, stub, submit, world_with,
+};
+use crate::world::{Behaviour, World};
+
+fn with_data() -> String {
+    manifest("keep: [data]", "", "")
+}
+
+/// A cluster with a preview whose scrubbing command has ended, and the state of its job.
+fn scrub(behaviour: Behaviour) -> (World, JobState) {
+    let mut world = world_with(&with_data());
+    edit(&mut world, |wanted| {
+        wanted.previews.scrub = Some("scrub".to_owned())
+    });
+    let preview = requests::preview(&world).unwrap();
+    let job = begin(&mut world, &preview, behaviour);
+    let state = finish(&mut world, job);
+    world.run_for(1_000);
+    (world, state)
+}
+
+fn workspace_variable(name: &str, value: &str) -> Command {
+    let change = WorkspaceChange {
+        variables: [(name.parse().unwrap(), Some(value.to_owned()))].into(),
+        ..WorkspaceChange::default()
+    };
+    Command::ChangeWorkspace(ChangeWorkspace {
+        workspace: stub(DEFAULT),
+        change,
+    })
+}
+
+#[test]
+fn scrubbed_preview_runs_the_branch() {
+    let (mut world, state) = scrub(Behaviour::Good);
+
+    deploy(&mut world, PREVIEW, &with_data());
+
+    assert_eq!(state, JobState::Succeeded);
+    assert_eq!(processes(&world, PREVIEW, "web").len(), 1);
+}
+
+#[test]
+fn unscrubbed_preview_refuses_deployments_and_starts() {
+    let (mut world, state) = scrub(Behaviour::FailsToBuild);
+    let commands = [
+        requests::deploy(&mut world, PREVIEW, &with_data()).unwrap(),
+        requests::start(&world, PREVIEW),
+        requests::stop(&world, PREVIEW),
+        requests::edit(&world, PREVIEW, |wanted| wanted.stopped = None).unwrap(),
+        requests::publish(&world, PREVIEW, super::LIVE).unwrap(),
+        Command::Restart(Restart {
+            application: application(&world, PREVIEW).id,
+        }),
+    ];
+
+    let refusals = commands.map(|command| submit(&mut world, &command).unwrap_err());
+
+    assert_eq!(state, JobState::Failed);
+    assert!(
+        refusals
+            .iter()
+            .all(|one| one.message.contains("not been scrubbed")),
+        "{refusals:#?}"
+    );
+    assert!(processes(&world, PREVIEW, "web").is_empty());
+}
+
+#[test]
+fn preview_gets_the_variables_and_limits_of_its_originals_workspace() {
+    let mut world = world_with(&manifest("", "", ""));
+    world.apply(&workspace_variable("REGION", "north")).unwrap();
+    let limits = WorkspaceLimits {
+        instances: Some(4),
+        ..WorkspaceLimits::default()
+    };
+    world
+        .apply(&Command::LimitWorkspace(LimitWorkspace {
+            workspace: stub(DEFAULT),
+            limits,
+        }))
+        .unwrap();
+
+    run(&mut world, |world| requests::preview(world));
+    deploy(&mut world, PREVIEW, &manifest("", "", ""));
+
+    assert!(
+        definition(&world, PREVIEW)
+            .types()
+            .all(|one| one.env["REGION"] == "north")
+    );
+    let larger = requests::edit(&world, PREVIEW, |wanted| {
+        wanted.quantities.insert(super::type_name("web"), 5);
+        wanted
+            .domains
+            .extend([super::generators::domain("shop.example.com")]);
+    });
+    assert_eq!(
+        submit(&mut world, &larger.unwrap()).unwrap_err().code,
+        RejectionCode::LimitExceeded
+    );
+}
+
+#[test]
+fn roles_for_the_original_apply_to_its_preview_but_not_the_reverse() {
+    let (world, _) = scrub(Behaviour::Good);
+    let [original, preview] =
+        [DEFAULT, PREVIEW].map(|at| Scope::Application(application(&world, at).id));
+    let developer = |scope| {
+        Rights::of(Grant {
+            role: UserRole::Developer,
+            scope,
+        })
+    };
+
+    for scope in [
+        original,
+        Scope::Workspace(application(&world, DEFAULT).workspace),
+    ] {
+        assert!(
+            world
+                .state
+                .allows(&developer(scope), UserRole::Developer, preview)
+        );
+        assert!(
+            !world
+                .state
+                .allows(&developer(scope), UserRole::Operator, preview)
+        );
+    }
+    assert!(
+        !world
+            .state
+            .allows(&developer(preview), UserRole::Viewer, original)
+    );
+}
+
+#[test]
+fn workspace_variable_with_a_password_in_a_url_is_refused() {
+    let mut world = World::new(66, 1);
+    let url = format!("postgres://app:{SECRET}@db.example.com/app");
+
+    let refusal = submit(&mut world, &workspace_variable("STORE", &url)).unwrap_err();
+
+    assert!(refusal.message.contains("--secret"), "{refusal}");
+    assert!(!refusal.message.contains(SECRET), "{refusal}");
+    world
+        .apply(&workspace_variable(
+            "STORE",
+            "postgres://db.example.com/app",
+        ))
+        .unwrap();
+}

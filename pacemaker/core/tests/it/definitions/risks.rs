@@ -1,0 +1,199 @@
+//! Changes that open access, revive a secret or leave data behind.
+
+use common::api::comparison::{Difference, Part, Risk};
+use common::id::PluginName;
+use common::instance::InstanceState;
+use common::manifest::runtime::IMAGE;
+use common::manifest::service::{FILESYSTEM, POSTGRES, server};
+use common::node::Role;
+use pacemaker_core::command::{Command, RegisterNode};
+use pacemaker_core::records::settings::Value;
+
+use super::generators::sealed;
+use super::{
+    DEFAULT, application, definition, deploy, edit, manifest, processes, requests, run, submit,
+    world_with,
+};
+use crate::generators::node;
+use crate::world::World;
+
+const LOGIN: &str = "access: {login: people}";
+
+fn risks(comparison: &[Difference]) -> Vec<(Risk, Part, &str)> {
+    let risky = comparison.iter().filter(|one| one.needs_consent());
+    risky
+        .map(|one| (one.risk.unwrap(), one.part, one.name.as_str()))
+        .collect()
+}
+
+/// A cluster whose node has one more runtime.
+fn world_offering(runtime: &str, versions: &[&str]) -> World {
+    let mut world = World::new(66, 1);
+    let mut description = node(1, &[Role::Heart, Role::Router]);
+    description.runtimes.insert(
+        PluginName::parse(runtime).unwrap(),
+        versions.iter().copied().map(str::to_owned).collect(),
+    );
+    world
+        .apply(&Command::RegisterNode(RegisterNode { description }))
+        .unwrap();
+    world
+}
+
+fn with_volume(name: &str) -> String {
+    format!(
+        "manifest: {{format: 1}}
+application: {{name: hello}}
+instances:
+  - name: web
+    port: 8080
+    runtime: {{plugin: {IMAGE}, version: 1, parameters: {{image: 'wiki:1', volumes: ['{name}:/srv']}}}}
+"
+    )
+}
+
+#[test]
+fn rolling_back_a_restriction_opens_access() {
+    for restriction in [LOGIN, "access: {networks: [10.0.0.0/8]}"] {
+        let mut world = world_with(&manifest("", "", ""));
+
+        let closed = deploy(&mut world, DEFAULT, &manifest("", restriction, ""));
+        let opened = run(&mut world, |world| Ok(requests::rollback(world, DEFAULT)));
+
+        assert_eq!(risks(&closed), []);
+        assert_eq!(risks(&opened), [(Risk::OpensAccess, Part::Access, "web")]);
+    }
+}
+
+#[test]
+fn only_removing_the_last_login_opens_access() {
+    let mut world = world_with(&manifest("", LOGIN, ""));
+    edit(&mut world, |wanted| wanted.access.login = true);
+
+    let first = deploy(&mut world, DEFAULT, &manifest("", "", ""));
+    let last = edit(&mut world, |wanted| wanted.access.login = false);
+
+    assert_eq!(risks(&first), []);
+    assert_eq!(risks(&last), [(Risk::OpensAccess, Part::Access, "web")]);
+}
+
+#[test]
+fn automatic_rollback_keeps_the_login() {
+    let mut world = world_with(&manifest("", "", ""));
+    let first = application(&world, DEFAULT).current;
+    deploy(&mut world, DEFAULT, &manifest("", LOGIN, ""));
+    let (instance, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
+
+    let heart = world.hearts.values_mut().next().unwrap();
+    heart.crash(instance, world.now, 60_000);
+    let process = heart.processes.get_mut(&instance).unwrap();
+    assert_eq!(process.state, InstanceState::Failed);
+    process.restarts = 2;
+    world.eventually("it is rolled back", 10_000, |world| {
+        application(world, DEFAULT).current == first
+    });
+
+    assert!(
+        definition(&world, DEFAULT)
+            .types()
+            .any(|one| one.is_public() && one.rules.login)
+    );
+}
+
+/// A cluster in which the last release has replaced the secret `TOKEN`.
+fn world_with_replaced_secret() -> World {
+    let mut world = world_with(&manifest("", "", ""));
+    for number in [1, 2] {
+        deploy(&mut world, DEFAULT, &manifest("", "", ""));
+        let set = requests::env(DEFAULT, "TOKEN", Some(Value::Secret(sealed(number))));
+        assert_eq!(risks(&run(&mut world, |_| Ok(set))), []);
+    }
+    world
+}
+
+#[test]
+fn rollback_revives_a_replaced_secret() {
+    let mut world = world_with_replaced_secret();
+
+    let comparison = run(&mut world, |world| Ok(requests::rollback(world, DEFAULT)));
+
+    assert_eq!(
+        risks(&comparison),
+        [(Risk::RevivesSecret, Part::Variable, "TOKEN")]
+    );
+}
+
+#[test]
+fn code_only_rollback_keeps_the_new_secret() {
+    let mut world = world_with_replaced_secret();
+    let release = application(&world, DEFAULT)
+        .previous_code()
+        .unwrap()
+        .clone();
+
+    let comparison = run(&mut world, |world| {
+        requests::reuse(world, DEFAULT, &release)
+    });
+
+    let after = definition(&world, DEFAULT);
+    assert_eq!(risks(&comparison), []);
+    assert_eq!(after.variables["TOKEN"], Value::Secret(sealed(2)));
+    assert_eq!(after.code.unwrap().source, release.source);
+}
+
+#[test]
+fn dropping_a_service_leaves_its_data_behind() {
+    let plain = manifest("", "exclusive: true", "exclusive: true");
+    let mut world = world_with(&format!(
+        "{plain}services: [{{name: uploads, plugin: {FILESYSTEM}}}]"
+    ));
+
+    let comparison = deploy(&mut world, DEFAULT, &plain);
+
+    assert_eq!(
+        risks(&comparison),
+        [(Risk::LosesData, Part::Service, "uploads")]
+    );
+}
+
+#[test]
+fn a_new_database_leaves_the_data_of_sqlite_behind() {
+    let mut world = world_offering(server(POSTGRES).unwrap().runtime, &["17"]);
+    let sqlite = manifest("keep: [db.sqlite3]", "", "");
+    deploy(&mut world, DEFAULT, &sqlite);
+    let both = format!("{sqlite}services: [{{name: db, plugin: {POSTGRES}}}]");
+    let command = requests::deploy(&mut world, DEFAULT, &both).unwrap();
+
+    let (_, comparison) = submit(&mut world, &command).unwrap();
+
+    assert_eq!(
+        risks(&comparison),
+        [(Risk::LosesData, Part::KeptPath, "db.sqlite3")]
+    );
+}
+
+#[test]
+fn renaming_a_volume_leaves_its_files_behind() {
+    let mut world = world_offering(IMAGE, &["1", "network"]);
+    deploy(&mut world, DEFAULT, &with_volume("pages"));
+
+    let comparison = deploy(&mut world, DEFAULT, &with_volume("articles"));
+
+    assert_eq!(
+        risks(&comparison),
+        [(Risk::LosesData, Part::Volume, "pages")]
+    );
+}
+
+#[test]
+fn a_second_instance_endangers_a_volume() {
+    let mut world = world_offering(IMAGE, &["1", "network"]);
+    deploy(&mut world, DEFAULT, &with_volume("pages"));
+
+    let comparison = run(&mut world, |world| Ok(requests::scale(world, DEFAULT, 2)));
+
+    assert_eq!(
+        risks(&comparison),
+        [(Risk::LosesData, Part::Quantity, "web")]
+    );
+}
