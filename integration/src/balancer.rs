@@ -106,6 +106,15 @@ impl Balancer {
         known.all = routers.iter().map(add).collect();
     }
 
+    /// True if the last check of every router has succeeded.
+    #[must_use]
+    pub fn uses_all_routers(&self) -> bool {
+        locked(&self.shared.routers)
+            .all
+            .iter()
+            .all(|router| router.is_healthy)
+    }
+
     /// The results since the last call.
     #[must_use]
     pub fn take_requests(&self) -> Requests {

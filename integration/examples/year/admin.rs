@@ -148,6 +148,14 @@ impl Admin {
         Ok(())
     }
 
+    /// Waits until the load balancer has noticed that a router is back.
+    pub(crate) async fn wait_for_balancer(&self) -> Result<()> {
+        eventually("the balancer uses all routers", || async {
+            self.balancer.uses_all_routers().then_some(())
+        })
+        .await
+    }
+
     /// Tells the load balancer where the routers are.
     pub(crate) fn configure_balancer(&self) {
         let routers = self.cluster.with_role("router");

@@ -88,6 +88,7 @@ pub(crate) async fn upgrade(admin: &mut Admin) -> Result<()> {
         admin.restart_agent(machine).await?;
         let what = || format!("after the upgrade of machine {machine}");
         admin.wait_healthy().await.with_context(what)?;
+        admin.wait_for_balancer().await?;
     }
     admin.wait_unchanged(&placements).await
 }

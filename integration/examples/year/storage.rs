@@ -35,6 +35,15 @@ pub(crate) async fn slow_disk(admin: &mut Admin) -> Result<()> {
 /// Work goes on while one machine of several has a full disk, and room is all that it needs.
 async fn fill_disk(admin: &mut Admin, machine: u8) -> Result<()> {
     admin.cluster.fill_disk(machine, 0)?;
+    // Until its next report, the node would still get instances.
+    integration::eventually("the node reports its full disk", || async {
+        let node = admin
+            .pm(&["node", "show", &format!("machine-{machine}")])
+            .await
+            .ok()?;
+        (node["load"]["disk_available"].as_u64()? < 16 << 20).then_some(())
+    })
+    .await?;
     let worked = daily_work(admin).await;
     admin.cluster.empty_disk(machine)?;
     admin.wait_healthy().await?;
