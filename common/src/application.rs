@@ -55,6 +55,17 @@ pub struct VersionSpec {
     pub services: Vec<ServiceSpec>,
 }
 
+impl VersionSpec {
+    /// Adds the services that commands have added, unless the manifest has one of the same name.
+    pub fn add_services(&mut self, added: &[ServiceSpec]) {
+        for service in added {
+            if self.services.iter().all(|one| one.name != service.name) {
+                self.services.push(service.clone());
+            }
+        }
+    }
+}
+
 /// The commands that build a package from the source, run on a builder node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PrepareSpec {

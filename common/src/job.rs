@@ -106,7 +106,7 @@ pub enum StepName {
     Drain,
     /// The old version is kept warm, and will be stopped when the watch window ends.
     Retire,
-    /// Processes are stopped.
+    /// Processes are stopped. In a deployment, the data of services is copied.
     Stop,
     /// Instances are removed from their nodes.
     Deregister,
@@ -167,6 +167,8 @@ impl Job {
             "the service keeps the data that it had"
         } else if self.kind == JobKind::Delete {
             "nothing was deleted"
+        } else if self.kind == JobKind::Deploy && has_started(StepName::Stop) {
+            "the release is deployed, but may lack data: `pm status` shows what is stopped, and `pm service show` the backups"
         } else if has_started(StepName::Release) {
             "what the job had started has been stopped, but the changes made by its release commands remain"
         } else {

@@ -12,6 +12,7 @@
 //! anything is evaluated. Nothing here reads files or the clock.
 
 pub mod added_cron;
+pub mod overrides;
 pub mod runtime;
 pub mod service;
 pub mod tree;
@@ -99,6 +100,17 @@ pub struct Notice {
 /// # Errors
 /// All faults, in the order of their positions; never an empty list. Text that is not YAML has one fault.
 pub fn parse(text: &str) -> Result<CheckedManifest, Vec<Fault>> {
+    parse_with(text, &overrides::Overrides::new())
+}
+
+/// Reads and checks a manifest with the values of `pm set`.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_with(
+    text: &str,
+    overrides: &overrides::Overrides,
+) -> Result<CheckedManifest, Vec<Fault>> {
     let mut faults = Faults::default();
     if text.len() > MANIFEST_MAX_BYTES {
         let message = format!(
@@ -120,6 +132,7 @@ pub fn parse(text: &str) -> Result<CheckedManifest, Vec<Fault>> {
         faults.push(entry.position, &Path::root().key("applications"), message);
         return refused(faults);
     }
+    let root = overrides::apply(root, overrides);
     check::check(&root, &format::ROOT, &mut faults);
     cross_checks::check(&root, &mut faults);
     let notices = faults.into_result()?;
@@ -161,16 +174,30 @@ pub fn is_manifest(bytes: &[u8]) -> bool {
 #[must_use]
 pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> {
     let (root, _) = parse_foreign(text).ok()?;
-    let node = root.get("application")?.get("name")?;
+    replace_text(text, root.get("application")?.get("name")?, name.as_str())
+}
+
+/// A manifest with another image for a type, and all else as it was written. None if the type has no image.
+#[must_use]
+pub fn with_image(text: &str, instance_type: &InstanceTypeName, image: &str) -> Option<String> {
+    let (root, _) = parse_foreign(text).ok()?;
+    let mut types = root.get("instances")?.items().iter();
+    let node = types
+        .find(|node| node.get("name").and_then(tree::Node::text) == Some(instance_type.as_str()))?;
+    replace_text(
+        text,
+        node.get("runtime")?.get("parameters")?.get("image")?,
+        image,
+    )
+}
+
+fn replace_text(text: &str, node: &tree::Node, new: &str) -> Option<String> {
     let [line, column] = [node.position.line, node.position.column]
         .map(|from_one| from_one.saturating_sub(1) as usize);
     let line_start: usize = text.split_inclusive('\n').take(line).map(str::len).sum();
     let (offset, _) = text.get(line_start..)?.char_indices().nth(column)?;
     let (before, rest) = text.split_at_checked(line_start.checked_add(offset)?)?;
-    Some(format!(
-        "{before}{}",
-        rest.replacen(node.text()?, name.as_str(), 1)
-    ))
+    Some(format!("{before}{}", rest.replacen(node.text()?, new, 1)))
 }
 
 /// Reads another platform's YAML, with notices about anything unusual.

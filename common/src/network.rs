@@ -31,6 +31,12 @@ impl Network {
     pub fn contains(&self, address: IpAddr) -> bool {
         bits(address) & mask(self.length) == self.prefix
     }
+
+    /// True if the range contains all addresses of another.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        self.length <= other.length && other.prefix & mask(self.length) == self.prefix
+    }
 }
 
 impl From<IpAddr> for Network {

@@ -1,6 +1,6 @@
 //! Workspaces: groups of applications, such as `test` or `production`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,9 @@ pub struct Workspace {
     /// The rules for its applications.
     #[serde(default, skip_serializing_if = "WorkspacePolicy::is_default")]
     pub policy: WorkspacePolicy,
+    /// The names of the secrets for all its applications.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub secrets: BTreeSet<VariableName>,
 }
 
 /// The shortest life of an application, so that `30m`, meant as months, deletes nothing.

@@ -34,7 +34,8 @@ pub const DEPLOY: Endpoint<(), NoQuery, Json<DeployRequest>, Json<JobStarted>> =
 )
 .answers(202)
 .role(UserRole::Developer)
-.anywhere();
+.anywhere()
+.compared();
 
 /// List the applications of one workspace or of all.
 pub const LIST: Endpoint<(), ApplicationFilter, (), Json<Vec<ApplicationView>>> = Endpoint::get(
@@ -79,7 +80,8 @@ pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = End
     "Roll back to the previous release",
 )
 .answers(202)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// Replace the processes of the current version with new ones.
 pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
@@ -88,7 +90,8 @@ pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endp
     "Replace the processes of the current release with new ones",
 )
 .answers(202)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// Deploy the current version's package to another workspace, without building it again.
 pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStarted>> =
@@ -98,7 +101,8 @@ pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStar
         "Deploy the current release's package to another workspace, without building it again",
     )
     .answers(202)
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// Build the source of the current version again, and deploy the result.
 pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<JobStarted>> =
@@ -108,7 +112,7 @@ pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<J
         "Build the source of the current release again, with the current settings, and deploy the result",
     )
     .answers(202)
-    .role(UserRole::Developer);
+    .role(UserRole::Developer).compared();
 
 /// Change how many instances of the current version run.
 pub const SCALE: Endpoint<ApplicationId, NoQuery, Json<ScaleRequest>, Json<ApplicationView>> =
@@ -117,7 +121,8 @@ pub const SCALE: Endpoint<ApplicationId, NoQuery, Json<ScaleRequest>, Json<Appli
         "scale the application",
         "Change how many instances of the current release run",
     )
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// Start, stop, promote or deregister a version.
 pub const ACT_ON_VERSION: Endpoint<
@@ -131,7 +136,8 @@ pub const ACT_ON_VERSION: Endpoint<
     "Start, stop, promote or deregister a release",
 )
 .answers(202)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// Filters for the list of applications.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -306,6 +312,9 @@ pub struct ApplicationView {
     /// When it will be deleted, unless it gets a new release before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
+    /// Set while it is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<super::definitions::Stopped>,
 }
 
 /// A service of an application.

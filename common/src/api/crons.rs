@@ -25,7 +25,8 @@ pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewCron>, ()> = Endpoint::p
     "Add a cron to those of the manifest; deployments and rollbacks keep it",
 )
 .answers(204)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// Remove a cron that was added.
 pub const REMOVE: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endpoint::post(
@@ -34,7 +35,8 @@ pub const REMOVE: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endp
     "Remove a cron that is not from the manifest",
 )
 .answers(204)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// Suspend a cron.
 pub const SUSPEND: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endpoint::post(

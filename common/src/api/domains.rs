@@ -26,7 +26,8 @@ pub const ADD: Endpoint<(ApplicationId, HostPattern), NoQuery, Json<AddDomain>, 
         "Add a hostname to an application, in addition to those in its manifest",
     )
     .answers(204)
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// Remove a domain from an application.
 pub const REMOVE: Endpoint<(ApplicationId, HostPattern), NoQuery, (), ()> = Endpoint::delete(
@@ -35,7 +36,8 @@ pub const REMOVE: Endpoint<(ApplicationId, HostPattern), NoQuery, (), ()> = Endp
     "Remove a hostname from an application",
 )
 .answers(204)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// Check whether a domain resolves to the cluster's routers.
 pub const CHECK: Endpoint<(ApplicationId, HostPattern), NoQuery, (), Json<DomainChecked>> =

@@ -20,6 +20,10 @@ use crate::user::UserName;
 ///
 /// `P` is the type of the path's parameters, and `Q` that of the query string. `B` and `A` are the [forms](Form) of
 /// the request and response bodies. Handlers and calls with other types do not compile.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent properties"
+)]
 pub struct Endpoint<P, Q, B, A> {
     /// The HTTP method.
     pub method: Method,
@@ -40,6 +44,8 @@ pub struct Endpoint<P, Q, B, A> {
     /// True if it accepts an `Idempotency-Key`. Other endpoints can be repeated safely, because the request states the
     /// intended result: a member is removed, a package exists, a piece of a log is at its offset.
     pub takes_key: bool,
+    /// True if it has a dry run, and its response has a [comparison](super::comparison).
+    pub is_compared: bool,
     /// The headers that it reads, and whether each is required.
     pub headers: &'static [(&'static str, bool)],
     /// The HTTP status on success.
@@ -217,6 +223,7 @@ impl<P, Q, B, A> Endpoint<P, Q, B, A> {
                 Method::Post | Method::Put | Method::Delete => Access::User(UserRole::Admin),
             },
             is_fresh: false,
+            is_compared: false,
             waits: false,
             timeout: None,
             takes_key: matches!(method, Method::Post | Method::Put | Method::Delete),
@@ -286,6 +293,13 @@ impl<P, Q, B, A> Endpoint<P, Q, B, A> {
     #[must_use]
     pub const fn fresh(mut self) -> Self {
         self.is_fresh = true;
+        self
+    }
+
+    /// Gives it a dry run and a comparison. Its handler must have no effects but the commands that it proposes.
+    #[must_use]
+    pub const fn compared(mut self) -> Self {
+        self.is_compared = true;
         self
     }
 

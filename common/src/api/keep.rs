@@ -14,7 +14,8 @@ pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<KeepRequest>, Json<KeepC
         "change the kept paths",
         "Change the paths that an application keeps in addition to those in its manifest",
     )
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// A request to keep paths, or to stop keeping them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

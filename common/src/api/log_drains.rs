@@ -25,7 +25,8 @@ pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewLogDrain>, Json<LogDrain
         "Add a log drain to an application",
     )
     .answers(201)
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// Remove a log drain. Lines that wait for it are not sent.
 pub const REMOVE: Endpoint<(ApplicationId, LogDrainId), NoQuery, (), ()> = Endpoint::delete(
@@ -34,7 +35,8 @@ pub const REMOVE: Endpoint<(ApplicationId, LogDrainId), NoQuery, (), ()> = Endpo
     "Remove a log drain from an application",
 )
 .answers(204)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// The request to add a log drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

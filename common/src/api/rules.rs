@@ -26,7 +26,8 @@ pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<RuleChange>, Json<RulesV
         "change the rule",
         "Change the access, maintenance or error pages of an application, and wait for the routers",
     )
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// Give a release a share of the visitors.
 pub const SET_WEIGHT: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobStarted>> =
@@ -35,7 +36,8 @@ pub const SET_WEIGHT: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobSta
         "set the weight",
         "Start a release, and send a share of the visitors to it",
     )
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// Get a ticket for an application behind a login.
 pub const CREATE_TICKET: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTicket>> =

@@ -113,7 +113,7 @@ pub const ROTATE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobSt
         "Change the application's password for a service, with a new release; the old one is revoked when no process uses it",
     )
     .answers(202)
-    .role(UserRole::Developer);
+    .role(UserRole::Developer).compared();
 
 /// Add a service to an application whose manifest does not name it. The application need not exist yet.
 pub const ADD: Endpoint<(), NoQuery, Json<ServiceRequest>, Json<ServiceAdded>> = Endpoint::post(
@@ -122,7 +122,7 @@ pub const ADD: Endpoint<(), NoQuery, Json<ServiceRequest>, Json<ServiceAdded>> =
     "Add a service to an application whose manifest does not name it; the application need not exist yet",
 )
 .role(UserRole::Developer)
-.anywhere();
+.anywhere().compared();
 
 /// Add a service to a running application. It may belong to another application.
 pub const ATTACH: Endpoint<
@@ -136,7 +136,8 @@ pub const ATTACH: Endpoint<
     "Add a service to an application whose manifest does not name it, with a new release",
 )
 .answers(202)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.compared();
 
 /// Detach a service that was added by command, and keep its data.
 pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobStarted>> =
@@ -146,7 +147,8 @@ pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobSt
         "Detach a service that was added by command, with a new release; its data is kept",
     )
     .answers(202)
-    .role(UserRole::Developer);
+    .role(UserRole::Developer)
+    .compared();
 
 /// Delete the data of a service that the application no longer uses.
 pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endpoint::delete(

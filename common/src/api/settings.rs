@@ -41,7 +41,8 @@ pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChang
         "Change the settings of an application, which need not exist yet",
     )
     .role(UserRole::Developer)
-    .anywhere();
+    .anywhere()
+    .compared();
 
 /// The release whose settings to list.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]

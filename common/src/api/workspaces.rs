@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::{Endpoint, Json, NoQuery};
 use crate::id::WorkspaceStub;
 use crate::rights::UserRole;
+use crate::secret::Secret;
 use crate::settings::VariableName;
 use crate::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 
@@ -74,6 +75,9 @@ pub struct WorkspaceChange {
     pub variables: BTreeMap<VariableName, Option<String>>,
     /// The whole new policy. This needs the role `admin` for the cluster.
     pub policy: Option<WorkspacePolicy>,
+    /// Secrets to set; null removes one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<VariableName, Option<Secret>>,
 }
 
 /// The limits of a workspace, and what its applications use.

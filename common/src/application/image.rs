@@ -23,7 +23,9 @@ use crate::digest::Digest;
 use crate::time::Span;
 
 pub use config::{HealthCommand, ImageConfig, is_http_port};
-pub use registry::{DOCKER_HUB, REGISTRY_PREFIX, RegistryAccess, is_reference, registry_name};
+pub use registry::{
+    DOCKER_HUB, REGISTRY_PREFIX, RegistryAccess, is_reference, registry_name, repository,
+};
 pub use volume::{VOLUMES, VOLUMES_MAX, Volume, absolute_path, is_disposable};
 
 /// The key of notices about images in the response to a deployment.
@@ -147,6 +149,15 @@ impl ImageSource {
             .collect()
     }
 
+    /// Its name in a registry, and its digest once it is pinned.
+    #[must_use]
+    pub fn in_registry(&self) -> Option<(&str, Option<&str>)> {
+        match self {
+            Self::Registry { reference, digest } => Some((reference, digest.as_deref())),
+            Self::Dockerfile { .. } => None,
+        }
+    }
+
     /// True for a Dockerfile.
     #[must_use]
     pub const fn is_built(&self) -> bool {
@@ -193,6 +204,37 @@ impl InstanceTypeSpec {
         self.runtime.image().is_some()
             || self.sandbox.port.is_some()
             || self.sandbox.has_own_network
+    }
+
+    /// The name of its image in a registry.
+    #[must_use]
+    pub fn image_reference(&self) -> Option<&str> {
+        Some(self.runtime.image()?.source.in_registry()?.0)
+    }
+
+    /// Forgets the digest of its tag, so that the registry is asked again.
+    pub fn unpin(&mut self) {
+        if let Program::Image(image) = &mut self.runtime.program
+            && let ImageSource::Registry { digest, .. } = &mut image.source
+        {
+            *digest = None;
+        }
+    }
+
+    /// Takes the volumes and the port of the same type in another release, and its digest if the tag is the same.
+    pub fn pin_like(&mut self, other: &Self) {
+        let is_same = self.image_reference() == other.image_reference();
+        let (Program::Image(image), Some(pinned)) =
+            (&mut self.runtime.program, other.runtime.image())
+        else {
+            return;
+        };
+        if is_same {
+            image.source = pinned.source.clone();
+        }
+        image.volumes.clone_from(&pinned.volumes);
+        self.standalone |= other.standalone && self.sandbox.port.is_none();
+        self.sandbox.port = self.sandbox.port.or(other.sandbox.port);
     }
 
     /// Records the digest of its tag, and takes the volumes and the port from the image's configuration.

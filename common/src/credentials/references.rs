@@ -133,13 +133,22 @@ fn substitute(value: &str, mut value_of: impl FnMut(Reference<'_>) -> Option<Str
         match parsed.and_then(|(reference, rest)| Some((value_of(reference)?, rest))) {
             // A template is interpolated afterwards, which must not change a password.
             Some((text, rest)) if is_template(value) => {
-                result.extend([text.replace('$', "$$").as_str(), rest])
+                result.extend([text.replace('$', "$$").as_str(), rest]);
             }
             Some((text, rest)) => result.extend([text.as_str(), rest]),
             None => result.extend([OPENING, part]),
         }
     }
     result
+}
+
+/// True if a value looks like a secret, and that secret is more than a reference.
+#[must_use]
+pub fn reveals_secret(name: &str, value: &str) -> bool {
+    let is_literal = |text: &String| {
+        !has_reference(value) || value.contains(text.as_str()) && !text.contains("${{")
+    };
+    texts_to_mask(name, value).iter().any(is_literal)
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ pub struct Scalar {
 }
 
 /// A key of a mapping, with its value. Keys are unique within a mapping.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Entry {
     /// The key.
     pub key: String,
@@ -67,6 +67,15 @@ pub struct Entry {
 }
 
 impl Node {
+    /// Another value at the same position.
+    pub(super) fn with(&self, content: Content) -> Rc<Self> {
+        Rc::new(Self {
+            position: self.position,
+            content,
+            cost: self.cost,
+        })
+    }
+
     /// The entries of the list under a key, or the single value that stands for one.
     pub fn one_or_more(&self, key: &str) -> impl Iterator<Item = &Self> + use<'_> {
         let value = self.get(key);

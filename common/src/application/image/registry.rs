@@ -86,3 +86,12 @@ pub fn is_reference(text: &str) -> bool {
             .chars()
             .all(|one| one.is_ascii_alphanumeric() || "-_./:@".contains(one))
 }
+
+/// The name of an image without its tag and its digest.
+#[must_use]
+pub fn repository(image: &str) -> &str {
+    let name = image.split(['@', ' ']).next().unwrap_or(image);
+    name.rsplit_once(':')
+        .filter(|(_, tag)| !tag.contains('/'))
+        .map_or(name, |(name, _)| name)
+}

@@ -1,0 +1,121 @@
+//! The comparison of an application before and after a change.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ApplicationName, WorkspaceStub};
+
+/// The path of the dry run of a change. An older pacemaker would ignore a header or a query, and make the change.
+#[must_use]
+pub fn dry_run_path(path: &str) -> String {
+    path.replacen("/v1/", "/v1-dry-run/", 1)
+}
+
+/// The response to a dry run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DryRun {
+    /// The effects that the request would have.
+    pub comparison: Vec<Difference>,
+}
+
+/// One effect of a change. It never contains the value of a variable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Difference {
+    /// The workspace of the application.
+    pub workspace: WorkspaceStub,
+    /// The application.
+    pub application: ApplicationName,
+    /// The part of its definition.
+    pub part: Part,
+    /// The name within that part, such as that of a variable. It may be empty.
+    pub name: String,
+    /// The effect in words.
+    pub text: String,
+    /// The reason why it needs attention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub risk: Option<Risk>,
+}
+
+/// The parts of a definition.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the nouns below say it")]
+pub enum Part {
+    Code,
+    Image,
+    Override,
+    Process,
+    Variable,
+    InheritedVariable,
+    Service,
+    KeptPath,
+    Volume,
+    Quantity,
+    Domain,
+    Access,
+    ErrorPage,
+    Cron,
+    LogDrain,
+    Channel,
+    Repository,
+    Previews,
+    State,
+    /// Effects on files, data and requests, and parts that a later program adds.
+    #[serde(other)]
+    Other,
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Code => "code",
+            Self::Image => "image of",
+            Self::Override => "override",
+            Self::Process => "setup",
+            Self::Variable => "variable",
+            Self::InheritedVariable => "manifest or workspace variable",
+            Self::Service => "service",
+            Self::KeptPath => "kept path",
+            Self::Volume => "volume",
+            Self::Quantity => "instances of",
+            Self::Domain => "domain",
+            Self::Access => "access rule",
+            Self::ErrorPage => "error page",
+            Self::Cron => "cron",
+            Self::LogDrain => "log drain",
+            Self::Channel => "notification channel",
+            Self::Repository => "repository",
+            Self::Previews => "previews'",
+            Self::State => "state",
+            Self::Other => "other",
+        })
+    }
+}
+
+/// The reasons why an effect needs attention.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Risk {
+    /// Visitors who are refused now will get in.
+    OpensAccess,
+    /// A secret gets a value that was replaced or removed.
+    RevivesSecret,
+    /// Data is left behind, replaced or endangered.
+    LosesData,
+    /// Routers hold requests for a while.
+    RequestsWait,
+}
+
+impl Difference {
+    /// True if a user at a terminal should agree first.
+    #[must_use]
+    pub fn needs_consent(&self) -> bool {
+        self.risk.is_some_and(|risk| risk != Risk::RequestsWait)
+    }
+}

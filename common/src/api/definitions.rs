@@ -1,0 +1,169 @@
+//! Operations on the definition of an application: all that users have specified for it.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::settings::SettingChange;
+use super::{Endpoint, JobStarted, Json, NoQuery};
+use crate::id::{ApplicationId, ApplicationName, InstanceTypeName, VersionNumber, WorkspaceStub};
+use crate::rights::UserRole;
+
+/// Override keys of the manifest, or change the image.
+pub const SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<Defined>> = Endpoint::post(
+    "/v1/applications/{application}/overrides",
+    "change the application",
+    "Override keys of the manifest, or change the image",
+)
+.role(UserRole::Developer)
+.compared();
+
+/// Run the code of an earlier release with the current settings.
+pub const ROLL_BACK_CODE: Endpoint<ApplicationId, NoQuery, Json<CodeRollback>, Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/code-rollback",
+        "roll the code back",
+        "Run the code of an earlier release with the current settings",
+    )
+    .answers(202)
+    .role(UserRole::Developer)
+    .compared();
+
+/// Stop the instances and crons of an application, and keep its files and quantities.
+pub const STOP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/stop",
+    "stop the application",
+    "Stop the instances and crons of an application, and keep its files and quantities",
+)
+.answers(202)
+.role(UserRole::Developer)
+.compared();
+
+/// Start a stopped application.
+pub const START: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/start",
+    "start the application",
+    "Start a stopped application",
+)
+.answers(202)
+.role(UserRole::Developer)
+.compared();
+
+/// Take an application to another workspace, with its settings, data and domains.
+pub const PUBLISH: Endpoint<ApplicationId, NoQuery, Json<PublishRequest>, Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/publications",
+        "publish the application",
+        "Take an application to another workspace, with its settings, data and domains",
+    )
+    .answers(202)
+    .role(UserRole::Developer)
+    .compared();
+
+/// Bring back an application that was deleted within the last week, with its data.
+pub const UNDELETE: Endpoint<WorkspaceStub, NoQuery, Json<UndeleteRequest>, Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/workspaces/{workspace}/undelete",
+        "undo the deletion",
+        "Bring back an application that was deleted within the last week, with its data",
+    )
+    .answers(202)
+    .role(UserRole::Operator)
+    .compared();
+
+/// Change the variables and the data that previews get.
+pub const SET_PREVIEWS: Endpoint<ApplicationId, NoQuery, Json<PreviewsRequest>, Json<Defined>> =
+    Endpoint::post(
+        "/v1/applications/{application}/previews",
+        "change the previews",
+        "Change the variables and the data that previews get",
+    )
+    .role(UserRole::Developer)
+    .compared();
+
+/// A request to override keys of the manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SetRequest {
+    /// The instance type. By default, the one that runs `image`, the only one, or `web`.
+    pub instance_type: Option<InstanceTypeName>,
+    /// Values by key, such as `limits.memory`; null returns to the manifest's.
+    pub values: BTreeMap<String, Option<String>>,
+    /// A new image for the types that run the same repository, or else for the only type with an image.
+    pub image: Option<String>,
+    /// Directories of the image to keep from now on, with the files that they have.
+    pub volumes: Vec<String>,
+    /// True to start the release next to the current one.
+    pub no_promote: bool,
+}
+
+/// A request to roll back only the code.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct CodeRollback {
+    /// The release. By default, the last one that ran other code.
+    pub release: Option<VersionNumber>,
+}
+
+/// A request to publish an application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PublishRequest {
+    /// The workspace to publish it in.
+    pub workspace: WorkspaceStub,
+}
+
+/// A request to undo a deletion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UndeleteRequest {
+    /// The deleted application.
+    pub application: ApplicationName,
+}
+
+/// A request to change what previews get.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PreviewsRequest {
+    /// Variables that replace the original's. They apply to all instance types.
+    pub variables: Vec<SettingChange>,
+    /// The shell command that scrubs a copy of the data; empty to copy none. Setting one needs the role `operator`.
+    pub scrub: Option<String>,
+}
+
+/// The result of changing definitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Defined {
+    /// The jobs of the new releases.
+    pub jobs: Vec<JobStarted>,
+}
+
+/// The ways in which an application can be stopped.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Stopped {
+    /// Nothing runs.
+    All,
+    /// Workers and crons do not run.
+    Background,
+    /// Nothing runs while its data is copied, and routers hold its requests.
+    Publishing,
+    /// A preview runs nothing, and takes no other code, until its copy of the data is scrubbed.
+    Unscrubbed,
+}
+
+impl Stopped {
+    /// The state in words.
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::All => "stopped",
+            Self::Background => "workers and crons stopped",
+            Self::Publishing => "stopped while it is published",
+            Self::Unscrubbed => "stopped until its data is scrubbed",
+        }
+    }
+}

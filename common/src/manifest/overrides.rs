@@ -1,0 +1,108 @@
+//! Overrides: keys of a manifest that `pm set` replaces.
+//!
+//! They are put into the tree before it is checked, so they have the rules, defaults and messages of the manifest.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::tree::{Content, Entry, Node, Scalar};
+use crate::id::InstanceTypeName;
+
+/// The values by key, for each instance type.
+pub type Overrides = BTreeMap<InstanceTypeName, BTreeMap<String, String>>;
+
+/// The value that removes a key of the manifest.
+const OFF: &str = "off";
+
+/// The longest value: more than any command line that people type.
+const VALUE_MAX_BYTES: usize = 4096;
+
+/// The keys that can be overridden, for messages.
+pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, and the manifest's keys below health, limits and scale, such as scale.max";
+
+/// The spelling under which a key is stored.
+///
+/// # Errors
+/// If it cannot be overridden, or not with this value.
+pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
+    let key = key.trim().to_ascii_lowercase().replace('-', "_");
+    if value.len() > VALUE_MAX_BYTES {
+        return Err(format!("a value can have at most {VALUE_MAX_BYTES} bytes"));
+    }
+    match key.split('.').collect::<Vec<_>>()[..] {
+        ["health", "path"] => Ok("health".to_owned()),
+        ["launch_command"] => Ok("command".to_owned()),
+        ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
+        ["command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update"]
+        | ["health" | "limits" | "scale", _] => Ok(key),
+        _ => Err(format!(
+            "`{key:.40}` cannot be set. The keys are {KEYS}. For variables, use `pm env set`"
+        )),
+    }
+}
+
+/// The tree with the overrides of the types that it has.
+pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
+    let Some(types) = root
+        .get("instances")
+        .filter(|types| !overrides.is_empty() && !types.items().is_empty())
+    else {
+        return root;
+    };
+    let changed = types.items().iter().map(|node| {
+        let name = node
+            .get("name")
+            .and_then(|name| InstanceTypeName::parse(name.text()?).ok());
+        let values = name
+            .and_then(|name| overrides.get(&name))
+            .into_iter()
+            .flatten();
+        values.fold(Rc::clone(node), |node, (key, value)| {
+            with_override(&node, key, value)
+        })
+    });
+    with_value(
+        &root,
+        &["instances"],
+        Some(types.with(Content::List(changed.collect()))),
+    )
+}
+
+fn with_override(node: &Node, key: &str, value: &str) -> Rc<Node> {
+    let is_off = value.eq_ignore_ascii_case(OFF);
+    let path = match key {
+        "command" => vec!["runtime", "parameters", "launch_command"],
+        "start_timeout" | "auto_update" => vec!["runtime", "parameters", key],
+        "health" if !is_off => vec![key, "path"],
+        _ => key.split('.').collect(),
+    };
+    let scalar = Scalar {
+        text: value.to_owned(),
+        plain: true,
+    };
+    with_value(
+        node,
+        &path,
+        (!is_off).then(|| node.with(Content::Scalar(scalar))),
+    )
+}
+
+/// A copy of a mapping in which a path has another value, or none.
+fn with_value(node: &Node, path: &[&str], value: Option<Rc<Node>>) -> Rc<Node> {
+    let mut entries = node.entries().to_vec();
+    if let Some((key, rest)) = path.split_first() {
+        let value = match node.get(key) {
+            _ if rest.is_empty() => value,
+            Some(inner) => Some(with_value(inner, rest, value)),
+            None => value
+                .map(|value| with_value(&node.with(Content::Map(Vec::new())), rest, Some(value))),
+        };
+        entries.retain(|entry| entry.key != *key);
+        entries.extend(value.map(|value| Entry {
+            key: (*key).to_owned(),
+            position: node.position,
+            value,
+        }));
+    }
+    node.with(Content::Map(entries))
+}
