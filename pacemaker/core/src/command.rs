@@ -75,6 +75,8 @@ commands! {
     crons::decide { DecideCrons }
     crons::commands { StartCronRun, SuspendCron, ResumeCron }
     crons::reports { ReportCronRuns, AbandonCronRuns }
+    definition::define { Define }
+    definition::stopping { SetStopped }
     instances::moving { MoveInstance }
     jobs::abort { AbortJob }
     jobs::run { StartRun }

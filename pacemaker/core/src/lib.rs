@@ -27,6 +27,7 @@ pub mod certificates;
 pub mod cluster;
 pub mod command;
 pub mod crons;
+pub mod definition;
 pub mod instances;
 pub mod jobs;
 pub mod limits;

@@ -189,3 +189,9 @@ pub const MAINTENANCE_HOLD_MAX: Span = Span::seconds(300);
 
 /// Backups of a service that were made for backups of the cluster. Each file of the cluster contains all of them.
 pub const CLUSTER_SETS_KEPT: u32 = 2;
+
+/// The services that a definition can add to those of its manifest. Real applications have fewer than ten.
+pub const ADDED_SERVICES_MAX: usize = 100;
+
+/// The deleted applications that can be brought back. Each keeps its settings and packages.
+pub const DELETED_DEFINITIONS_MAX: usize = 200;

@@ -47,6 +47,8 @@ impl Feature {
         Self::fourth("sets of backups, and jobs for restores and moves");
     pub(crate) const NETWORK: Self =
         Self::fourth("the firewall, public addresses and address records");
+    pub(crate) const DEFINITIONS: Self =
+        Self::fourth("overriding, stopping, publishing, applying and undeleting applications");
     pub(crate) const RULES: Self = Self::third("rules at the routers");
     pub(crate) const OBJECTS: Self = Self::third("recording the objects of a bucket");
 

@@ -44,7 +44,7 @@ impl LogCommand for AddLogDrain {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
-        let application = state.find_application(self.application)?;
+        state.find_application(self.application)?;
         check_text("the host of a log drain", &self.receiver)?;
         let existing = state.log_drains(self.application);
         if existing.iter().any(|drain| drain.url == self.url) {
@@ -56,22 +56,7 @@ impl LogCommand for AddLogDrain {
             );
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
-        let versions = application.versions.values();
-        let instances = versions.flat_map(|version| state.instances_of(version));
-        let drain = LogDrain {
-            id: LogDrainId(state.log_drains.last.saturating_add(1)),
-            url: self.url.clone(),
-            receiver: self.receiver.clone(),
-            by: change.by.clone(),
-            newest_instance: InstanceId(state.counters.instance),
-            added: change.now(),
-            nodes: instances.map(|instance| instance.node).collect(),
-        };
-        change.renew_assignments(&drain);
-        let all = &mut change.state.log_drains;
-        all.last = drain.id.0;
-        let drains = all.by_application.entry(self.application).or_default();
-        drains.push(drain);
+        change.insert_log_drain(self.application, &self.receiver, &self.url);
         Ok(Outcome::Done)
     }
 }
@@ -117,6 +102,30 @@ impl LogCommand for RemoveLogDrain {
 }
 
 impl Transition<'_> {
+    pub(crate) fn insert_log_drain(&mut self, id: ApplicationId, receiver: &str, url: &Sealed) {
+        let state = &*self.state;
+        let versions = state
+            .applications
+            .get(&id)
+            .into_iter()
+            .flat_map(|one| one.versions.values());
+        let instances = versions.flat_map(|version| state.instances_of(version));
+        let drain = LogDrain {
+            id: LogDrainId(state.log_drains.last.saturating_add(1)),
+            url: url.clone(),
+            receiver: receiver.to_owned(),
+            by: self.by.clone(),
+            newest_instance: InstanceId(state.counters.instance),
+            added: self.now(),
+            nodes: instances.map(|instance| instance.node).collect(),
+        };
+        self.renew_assignments(&drain);
+        let all = &mut self.state.log_drains;
+        all.last = drain.id.0;
+        let drains = all.by_application.entry(id).or_default();
+        drains.push(drain);
+    }
+
     /// Removes the chosen drains of an application.
     pub(crate) fn remove_log_drains(
         &mut self,

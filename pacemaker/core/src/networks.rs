@@ -128,6 +128,10 @@ impl State {
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> Option<Peer> {
+        let version = application
+            .current_version()
+            .filter(|_| version.untouched.contains(&spec.name))
+            .unwrap_or(version);
         let has_all_ports = spec.wants_network() || version.has_failover();
         let instances: Vec<PeerInstance> = self
             .serving_instances(version, spec)

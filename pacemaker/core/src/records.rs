@@ -7,6 +7,7 @@ pub mod backups;
 pub mod certificates;
 pub mod cluster;
 pub mod crons;
+pub mod definitions;
 pub mod instances;
 pub mod jobs;
 pub mod log_drains;

@@ -103,6 +103,10 @@ impl State {
         &self,
         workspace: WorkspaceId,
     ) -> impl Iterator<Item = (&String, &Registry)> {
-        self.registries.get(&workspace).into_iter().flatten()
+        self.registries
+            .get(&workspace)
+            .or_else(|| self.registries.get(&self.home_of(workspace)))
+            .into_iter()
+            .flatten()
     }
 }

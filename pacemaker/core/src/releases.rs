@@ -6,6 +6,7 @@
 pub(crate) mod change;
 mod overrides;
 mod settings;
+mod untouched;
 
 pub use self::change::SettingChanges;
-pub(crate) use self::settings::add_to;
+pub(crate) use self::settings::{add_to, check as check_settings};

@@ -269,7 +269,14 @@ impl Version {
         instance_type: Option<&InstanceTypeName>,
     ) -> BTreeSet<String> {
         add_variables(env, &self.spec.services, &self.service_credentials());
-        add_to(env, &self.settings, instance_type)
+        let mut settings = self.settings.clone();
+        for (name, sealed) in &self.workspace_secrets {
+            settings
+                .all
+                .entry(name.clone())
+                .or_insert_with(|| crate::records::settings::Value::Secret(sealed.clone()));
+        }
+        add_to(env, &settings, instance_type)
     }
 
     /// The content of `PM_SERVICES`. With the first protocol version, no services were created, so their parameters in

@@ -17,6 +17,7 @@ use common::job::{Job, JobKind};
 use common::node::{Node, NodeState, Role};
 use common::protocol::ProtocolVersion;
 use common::routing_table::Route;
+use common::settings::VariableName;
 use common::workspace::Workspace;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -26,6 +27,7 @@ use crate::records::backups::{Buckets, FinalBackup};
 use crate::records::certificates::Certificates;
 use crate::records::cluster::{Cluster, ClusterBackups, ClusterSettings, Counters, TokenRole};
 use crate::records::crons::{CronIndex, CronRun, Shortages};
+use crate::records::definitions::{DataTransfer, DeletedApplication};
 use crate::records::instances::Instance;
 use crate::records::jobs::{DataJob, JobRecord};
 use crate::records::log_drains::LogDrains;
@@ -34,7 +36,7 @@ use crate::records::nodes::{JoinGrant, NodeRecord, NodeSummary};
 use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
 use crate::records::services::Offers;
-use crate::records::settings::Registry;
+use crate::records::settings::{Registry, Sealed};
 use crate::records::usage::UsageLedger;
 use crate::records::users::{AccessToken, Change, Users};
 
@@ -169,6 +171,15 @@ pub struct State {
     /// The firewall and the address records.
     #[serde(default, skip_serializing_if = "ClusterNetwork::is_empty")]
     pub(crate) network: ClusterNetwork,
+    /// The secrets of each workspace that has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) workspace_secrets: BTreeMap<WorkspaceId, BTreeMap<VariableName, Sealed>>,
+    /// The applications that can be undeleted, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) deleted: Vec<DeletedApplication>,
+    /// The deployments in progress that end with a copy of data, by their targets.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) transfers: BTreeMap<ApplicationId, DataTransfer>,
 }
 
 impl State {

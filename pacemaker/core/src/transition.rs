@@ -204,6 +204,7 @@ impl<'a> Transition<'a> {
         }
         if let Some(version) = self.version(application, version) {
             version.instances.remove(&id);
+            version.adopted.remove(&id);
         }
         if let Some(gone) = gone
             && let Some(application) = self.application(application)

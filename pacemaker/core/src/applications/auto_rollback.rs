@@ -7,6 +7,7 @@
 //! If the previous version was also restarted, the cause is something else, such as a database that starts later than
 //! its applications after a power cut.
 
+use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::JobKind;
 use common::protocol::ProtocolVersion;
@@ -37,7 +38,25 @@ impl State {
             && has_reached(self, application, before, Level::Healthy)
             && self.has_stayed_up(application, before);
         let reason = self.crash_reason(current).filter(|_| is_possible)?;
-        Some((before, reason))
+        // The earlier release would reopen a type or a TCP port that the current one has closed.
+        let is_closed = |one: &InstanceTypeSpec| {
+            current.instance_type(&one.name).is_some_and(|now| {
+                !now.is_public()
+                    || one
+                        .rules
+                        .tcp
+                        .iter()
+                        .any(|port| !now.rules.tcp.contains(port))
+            })
+        };
+        let opens = application
+            .versions
+            .get(&before)?
+            .spec
+            .instance_types
+            .iter()
+            .any(|one| one.is_public() && is_closed(one));
+        (self.protocol < ProtocolVersion::FOURTH || !opens).then_some((before, reason))
     }
 
     /// True if no instance of a version was restarted recently.
@@ -84,6 +103,37 @@ pub(crate) fn plan_rollback(
 }
 
 impl Transition<'_> {
+    /// Gives a version the login and the addresses that the manifest of the crashing one requires.
+    fn keep_restrictions(&mut self, from: VersionNumber, target: VersionTarget) {
+        let stricter = self
+            .version(target.application, from)
+            .map(|one| one.spec.instance_types.clone())
+            .unwrap_or_default();
+        let version = self.version(target.application, target.version);
+        for spec in version
+            .into_iter()
+            .flat_map(|one| &mut one.spec.instance_types)
+            .filter(|one| one.is_public())
+        {
+            // Any type may have taken the place of one that was renamed.
+            let is_renamed = stricter.iter().all(|one| one.name != spec.name);
+            for other in stricter
+                .iter()
+                .filter(|one| is_renamed || one.name == spec.name)
+            {
+                spec.rules.login |= other.rules.login;
+                let (own, others) = (&spec.rules.networks, &other.rules.networks);
+                let is_narrower = !own.is_empty()
+                    && own
+                        .iter()
+                        .all(|one| others.iter().any(|range| range.covers(one)));
+                if !others.is_empty() && !is_narrower {
+                    spec.rules.networks.clone_from(&other.rules.networks);
+                }
+            }
+        }
+    }
+
     /// Rolls back if there is still a reason to.
     pub(crate) fn auto_rollback(
         &mut self,
@@ -105,6 +155,9 @@ impl Transition<'_> {
         let started = self.make_current(JobKind::Rollback, target);
         self.by = by;
         started?;
+        if self.state.protocol >= ProtocolVersion::FOURTH {
+            self.keep_restrictions(from, target);
+        }
         if let Some(version) = self.version(id, from) {
             version.retreat = Some(reason);
         }

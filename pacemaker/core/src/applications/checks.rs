@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::api::definitions::Stopped;
 use common::application::VersionSpec;
 use common::id::{ApplicationId, InstanceTypeName};
 use common::secret::Secret;
@@ -70,6 +71,12 @@ pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
             application.name
         );
         return Err(RejectionCode::Busy.with(reason));
+    }
+    if application.stopped == Some(Stopped::Publishing) {
+        return Err(RejectionCode::VersionState.with(format!(
+            "`{}` is being published: wait, or abort the job of its copy",
+            application.name
+        )));
     }
     match application.job {
         None => Ok(()),

@@ -120,6 +120,7 @@ fn no_versions(application: &Application) -> Rejection {
 impl Transition<'_> {
     /// Sets the goal of everything in an application to absent.
     pub(crate) fn abandon(&mut self, id: ApplicationId) {
+        self.remember_deleted(id);
         let Some(application) = self.application(id) else {
             return;
         };

@@ -1,6 +1,6 @@
 //! Deploying: a new version, and the job that brings it up.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
 use common::application::keep::KeptPath;
@@ -174,6 +174,7 @@ impl LogCommand for Deploy {
         let existing = state.application_by_name(workspace, &self.spec.application);
         if let Some(application) = existing {
             check_idle(application)?;
+            application.check_scrubbed()?;
             application.check_names(&self.spec.services)?;
             check_version_limit(application)?;
         } else if state.applications.len() >= APPLICATIONS_MAX {
@@ -269,6 +270,12 @@ impl Deploy {
             change: None,
             revision: self.revision.clone(),
             retreat: None,
+            overrides: application.overrides().clone(),
+            workspace_secrets: change
+                .state
+                .secrets_from_workspace(&application, &self.spec),
+            untouched: BTreeSet::new(),
+            adopted: BTreeMap::new(),
             is_untried: change.state.protocol >= ProtocolVersion::SECOND,
         };
         (application, version)
@@ -357,5 +364,10 @@ pub(crate) fn is_removable(application: &Application, version: &Version) -> bool
         && version.goal == VersionGoal::Absent
         && application.current != number
         && application.previous != number
+        && application
+            .versions
+            .values()
+            .flat_map(|one| one.adopted.values())
+            .all(|origin| *origin != version.number)
         && application.warm.map(|warm| warm.version) != number
 }

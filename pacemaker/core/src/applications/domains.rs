@@ -55,13 +55,7 @@ impl LogCommand for AddDomain {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (id, name) = (self.application, &self.name);
         let application = find(change, id)?;
-        change.state.check_domains_allowed(application)?;
-        check_name(change.state, application, name)?;
-        check_chosen(change.state, application, name)?;
-        check_parents(change.state, application, name)?;
-        if let Some(target) = &self.redirect_to {
-            check_redirect(application, name, target)?;
-        }
+        check_domain(change.state, application, name, self.redirect_to.as_ref())?;
         let instance_type = serving_type(application, name, self.instance_type.as_ref())?;
         if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX {
             let reason =
@@ -154,7 +148,7 @@ fn find<'change>(
 }
 
 /// Refuses a redirect that browsers could not follow to its end.
-fn check_redirect(
+pub(crate) fn check_redirect(
     application: &Application,
     name: &HostPattern,
     target: &HostPattern,
@@ -270,4 +264,18 @@ fn serving_type(
         };
         RejectionCode::InstanceTypeNotFound.with(reason)
     })
+}
+
+/// Refuses a domain that an application may not add.
+pub(crate) fn check_domain(
+    state: &State,
+    application: &Application,
+    name: &HostPattern,
+    redirect_to: Option<&HostPattern>,
+) -> Result<(), Rejection> {
+    state.check_domains_allowed(application)?;
+    check_name(state, application, name)?;
+    check_chosen(state, application, name)?;
+    check_parents(state, application, name)?;
+    redirect_to.map_or(Ok(()), |target| check_redirect(application, name, target))
 }

@@ -3,6 +3,7 @@
 //! This lists every field of a version and of its instance types, so that the compiler asks about new ones. Add new
 //! fields further down (of a cron or a health check) by hand.
 
+use common::application::keep::KeptPath;
 use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::manifest::service::serverless;
 use common::rules::is_default;
@@ -51,12 +52,17 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         (!service.extensions.is_empty() || service.standby)
             .then_some(Feature::third("`extensions` and `standby` of services"))
     });
-    Feature::newest(type_needs.chain(service_needs).chain(version_needs).chain([
-        keep_needs,
-        log_needs,
-        build_needs,
-        release_needs,
-    ]))
+    Feature::newest(
+        type_needs.chain(service_needs).chain(version_needs).chain([
+            keep_needs,
+            log_needs,
+            keep.iter()
+                .any(KeptPath::is_in_image)
+                .then_some(Feature::fourth("kept paths of images")),
+            build_needs,
+            release_needs,
+        ]),
+    )
 }
 
 fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {

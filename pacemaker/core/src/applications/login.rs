@@ -41,7 +41,10 @@ impl State {
         application: &mut Application,
         original: Option<ApplicationId>,
     ) {
-        if application.current.is_some() || !is_default(&application.rules.access) {
+        if application.current.is_some()
+            || application.followed.is_some()
+            || !is_default(&application.rules.access)
+        {
             return;
         }
         let previewed = self.preview_source(application);
@@ -56,7 +59,7 @@ impl State {
     }
 
     /// The application that this one is a preview of.
-    fn preview_source(&self, application: &Application) -> Option<&Application> {
+    pub(crate) fn preview_source(&self, application: &Application) -> Option<&Application> {
         let tag = self
             .workspaces
             .get(&application.workspace)?

@@ -166,6 +166,7 @@ impl State {
             .flat_map(|application| application.versions.values())
             .flat_map(Version::packages)
             .chain(self.backup_contents())
+            .chain(self.deleted_packages())
     }
 
     /// Every committed package by digest.

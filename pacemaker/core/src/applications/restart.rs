@@ -3,7 +3,7 @@
 //! So new processes are started, checked and routed before the old ones are drained and stopped, and if they do not
 //! start, nothing changes. Exclusive types are handed over as in every switch. Nothing is built again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionId, VersionNumber};
@@ -76,6 +76,7 @@ impl Transition<'_> {
     ) -> Result<Outcome, Rejection> {
         let application = self.state.find_application(id)?;
         check_idle(application)?;
+        application.check_scrubbed()?;
         check_version_limit(application)?;
         check_offered(
             self.state,
@@ -104,6 +105,11 @@ impl Transition<'_> {
             by: self.by.clone(),
             goal: VersionGoal::Absent,
             instances: BTreeSet::new(),
+            workspace_secrets: self
+                .state
+                .secrets_from_workspace(&application, &version.spec),
+            untouched: BTreeSet::new(),
+            adopted: BTreeMap::new(),
             is_untried: self.state.protocol >= ProtocolVersion::SECOND,
             ..version.clone()
         };

@@ -15,6 +15,7 @@ mod rules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use common::api::definitions::Stopped;
 use common::application::InstanceTypeSpec;
 use common::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, VersionNumber,
@@ -179,6 +180,7 @@ impl State {
                 .unwrap_or_default(),
             instance_type: instance_type.name.clone(),
             hold: (application.is_resuming
+                || application.stopped == Some(Stopped::Publishing)
                 || (application.handover || application.is_held) && instance_type.exclusive)
                 && backends.is_empty(),
             lacks_data: backends.is_empty() && self.is_missing_data(application),

@@ -120,13 +120,13 @@ impl ApplicationRules {
         Ok(())
     }
 
-    fn store(&mut self, page: String) -> Digest {
+    pub(crate) fn store(&mut self, page: String) -> Digest {
         let digest = Digest::of(page.as_bytes());
         self.pages.insert(digest.clone(), page);
         digest
     }
 
-    fn check(&self) -> Result<(), Rejection> {
+    pub(crate) fn check(&self) -> Result<(), Rejection> {
         let maintenance = self.maintenance.as_ref();
         let is_name = |user: &String| {
             (1..=NAME_MAX_CHARACTERS).contains(&user.len())
@@ -215,6 +215,7 @@ impl State {
         });
         ports
             .chain(maintenance)
+            .chain(self.describe_stopped(application))
             .chain(self.describe_canary(application))
             .chain(self.describe_dead_paths(application))
             .collect()

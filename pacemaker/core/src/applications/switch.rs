@@ -71,6 +71,9 @@ impl Transition<'_> {
                 application.warm = None;
             }
         }
+        if let Some(from) = switch.from {
+            self.adopt_untouched(id, from, switch.to);
+        }
         self.end_canary(id);
         self.adopt_crons(id);
     }

@@ -91,6 +91,7 @@ impl State {
             gone: application.gone.clone(),
             origins: application.origins.clone(),
             expires: application.expires,
+            stopped: application.stopped,
             keep: current
                 .map_or(&application.keep, |one| &one.spec.keep)
                 .clone(),

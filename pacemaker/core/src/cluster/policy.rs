@@ -7,15 +7,18 @@ use std::collections::BTreeMap;
 use common::api::workspaces::WorkspaceChange;
 use common::application::{SLEEP_MIN, VersionSpec};
 use common::credentials::default_variables;
+use common::credentials::references::{has_reference, reveals_secret};
 use common::id::WorkspaceStub;
+use common::protocol::ProtocolVersion;
 use common::secret::is_secret_name;
-use common::settings::{SETTINGS_MAX, VALUES_MAX_BYTES};
+use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES, VariableName};
 use common::workspace::{EXPIRY_MIN, PREVIEW_OF, Workspace};
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::records::settings::{Sealed, Value};
 use crate::state::State;
 use crate::text::check_tags;
 use crate::transition::Transition;
@@ -25,13 +28,17 @@ use crate::transition::Transition;
 pub struct ChangeWorkspace {
     /// The workspace.
     pub workspace: WorkspaceStub,
-    /// The change.
+    /// The change, with sealed secrets.
     pub change: WorkspaceChange,
 }
 
 impl LogCommand for ChangeWorkspace {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("variables and policies of workspaces"))
+        Some(if self.change.secrets.is_empty() {
+            Feature::third("variables and policies of workspaces")
+        } else {
+            Feature::fourth("secrets of workspaces")
+        })
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -39,9 +46,13 @@ impl LogCommand for ChangeWorkspace {
             tags,
             variables,
             policy,
+            secrets,
         } = &self.change;
         let tags = tags.keys().map(|name| format!("the tag `{name}`"));
-        let variables = variables.keys().map(|name| format!("`{name}`"));
+        let variables = variables
+            .keys()
+            .chain(secrets.keys())
+            .map(|name| format!("`{name}`"));
         let all: Vec<String> = tags
             .chain(variables)
             .chain(policy.as_ref().map(|_| "the policy".to_owned()))
@@ -58,7 +69,8 @@ impl LogCommand for ChangeWorkspace {
         edit(&mut workspace.tags, &self.change.tags);
         edit(&mut workspace.variables, &self.change.variables);
         workspace.policy = self.change.policy.clone().unwrap_or(workspace.policy);
-        check(&workspace)?;
+        let secrets = self.secrets_after(change.state, &mut workspace)?;
+        check(&workspace, change.state.protocol)?;
         if self.change.tags.contains_key(PREVIEW_OF) {
             let reason = format!(
                 "the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed"
@@ -68,9 +80,62 @@ impl LogCommand for ChangeWorkspace {
         if workspace.policy.expiry != before.policy.expiry {
             change.withdraw_expiries(workspace.id);
         }
+        change.state.workspace_secrets.insert(workspace.id, secrets);
+        change
+            .state
+            .workspace_secrets
+            .retain(|_, secrets| !secrets.is_empty());
         change.state.workspaces.insert(workspace.id, workspace);
         Ok(Outcome::Done)
     }
+}
+
+impl ChangeWorkspace {
+    /// The secrets after the change, whose names it gives to the workspace. A secret replaces a variable, and the reverse.
+    fn secrets_after(
+        &self,
+        state: &State,
+        workspace: &mut Workspace,
+    ) -> Result<BTreeMap<VariableName, Sealed>, Rejection> {
+        let WorkspaceChange {
+            variables, secrets, ..
+        } = &self.change;
+        let revealing = variables.iter().find(|(name, value)| {
+            value
+                .as_ref()
+                .is_some_and(|value| reveals_secret(name.as_str(), value))
+        });
+        if let Some((name, _)) = revealing.filter(|_| state.protocol >= ProtocolVersion::FOURTH) {
+            return Err(RejectionCode::Invalid.with(visible_secret(name)));
+        }
+        let mut all = state
+            .workspace_secrets
+            .get(&workspace.id)
+            .cloned()
+            .unwrap_or_default();
+        all.retain(|name, _| !variables.contains_key(name) && !secrets.contains_key(name));
+        all.extend(secrets.iter().filter_map(|(name, value)| {
+            Some((name.clone(), Sealed(value.as_ref()?.reveal().to_owned())))
+        }));
+        crate::releases::check_settings(&Settings {
+            all: all
+                .iter()
+                .map(|(name, sealed)| (name.clone(), Value::Secret(sealed.clone())))
+                .collect(),
+            types: BTreeMap::new(),
+        })?;
+        workspace
+            .variables
+            .retain(|name, _| !all.contains_key(name));
+        workspace.secrets = all.keys().cloned().collect();
+        Ok(all)
+    }
+}
+
+fn visible_secret(name: &VariableName) -> String {
+    format!(
+        "`{name}` seems to be a secret, but all viewers of a workspace see its variables: set it with `pm workspace set --secret`, or with `pm env set`"
+    )
 }
 
 fn edit<K: Clone + Ord, V: Clone>(all: &mut BTreeMap<K, V>, changes: &BTreeMap<K, Option<V>>) {
@@ -89,6 +154,7 @@ fn check(
         policy,
         ..
     }: &Workspace,
+    protocol: ProtocolVersion,
 ) -> Result<(), Rejection> {
     check_tags("a workspace", tags)?;
     check_tags("the nodes of a workspace", &policy.node_tags)?;
@@ -96,10 +162,11 @@ fn check(
         .values()
         .map(String::len)
         .fold(0, usize::saturating_add);
-    let reason = if let Some(name) = variables.keys().find(|name| is_secret_name(name.as_str())) {
-        format!(
-            "`{name}` seems to be a secret, but all viewers of a workspace see its variables: set it with `pm env set`"
-        )
+    let reason = if let Some((name, _)) = variables.iter().find(|(name, value)| {
+        is_secret_name(name.as_str())
+            && (protocol < ProtocolVersion::FOURTH || !has_reference(value))
+    }) {
+        visible_secret(name)
     } else if variables.len() > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
         format!(
             "a workspace can have at most {SETTINGS_MAX} variables, with {VALUES_MAX_BYTES} bytes"
@@ -126,7 +193,7 @@ impl State {
         let mut spec = Box::new(spec.clone());
         let Some(Workspace {
             variables, policy, ..
-        }) = self.workspaces.get(&application.workspace)
+        }) = self.home_workspace(application)
         else {
             return spec;
         };
@@ -170,6 +237,31 @@ impl State {
             }
         }
         spec
+    }
+
+    /// The secrets that a new version gets from its workspace. Like its variables, they yield to those of services.
+    pub(crate) fn secrets_from_workspace(
+        &self,
+        application: &Application,
+        spec: &VersionSpec,
+    ) -> BTreeMap<VariableName, Sealed> {
+        let all = self
+            .workspace_secrets
+            .get(&self.home_of(application.workspace));
+        let mut all = all
+            .filter(|_| application.serves.is_none())
+            .cloned()
+            .unwrap_or_default();
+        for service in &spec.services {
+            let kind = self
+                .kind_of(application.id, service)
+                .unwrap_or_else(|| service.plugin.clone());
+            all.retain(|name, _| {
+                !service.env.contains_key(name.as_str())
+                    && default_variables(kind.as_str()).all(|usual| usual != name.as_str())
+            });
+        }
+        all
     }
 
     /// Refuses a domain in a workspace that allows none.

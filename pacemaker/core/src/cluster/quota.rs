@@ -172,7 +172,7 @@ impl State {
         version: &Version,
         placement: VersionPlacement,
     ) -> Result<(), Rejection> {
-        let Some(workspace) = self.workspaces.get(&application.workspace) else {
+        let Some(workspace) = self.home_workspace(application) else {
             return Ok(());
         };
         let limits = workspace.limits;

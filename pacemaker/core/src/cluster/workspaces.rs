@@ -1,6 +1,6 @@
 //! Workspaces, which contain applications.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{WorkspaceId, WorkspaceStub};
 use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
@@ -99,6 +99,8 @@ impl LogCommand for DeleteWorkspace {
         }
         change.state.workspaces.remove(&id);
         change.state.registries.remove(&id);
+        change.state.workspace_secrets.remove(&id);
+        change.state.deleted.retain(|one| one.workspace != id);
         Ok(Outcome::Done)
     }
 }
@@ -132,6 +134,7 @@ impl Transition<'_> {
                 tags: tags.clone(),
                 limits: WorkspaceLimits::default(),
                 variables: BTreeMap::new(),
+                secrets: BTreeSet::new(),
                 policy: WorkspacePolicy::default(),
             },
         );

@@ -67,6 +67,10 @@ impl Command {
         if let Self::Deploy(deploy) = &mut command {
             deploy.cron_key = None;
         }
+        // The repetition is derived from the result of the first request.
+        if let Self::Define(define) = &mut command {
+            (define.before, define.wanted, define.cron_key) = Default::default();
+        }
         if let Self::SetAuthority(set) = &mut command {
             set.at = Timestamp::default();
         }

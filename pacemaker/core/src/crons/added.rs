@@ -155,7 +155,7 @@ fn current(application: &Application) -> Result<&Version, Rejection> {
 
 impl Transition<'_> {
     /// Starts a cron afresh after its definition has changed, because an earlier cron may have left a record.
-    fn redefine_cron(&mut self, id: ApplicationId, key: &CronKey) {
+    pub(crate) fn redefine_cron(&mut self, id: ApplicationId, key: &CronKey) {
         let now = self.now();
         self.adopt_crons(id);
         if let Some(record) = self.cron(id, key) {

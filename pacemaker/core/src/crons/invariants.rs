@@ -23,6 +23,7 @@ impl State {
         for application in self.applications.values() {
             if !application.crons.is_empty()
                 && application.current.is_some()
+                && application.stopped.is_none()
                 && application.crons_version != application.current
             {
                 violations.push(format!(

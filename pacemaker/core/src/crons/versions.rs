@@ -24,6 +24,7 @@ impl Transition<'_> {
         let Some(number) = application.current else {
             return;
         };
+        let is_stopped = application.stopped.is_some();
         let specs_of = |number| {
             let version = application.versions.get(&number);
             let specs = version.map(|version| cron_specs(application, version));
@@ -71,6 +72,9 @@ impl Transition<'_> {
         }
         self.stop_retries(id, number);
         self.forget_crons(id, &removed);
+        if is_stopped {
+            self.retire_crons(id, "the application is stopped");
+        }
         self.touch_crons(id);
     }
 
@@ -109,7 +113,7 @@ impl Transition<'_> {
         self.touch_crons(id);
     }
 
-    pub(super) fn retire_cron(&mut self, id: ApplicationId, key: &CronKey, reason: &str) {
+    pub(crate) fn retire_cron(&mut self, id: ApplicationId, key: &CronKey, reason: &str) {
         let Some(record) = self.cron(id, key) else {
             return;
         };

@@ -103,7 +103,8 @@ impl State {
         ActiveCron { record, spec }: ActiveCron<'_>,
         wall: Timestamp,
     ) -> CronView {
-        let is_fired = application.current.is_some() && !record.suspended;
+        let is_fired =
+            application.current.is_some() && application.stopped.is_none() && !record.suspended;
         let next = || {
             next_open(record, wall, |after| {
                 spec.runspec.next_after(after, &spec.timezone)

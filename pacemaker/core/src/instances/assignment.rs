@@ -102,12 +102,17 @@ impl State {
             env.insert(DIRECT_VARIABLE.to_owned(), true.to_string());
         }
         let mut services = version.service_credentials();
+        let origin = version
+            .adopted
+            .get(&id)
+            .and_then(|number| application.versions.get(number))
+            .unwrap_or(version);
         Some(AssignedInstance {
             id,
             goal,
-            subject: self.subject(application, version)?,
+            subject: self.subject(application, origin)?,
             instance_type: spec.name.clone(),
-            package: version.package.clone()?,
+            package: origin.package.clone()?,
             runtime: spec.runtime.clone(),
             startup: spec.startup.clone(),
             directory: spec.directory.clone(),

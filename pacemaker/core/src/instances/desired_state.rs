@@ -108,9 +108,11 @@ impl State {
     ) -> Option<InstanceGoal> {
         match version.goal {
             VersionGoal::Absent => None,
+            _ if version.untouched.contains(&spec.name) => None,
             VersionGoal::Registered => Some(InstanceGoal::Registered),
             VersionGoal::Running
                 if application.is_held
+                    || application.has_stopped(spec)
                     || application.is_missing_data(version)
                     || application.must_stop(version) =>
             {
@@ -119,6 +121,7 @@ impl State {
             VersionGoal::Running => {
                 let waits = if spec.exclusive {
                     application.exclusive_owner != Some(version.number)
+                        && !application.passes_on(version, spec)
                 } else {
                     self.is_idle_worker(application, version, spec)
                 };

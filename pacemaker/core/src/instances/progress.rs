@@ -50,7 +50,7 @@ pub(crate) fn has_reached(
                 Some(InstanceGoal::Running) => reaches(instance, level),
             })
             .count();
-        reached >= wanted
+        reached >= wanted || version.untouched.contains(&spec.name)
     })
 }
 

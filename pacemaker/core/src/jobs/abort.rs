@@ -75,7 +75,9 @@ impl LogCommand for AbortJob {
                 ));
             }
         }
-        if application.current == Some(job.version_number) {
+        if application.current == Some(job.version_number)
+            && !change.state.is_abortable_when_current(record)
+        {
             return refuse(format!(
                 "release {} is already current: roll back instead of aborting job {id}",
                 job.version_number

@@ -66,7 +66,8 @@ impl Transition<'_> {
         let application = self.state.applications.get(&instance.application)?;
         let record = self.state.running_job(application)?;
         let is_bringing_up = record.job.version_number == instance.version
-            && application.current != Some(instance.version)
+            && (application.current != Some(instance.version)
+                || self.state.is_abortable_when_current(record))
             && record.step()? < StepName::Drain;
         is_bringing_up.then_some(record.job.id)
     }

@@ -3,10 +3,11 @@
 use common::api::VersionState;
 use common::id::{ApplicationId, JobId, VersionNumber};
 use common::job::{Job, JobFailure, JobKind, JobState, Step, StepName};
+use common::protocol::ProtocolVersion;
 
 use crate::limits::{JOBS_MAX, JOBS_PER_APPLICATION_MAX};
 use crate::records::applications::{Application, VersionTarget};
-use crate::records::jobs::JobRecord;
+use crate::records::jobs::{DATA_STEP, JobRecord};
 use crate::records::outcome::Outcome;
 use crate::state::State;
 use crate::transition::Transition;
@@ -63,6 +64,7 @@ impl Transition<'_> {
             state_before: version.state,
             builder: None,
             run: None,
+            undo: None,
         };
         self.state.jobs.insert(id, record);
         self.prune_jobs(target.application);
@@ -93,6 +95,7 @@ impl Transition<'_> {
             return;
         };
         let (goal, state) = (record.goal_before, record.state_before);
+        let undo = record.undo.take();
         let failed_step = failure.as_ref().map(|failure| failure.step);
         let job = &mut record.job;
         job.state = match failure {
@@ -124,6 +127,9 @@ impl Transition<'_> {
             application.job = None;
             application.switch = None;
             application.exclusive_owner = application.current;
+            if let Some(undo) = undo.filter(|_| application.current != Some(number)) {
+                application.undo_definition(*undo);
+            }
         }
         // A release that could not be started or promoted must not keep its visitors.
         let canary = self
@@ -163,6 +169,7 @@ impl Transition<'_> {
             return;
         };
         record.job.state = JobState::Succeeded;
+        record.undo = None;
         record.job.finished = Some(now);
         let application = record.job.application;
         if let Some(application) = self.application(application) {
@@ -202,7 +209,7 @@ impl Transition<'_> {
     }
 }
 
-fn waiting_step(name: StepName) -> Step {
+pub(crate) fn waiting_step(name: StepName) -> Step {
     Step {
         name,
         state: JobState::Waiting,
@@ -215,6 +222,14 @@ impl State {
     /// The job that an application is busy with.
     pub(crate) fn running_job(&self, application: &Application) -> Option<&JobRecord> {
         self.jobs.get(&application.job?)
+    }
+
+    /// True for a job that starts a stopped application, or copies data. Its release stays current if it ends early.
+    pub(crate) fn is_abortable_when_current(&self, record: &JobRecord) -> bool {
+        let mut steps = record.job.steps.iter();
+        self.protocol >= ProtocolVersion::FOURTH
+            && (record.job.kind == JobKind::Start
+                || steps.any(|step| step.name == DATA_STEP && step.started.is_some()))
     }
 
     /// True if an application's job concerns this version, or all of them.

@@ -6,6 +6,7 @@
 //!    └──a user aborted───────────────────────► Aborted
 //! ```
 
+use common::api::definitions::Stopped;
 use common::application::InstanceTypeSpec;
 use common::assignment::{AssignedBuild, AssignedRun};
 use common::id::{ApplicationId, InstanceTypeName, JobId, NodeId};
@@ -68,6 +69,17 @@ impl LogCommand for StartRun {
         } = self.target;
         let application = change.state.find_application(id)?;
         application.check_not_managed()?;
+        // The clients that copy the data have no author.
+        if let Some(stopped) = application
+            .stopped
+            .filter(|one| *one >= Stopped::Publishing && change.by.is_some())
+        {
+            return Err(RejectionCode::VersionState.with(format!(
+                "`{}` is {}",
+                application.name,
+                stopped.describe()
+            )));
+        }
         if application.has_holding_order() {
             let reason = format!(
                 "the files of `{}` are being replaced or moved: try again in a moment",

@@ -22,7 +22,7 @@ use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
-use crate::records::jobs::{FINAL_BACKUP_STEP, JobRecord};
+use crate::records::jobs::{DATA_STEP, FINAL_BACKUP_STEP, JobRecord};
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
@@ -69,6 +69,7 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::Drain, JobKind::Delete) => &stop::Abandon,
         (StepName::Drain, _) => &switch::Drain,
         (StepName::Retire, _) => &switch::Retire,
+        (DATA_STEP, JobKind::Deploy) => &services::CopyData,
         (StepName::Stop, _) => &stop::Stop,
         (StepName::Deregister, JobKind::Delete) => &stop::AwaitRemoval,
         (StepName::Deregister, _) => &stop::Deregister,

@@ -304,7 +304,7 @@ impl State {
             .spec
             .instance_types
             .iter()
-            .filter(|spec| version.quantity(&spec.name) > 0);
+            .filter(|spec| version.quantity(&spec.name) > 0 && !application.has_stopped(spec));
         let alerts = types.filter_map(|spec| {
             let instances = || {
                 self.instances_of(version)

@@ -50,19 +50,7 @@ impl LogCommand for AddChannel {
             );
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
-        let channel = Channel {
-            subscription: self.0.clone(),
-            created: change.now(),
-            by: change.by.clone(),
-            outbox: VecDeque::new(),
-            dropped: 0,
-            failure: None,
-        };
-        let alive: Vec<ChannelId> = state.channels().map(|(id, _)| id).collect();
-        let all = &mut change.state.notifications;
-        all.channels.retain(|id, _| alive.contains(id));
-        all.last_channel = all.last_channel.saturating_add(1);
-        all.channels.insert(ChannelId(all.last_channel), channel);
+        change.insert_channel(self.0.clone());
         Ok(Outcome::Done)
     }
 }
@@ -240,5 +228,23 @@ impl State {
             ))
         });
         problems.collect()
+    }
+}
+
+impl Transition<'_> {
+    pub(crate) fn insert_channel(&mut self, subscription: Subscription) {
+        let channel = Channel {
+            subscription,
+            created: self.now(),
+            by: self.by.clone(),
+            outbox: VecDeque::new(),
+            dropped: 0,
+            failure: None,
+        };
+        let alive: Vec<ChannelId> = self.state.channels().map(|(id, _)| id).collect();
+        let all = &mut self.state.notifications;
+        all.channels.retain(|id, _| alive.contains(id));
+        all.last_channel = all.last_channel.saturating_add(1);
+        all.channels.insert(ChannelId(all.last_channel), channel);
     }
 }

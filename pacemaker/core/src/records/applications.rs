@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
+use common::api::definitions::Stopped;
 use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::{PackageReference, ServiceCredentials};
@@ -11,16 +12,19 @@ use common::id::{
     NodeId, ServiceName, VersionId, VersionNumber, WorkspaceId,
 };
 use common::instance::GoneInstance;
+use common::manifest::overrides::Overrides;
 use common::origin::Origin;
 use common::replication::fails_over;
 use common::revision::Revision;
 use common::rules::is_default;
 use common::secret::Secret;
-use common::settings::Settings;
+use common::settings::{Settings, VariableName};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::backups::{BackupOrder, LastSet};
+use super::definitions::{Definition, Previews};
+use super::settings::Sealed;
 use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
@@ -176,6 +180,18 @@ pub struct Application {
     /// Its last set of backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_set: Option<LastSet>,
+    /// The values of `pm set` for the first version.
+    #[serde(default, skip_serializing_if = "Overrides::is_empty")]
+    pub overrides: Overrides,
+    /// Set while it is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<Stopped>,
+    /// The ways in which its previews differ from it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub previews: Previews,
+    /// The definition that a preview last got from its original. Differences from it are its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub followed: Option<Box<Definition>>,
 }
 
 /// An automatic change of a type's quantity.
@@ -282,6 +298,18 @@ pub struct Version {
     /// True until it has been current. It may have failed, been aborted, or only been deployed for a test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_untried: bool,
+    /// The values of `pm set`, which `spec` includes.
+    #[serde(default, skip_serializing_if = "Overrides::is_empty")]
+    pub overrides: Overrides,
+    /// The secrets that its workspace had when it was created.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub workspace_secrets: BTreeMap<VariableName, Sealed>,
+    /// Types for which it has no instances, because it would take over those of the current version.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub untouched: BTreeSet<InstanceTypeName>,
+    /// The instances that it has taken over, each with the version that started it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub adopted: BTreeMap<InstanceId, VersionNumber>,
 }
 
 impl Application {
@@ -351,6 +379,10 @@ impl Application {
             scalings: BTreeMap::new(),
             expires: None,
             rules: Box::default(),
+            overrides: Overrides::new(),
+            stopped: None,
+            previews: Previews::default(),
+            followed: None,
         }
     }
 
@@ -402,6 +434,7 @@ impl Application {
                 version.repeats.unwrap_or(number),
                 &version.settings,
                 services,
+                &version.overrides,
             ))
         };
         let to = content(switch.to);

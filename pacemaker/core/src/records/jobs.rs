@@ -5,6 +5,7 @@ use common::id::{Generation, InstanceTypeName, NodeId, ServiceName};
 use common::job::{Job, JobState, StepName};
 use serde::{Deserialize, Serialize};
 
+use super::definitions::DefinitionUndo;
 use super::services::ServiceReference;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::settings::Sealed;
@@ -28,6 +29,9 @@ pub struct JobRecord {
     /// The one-off command, while it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Run>,
+    /// Set while it brings a new definition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<Box<DefinitionUndo>>,
 }
 
 impl JobRecord {
@@ -74,3 +78,6 @@ pub(crate) struct DataJob {
     /// The number of the order; none for a point-in-time recovery.
     pub(crate) order: Option<u64>,
 }
+
+/// The step of a deployment that copies data. Released clients could not read a new kind of step.
+pub(crate) const DATA_STEP: StepName = StepName::Stop;

@@ -40,7 +40,7 @@ pub(crate) fn add_to(
 }
 
 /// Refuses more settings than an application may have.
-pub(super) fn check(settings: &Settings<Value>) -> Result<(), Rejection> {
+pub(crate) fn check(settings: &Settings<Value>) -> Result<(), Rejection> {
     let count = settings.iter().count();
     let bytes = settings.iter().map(|(_, _, value)| match value {
         Value::Plain(text) => text.len(),

@@ -208,7 +208,10 @@ impl AttachService {
 impl Application {
     /// True if the application has no version, and no service for its first one.
     pub(crate) fn is_blank(&self) -> bool {
-        self.versions.is_empty() && self.attached.is_empty()
+        self.versions.is_empty()
+            && self.attached.is_empty()
+            && self.overrides.is_empty()
+            && self.domains.is_empty()
     }
 
     /// Refuses a service whose name still has the data of another.
@@ -245,43 +248,6 @@ impl Application {
 }
 
 impl State {
-    /// The services that an application has in addition to those of its manifest.
-    #[must_use]
-    pub fn attached_to(
-        &self,
-        workspace: &WorkspaceStub,
-        name: &ApplicationName,
-    ) -> Vec<ServiceSpec> {
-        let workspace = self.workspace_by_stub(workspace);
-        let application = workspace.and_then(|one| self.application_by_name(one.id, name));
-        application.map_or_else(Vec::new, |application| application.attached.clone())
-    }
-
-    /// The services that were added by command, which the application also needs in another workspace before its first
-    /// deployment there. They are all new and empty.
-    #[must_use]
-    pub fn services_to_add(&self, id: ApplicationId, to: &WorkspaceStub) -> Vec<AddService> {
-        let Some(application) = self.applications.get(&id) else {
-            return Vec::new();
-        };
-        let workspace = self.workspace_by_stub(to);
-        let existing =
-            workspace.and_then(|one| self.application_by_name(one.id, &application.name));
-        if existing.is_some_and(|existing| !existing.versions.is_empty()) {
-            return Vec::new();
-        }
-        let known = existing.map_or(&[][..], |existing| &existing.attached);
-        let missing = application.attached.iter().filter(|service| {
-            service.plugin.as_str() != ATTACHED && known.iter().all(|one| one.name != service.name)
-        });
-        let add = |service: &ServiceSpec| AddService {
-            workspace: to.clone(),
-            application: application.name.clone(),
-            service: service.clone(),
-        };
-        missing.map(add).collect()
-    }
-
     /// Refuses a service for which the other application itself has no credentials.
     fn check_origin(
         &self,
@@ -375,7 +341,7 @@ impl State {
 }
 
 /// Refuses `.` and `..`, which have another meaning as the name of a directory.
-fn check_name(name: &ServiceName) -> Result<(), Rejection> {
+pub(crate) fn check_name(name: &ServiceName) -> Result<(), Rejection> {
     match name.as_str() {
         "." | ".." => {
             let reason =

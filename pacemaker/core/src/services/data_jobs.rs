@@ -270,7 +270,7 @@ impl Transition<'_> {
     }
 
     /// Ends an order as failed, unless it has ended. What it has loaded is deleted.
-    pub(super) fn cancel_order(&mut self, due: &DueBackup, reason: &str) {
+    pub(crate) fn cancel_order(&mut self, due: &DueBackup, reason: &str) {
         let (result, order) = (RecordBackup::of(due, Err(reason.to_owned())), &due.order);
         if result.apply(self).is_ok()
             && order.task() == OrderView::Restore

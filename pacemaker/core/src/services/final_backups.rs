@@ -4,7 +4,7 @@
 //! a deletion's first step ─► orders ─► the service is removed ─► State::final_backups ─ a week ─► ExpireFinalBackups
 //!                                                                  └─► a new service with the same names has it
 //! ```
-//! So a mistake is undone with the usual commands: deploy the application again, and restore.
+//! `pm app undelete` restores them.
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
@@ -42,6 +42,7 @@ impl LogCommand for ExpireFinalBackups {
             .state
             .final_backups
             .retain(|one| one.backup.expires > now);
+        change.state.deleted.retain(|one| Some(one.expires) > now);
         Ok(Outcome::Done)
     }
 }
@@ -52,6 +53,7 @@ impl State {
     pub fn has_expired_final_backups(&self, now: Timestamp) -> bool {
         let mut all = self.final_backups.iter();
         all.any(|one| one.backup.expires <= Some(now))
+            || self.deleted.iter().any(|one| one.expires <= now)
     }
 
     /// True if a service is backed up before it is deleted.

@@ -286,7 +286,7 @@ fn without_provider(credentials: &Hidden<Value>) -> Value {
     credentials
 }
 
-pub(super) fn current(application: &Application) -> Result<&Version, Rejection> {
+pub(crate) fn current(application: &Application) -> Result<&Version, Rejection> {
     check_idle(application)?;
     application.current_version().ok_or_else(|| {
         let reason = format!("`{}` has no current release: deploy one", application.name);

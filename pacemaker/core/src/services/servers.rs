@@ -325,7 +325,7 @@ impl State {
         self.applications.get(owner.servers.get(service)?)
     }
 
-    pub(super) fn stub_of(&self, workspace: WorkspaceId) -> Result<WorkspaceStub, Rejection> {
+    pub(crate) fn stub_of(&self, workspace: WorkspaceId) -> Result<WorkspaceStub, Rejection> {
         let workspace = self.workspaces.get(&workspace);
         workspace.map(|one| one.stub.clone()).ok_or_else(|| {
             let reason = "the workspace of the application does not exist";

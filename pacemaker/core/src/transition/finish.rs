@@ -16,8 +16,13 @@ impl Transition<'_> {
         for application in applications {
             self.settle(application);
             self.end_resuming(application);
+            // A copy of data ends when the application has resumed.
+            if self.state.protocol >= ProtocolVersion::FOURTH {
+                self.settle(application);
+            }
         }
         self.settle_data_jobs();
+        self.advance_transfers();
         self.mark_used_packages();
         self.finish_applications();
         self.finish_nodes();

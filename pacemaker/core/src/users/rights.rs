@@ -1,5 +1,6 @@
 //! The rights of a user or a token.
 
+use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 
 use crate::records::users::{Grant, Scope};
@@ -64,9 +65,22 @@ impl State {
     /// True if the rights include the role for this scope.
     #[must_use]
     pub fn allows(&self, rights: &Rights, role: UserRole, scope: Scope) -> bool {
+        // Roles for an application also apply to its previews.
+        let original = match scope {
+            Scope::Application(id) if self.protocol >= ProtocolVersion::FOURTH => self
+                .applications
+                .get(&id)
+                .and_then(|one| self.preview_source(one)),
+            Scope::Application(_) | Scope::Workspace(_) | Scope::Cluster => None,
+        };
+        let covers = |granted| {
+            self.covers(granted, scope)
+                || original.is_some_and(|one| self.covers(granted, Scope::Application(one.id)))
+        };
         rights.all(|grants| {
-            let mut grants = grants.iter();
-            grants.any(|grant| grant.role >= role && self.covers(grant.scope, scope))
+            grants
+                .iter()
+                .any(|grant| grant.role >= role && covers(grant.scope))
         })
     }
 

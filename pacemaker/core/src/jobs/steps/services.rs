@@ -1,10 +1,12 @@
 //! Services are created for a version, and removed with their application.
 
+use common::api::VersionState;
 use common::protocol::ProtocolVersion;
 
 use super::{StepContext, StepLogic};
 use crate::node_reports::NodeReports;
-use crate::records::applications::VersionTarget;
+use crate::records::applications::{VersionGoal, VersionTarget};
+use crate::records::definitions::TransferStage;
 use crate::transition::Transition;
 
 /// Waits until the services of a version exist as its manifest describes them.
@@ -70,4 +72,49 @@ fn missing_data(context: &StepContext<'_>) -> Option<String> {
 
 fn wait_message(action: &str) -> String {
     format!("its services are being {action}; if this takes long, the leader's `pm.log` says why")
+}
+
+/// Waits until the data of another application, or of a deleted one, is in place (`definition::transfer`).
+pub(crate) struct CopyData;
+
+impl StepLogic for CopyData {
+    fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
+        let Some(application) = change.application(target.application) else {
+            return;
+        };
+        // The release is current, and stays so whatever happens to the job.
+        application.switch = None;
+        if let Some(record) = application.job.and_then(|job| change.job(job)) {
+            (record.goal_before, record.state_before) =
+                (VersionGoal::Running, VersionState::Running);
+        }
+    }
+
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        !context
+            .state
+            .transfers
+            .contains_key(&context.application.id)
+            && !context.application.is_resuming
+    }
+
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        let transfer = context.state.transfers.get(&context.application.id);
+        vec![
+            match transfer.and_then(|one| Some((one.stage, one.services.last()?))) {
+                Some((TransferStage::BackingUp, service)) => {
+                    format!("`{service}` of the original is being backed up")
+                }
+                Some((TransferStage::Restoring, service)) => {
+                    format!("`{service}` is being restored")
+                }
+                Some(_) => {
+                    "the original is stopping".to_owned()
+                }
+                None => {
+                    "the instances are starting, or the original's jobs, commands and crons must end first".to_owned()
+                }
+            },
+        ]
+    }
 }

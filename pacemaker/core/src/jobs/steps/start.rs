@@ -51,6 +51,10 @@ impl StepLogic for Release {
         context.version.is_released
     }
 
+    fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
+        change.end_scrubbing(target);
+    }
+
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
         vec![match context.record.builder {
             Some(node) => format!(
@@ -78,6 +82,7 @@ impl PlaceInstances {
 impl StepLogic for PlaceInstances {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.set_version_goal(target.application, target.version, VersionGoal::Running);
+        change.mark_untouched(target);
         // Exclusive types only start at the handover.
         let version = change.version(target.application, target.version);
         if version.is_some_and(|one| one.spec.instance_types.iter().any(|spec| !spec.exclusive)) {

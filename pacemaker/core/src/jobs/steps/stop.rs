@@ -51,12 +51,20 @@ pub(crate) struct Stop;
 impl StepLogic for Stop {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.instances().all(|instance| {
-            has_no_process(instance.seen.state) || is_silent(context.state, instance)
+            // An instance that is about to start has no process either.
+            let is_wanted = context.application.stopped.is_some() && instance.wants_process();
+            !is_wanted && has_no_process(instance.seen.state) || is_silent(context.state, instance)
         })
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.set_version_state(target.application, target.version, VersionState::Ready);
+        // The release of a stopped application stays current.
+        if change
+            .application(target.application)
+            .is_some_and(|one| one.current != Some(target.version))
+        {
+            change.set_version_state(target.application, target.version, VersionState::Ready);
+        }
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {

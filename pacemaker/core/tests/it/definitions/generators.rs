@@ -92,6 +92,7 @@ fn random_code(world: &mut World) -> Code {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one entry for each field")]
 pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definition {
     let code = Some(random_code(world));
     let random = &mut world.random;

@@ -23,7 +23,7 @@ fn with_data() -> String {
 fn scrub(behaviour: Behaviour) -> (World, JobState) {
     let mut world = world_with(&with_data());
     edit(&mut world, |wanted| {
-        wanted.previews.scrub = Some("scrub".to_owned())
+        wanted.previews.scrub = Some("scrub".to_owned());
     });
     let preview = requests::preview(&world).unwrap();
     let job = begin(&mut world, &preview, behaviour);

@@ -22,7 +22,7 @@ fn running(world: &World, workspace: &str) -> [usize; 2] {
 fn publishing() -> (World, JobId, Definition) {
     let mut world = world_with(&manifest("keep: [data]", "", ""));
     edit(&mut world, |wanted| {
-        wanted.domains.extend([domain("shop.example.com")])
+        wanted.domains.extend([domain("shop.example.com")]);
     });
     let original = definition(&world, DEFAULT);
     let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();

@@ -19,7 +19,7 @@ fn new_command(of: &'static str) -> impl FnOnce(&mut Definition) {
     move |wanted| {
         wanted
             .set(&type_name(of), "command", Some("other"))
-            .unwrap()
+            .unwrap();
     }
 }
 

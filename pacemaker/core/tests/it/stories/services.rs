@@ -202,7 +202,7 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
     world.apply(&offer_to(&[])).unwrap();
     assert_eq!(world.apply(&add).unwrap(), Outcome::Done);
 
-    let attached = world.state.attached_to(&workspace, &name);
+    let attached = world.state.definition(&workspace, &name).services;
     assert_eq!(attached, [service.clone()]);
     let application = *world.state.applications().keys().next().unwrap();
     let names = ["DATABASE_URL", "LEVEL"].map(|name| name.parse().unwrap());

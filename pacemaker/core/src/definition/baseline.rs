@@ -1,0 +1,260 @@
+//! The comparison of any command: an application as it ran before, and as it will run when the command's job is done.
+
+use common::api::backups::BackupReason;
+use common::api::comparison::{Difference, Risk};
+use common::api::definitions::Stopped;
+use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber, WorkspaceStub};
+use common::job::{JobKind, StepName};
+use common::manifest::service::PARAMETERS;
+
+use super::compare::Effect;
+use super::define::{Define, Operation};
+use super::release_effects::{ReleaseChange, unpromoted};
+use super::risks::{endangered_data, opened_access, revived_secrets};
+use crate::command::Command;
+use crate::node_reports::NodeReports;
+use crate::records::applications::{Application, VersionGoal};
+use crate::records::definitions::{DataSource, Definition};
+use crate::records::users::Scope;
+use crate::state::State;
+
+/// An application before a change.
+#[derive(Debug)]
+pub struct Baseline {
+    workspace: WorkspaceStub,
+    name: ApplicationName,
+    running: Definition,
+    current: Option<VersionNumber>,
+    job: Option<JobId>,
+}
+
+impl Baseline {
+    /// Adds the applications that a command is about to change, unless `known` has them.
+    pub fn record(known: &mut Vec<Self>, state: &State, command: &Command) {
+        let names_of = |scope| {
+            let (workspace, name) = state.scope_names(scope);
+            workspace.zip(name)
+        };
+        let mut subjects = Vec::new();
+        if let Command::Once(once) = command {
+            return Self::record(known, state, &once.command);
+        } else if let Command::Deploy(deploy) = command {
+            subjects.push((deploy.workspace.clone(), deploy.spec.application.clone()));
+        } else if let Some(message) = command.rules().audit(state) {
+            subjects.extend(message.creates.or_else(|| names_of(message.scope)));
+        }
+        if let Command::Define(Define {
+            operation: Operation::Transfer(DataSource::Published(original)),
+            ..
+        }) = command
+        {
+            subjects.extend(names_of(Scope::Application(*original)));
+        }
+        for (workspace, name) in subjects {
+            if !known
+                .iter()
+                .any(|one| one.workspace == workspace && one.name.is_same(name.as_str()))
+            {
+                let (current, job) = state
+                    .deployed_to(&workspace, &name)
+                    .map(|one| (one.current, one.job))
+                    .unwrap_or_default();
+                known.push(Self {
+                    running: state.definition(&workspace, &name),
+                    workspace,
+                    name,
+                    current,
+                    job,
+                });
+            }
+        }
+    }
+
+    /// The effects of the commands that have been applied since.
+    #[must_use]
+    pub fn compare(&self, state: &State, reports: &NodeReports) -> Vec<Difference> {
+        let effects = match state.deployed_to(&self.workspace, &self.name) {
+            Some(application) => self.effects(state, application, reports),
+            None => self.running.differences(&Definition::default()),
+        };
+        let differences = effects.into_iter().map(
+            |Effect {
+                 part,
+                 name,
+                 text,
+                 risk,
+             }| Difference {
+                workspace: self.workspace.clone(),
+                application: self.name.clone(),
+                part,
+                name,
+                text,
+                risk,
+            },
+        );
+        differences.collect()
+    }
+
+    fn effects(
+        &self,
+        state: &State,
+        application: &Application,
+        reports: &NodeReports,
+    ) -> Vec<Effect> {
+        let job = state
+            .running_job(application)
+            .map(|record| &record.job)
+            .filter(|job| Some(job.id) != self.job);
+        let started = job.and_then(|job| application.versions.get(&job.version_number));
+        let switches =
+            job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Promote));
+        let next = started
+            .filter(|_| switches)
+            .or_else(|| application.current_version());
+        let mut wanted = next
+            .into_iter()
+            .fold(state.definition_of(application), Definition::rolled_back);
+        let notes = self.transfer_effects(state, application, &mut wanted);
+        let mut effects = self.running.differences(&wanted);
+        effects.extend(notes);
+        // The rules of commands apply at once, and stay if the release fails.
+        let meanwhile = Definition {
+            access: wanted.access.clone(),
+            ..self.running.clone()
+        };
+        effects.extend(super::operations::union(
+            opened_access(&self.running, &wanted),
+            opened_access(&self.running, &meanwhile),
+        ));
+        effects.extend(endangered_data(
+            &self.running,
+            &wanted,
+            &state.typed(application.id),
+        ));
+        let current = self
+            .current
+            .and_then(|number| application.versions.get(&number));
+        if let Some((current, next)) = current.zip(next) {
+            let change = ReleaseChange {
+                state,
+                application,
+                current,
+                next,
+            };
+            let starts = started.filter(|one| one.goal == VersionGoal::Running || switches);
+            effects.extend(revived_secrets(
+                application,
+                current,
+                starts.unwrap_or(next),
+            ));
+            effects.extend(change.written_files(&self.running, reports));
+            if switches {
+                effects.extend(change.switch_effects());
+            } else if job.is_some_and(|job| job.kind == JobKind::Deploy) {
+                effects.extend(started.map(unpromoted));
+            }
+        }
+        effects
+    }
+
+    /// Completes `wanted` with what follows a copy of data, and describes that copy.
+    fn transfer_effects(
+        &self,
+        state: &State,
+        application: &Application,
+        wanted: &mut Definition,
+    ) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        if state.is_being_published(application.id) {
+            wanted.domains.clear();
+            wanted.stopped = self.running.stopped.or(Some(Stopped::Background));
+            let copied = state.copied_services(application);
+            if !copied.is_empty() {
+                effects.push(Effect::note(
+                    "it stops while its data is copied, and requests wait",
+                    Some(Risk::RequestsWait),
+                ));
+            }
+            let others = wanted
+                .used_services()
+                .filter(|one| one.plugin.as_str() != PARAMETERS && !copied.contains(&one.name));
+            effects.extend(others.map(|one| {
+                Effect::note(
+                    format!("the data of `{}` cannot be copied", one.name),
+                    Some(Risk::LosesData),
+                )
+            }));
+            effects.extend(wanted.repository.iter().map(|_| {
+                Effect::note(
+                    "its repository stays connected to it, not to the copy",
+                    None,
+                )
+            }));
+        }
+        effects.extend(self.target_effects(state, application, wanted));
+        effects
+    }
+
+    /// The same for the application that gets the data.
+    fn target_effects(
+        &self,
+        state: &State,
+        application: &Application,
+        wanted: &mut Definition,
+    ) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        let Some(transfer) = state
+            .transfers
+            .get(&application.id)
+            .filter(|one| Some(one.job) != self.job)
+        else {
+            return effects;
+        };
+        wanted.stopped = transfer.on_success;
+        if let DataSource::Published(original) = transfer.source
+            && let Some(original) = state.applications.get(&original)
+        {
+            wanted.domains.extend(state.definition_of(original).domains);
+            if self.current.is_some() {
+                effects.push(Effect::note(
+                    "this replaces its release and its data, but not its access rules",
+                    Some(Risk::LosesData),
+                ));
+            }
+        }
+        if transfer.source == DataSource::FinalBackups {
+            let empty = wanted.used_services().filter(|one| {
+                one.has_data()
+                    && state
+                        .backup_for(application.id, &one.name, BackupReason::Deletion)
+                        .is_none()
+            });
+            effects.extend(empty.map(|one| {
+                Effect::note(
+                    format!("`{}` has no backup, and starts empty", one.name),
+                    Some(Risk::LosesData),
+                )
+            }));
+        }
+        let routes = wanted
+            .types()
+            .flat_map(|one| &one.rules.routes)
+            .filter_map(|route| Some((&route.path, route.application.as_ref()?)));
+        let dead = routes.filter(|(_, other)| state.deployed_to(&self.workspace, other).is_none());
+        effects.extend(dead.map(|(path, other)| {
+            Effect::note(
+                format!("{path} leads to `{other}`, which is not in this workspace"),
+                None,
+            )
+        }));
+        effects
+    }
+}
+
+impl State {
+    pub(super) fn is_being_published(&self, id: ApplicationId) -> bool {
+        self.transfers
+            .values()
+            .any(|one| one.source == DataSource::Published(id))
+    }
+}

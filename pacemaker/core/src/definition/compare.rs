@@ -1,0 +1,310 @@
+//! The differences between two definitions. Each becomes a list of named facts, and the lists are compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::comparison::{Part, Risk};
+use common::api::definitions::Stopped;
+use common::application::image::ImageSource;
+use common::application::{InstanceTypeSpec, Program, VersionSpec};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::records::definitions::{Code, Definition};
+use crate::records::rules::AccessRules;
+use crate::text::truncate;
+
+/// One effect of a change on one application.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Effect {
+    pub(super) part: Part,
+    pub(super) name: String,
+    pub(super) text: String,
+    pub(super) risk: Option<Risk>,
+}
+
+impl Effect {
+    /// An effect on files, data or requests.
+    pub(super) fn note(text: impl Into<String>, risk: Option<Risk>) -> Self {
+        Self {
+            part: Part::Other,
+            name: String::new(),
+            text: text.into(),
+            risk,
+        }
+    }
+}
+
+#[derive(Default, PartialEq)]
+struct Fact {
+    /// The values to compare, which may be secret.
+    values: Vec<Value>,
+    /// The value to show, if there is a short one that is not secret.
+    shown: Option<String>,
+}
+
+#[derive(Default)]
+struct Facts(BTreeMap<(Part, String), Fact>);
+
+impl Facts {
+    fn add(&mut self, part: Part, name: impl std::fmt::Display, value: impl Serialize) {
+        self.0
+            .entry((part, name.to_string()))
+            .or_default()
+            .values
+            .push(json!(value));
+    }
+
+    fn add_all(
+        &mut self,
+        part: Part,
+        all: impl IntoIterator<Item = (impl std::fmt::Display, impl Serialize)>,
+    ) {
+        for (name, value) in all {
+            self.add(part, name, value);
+        }
+    }
+
+    fn show(
+        &mut self,
+        part: Part,
+        all: impl IntoIterator<Item = (impl std::fmt::Display, impl std::fmt::Display)>,
+    ) {
+        for (name, value) in all {
+            self.0.entry((part, name.to_string())).or_default().shown = Some(value.to_string());
+        }
+    }
+
+    /// The facts of a definition. The details of its code are only listed as far as `other` has code and types too.
+    fn of(definition: &Definition, other: &Definition) -> Self {
+        let Definition {
+            code,
+            overrides,
+            variables,
+            quantities,
+            services,
+            keep,
+            domains,
+            access,
+            maintenance,
+            error_pages,
+            crons,
+            drains,
+            channels,
+            repository,
+            previews,
+            stopped,
+        } = definition;
+
+        let mut facts = Self::default();
+        for (of, values) in overrides {
+            facts.show(
+                Part::Override,
+                values
+                    .iter()
+                    .map(|(key, value)| (format!("{of}/{key}"), value)),
+            );
+        }
+        facts.add_all(Part::Variable, variables);
+        facts.show(Part::Quantity, quantities);
+        facts.add_all(
+            Part::Service,
+            services
+                .iter()
+                .chain(definition.used_services())
+                .map(|one| (&one.name, one)),
+        );
+        facts.add_all(Part::KeptPath, keep.iter().map(|path| (path, "command")));
+        facts.add_all(
+            Part::KeptPath,
+            definition.kept_paths().iter().map(|path| (path, "release")),
+        );
+        facts.add_all(Part::Domain, domains);
+        facts.add_access(access);
+        facts.add_all(
+            Part::Access,
+            maintenance.iter().map(|one| ("maintenance", one)),
+        );
+        facts.add_all(Part::ErrorPage, error_pages);
+        facts.add_all(Part::Cron, crons);
+        facts.add_all(Part::LogDrain, drains.iter().cloned());
+        facts.add_all(
+            Part::Channel,
+            channels.iter().map(|one| (&one.receiver, one)),
+        );
+        facts.add_all(
+            Part::Repository,
+            repository.iter().map(|one| (&one.url, one)),
+        );
+        facts.add_all(Part::Previews, &previews.variables);
+        facts.add_all(
+            Part::Previews,
+            previews.scrub.iter().map(|one| ("scrubbing command", one)),
+        );
+        let state = stopped.map_or("running", Stopped::describe);
+        facts.show(Part::State, [("", state)]);
+        if let Some(code) = code {
+            facts.add_code(code, other);
+        }
+        facts
+    }
+
+    fn add_access(
+        &mut self,
+        AccessRules {
+            networks,
+            passwords,
+            login,
+        }: &AccessRules,
+    ) {
+        self.add_all(
+            Part::Access,
+            networks.iter().map(|one| (format!("allow {one}"), ())),
+        );
+        self.add_all(
+            Part::Access,
+            passwords
+                .iter()
+                .map(|(user, signature)| (format!("password of {user}"), signature)),
+        );
+        self.add_all(Part::Access, login.then_some(("login", ())));
+    }
+
+    fn add_code(&mut self, code: &Code, other: &Definition) {
+        let Code {
+            manifest: _,
+            source: _,
+            package,
+            revision,
+            has_sandbox,
+            spec,
+            workspace_secrets,
+        } = code;
+        let VersionSpec {
+            application: _,
+            home,
+            keep: _,
+            logs,
+            prepare: _,
+            release: _,
+            instance_types,
+            services: _,
+        } = &**spec;
+        self.add(
+            Part::Code,
+            "",
+            (code.id(), package, has_sandbox, home, logs),
+        );
+        self.show(
+            Part::Code,
+            [(
+                "",
+                revision
+                    .as_ref()
+                    .map_or_else(|| code.id(), |one| format!("commit {:.8}", one.commit)),
+            )],
+        );
+        self.add_all(Part::InheritedVariable, workspace_secrets);
+        for spec in instance_types {
+            self.add_type(spec.clone(), other);
+        }
+    }
+
+    fn add_type(&mut self, mut spec: InstanceTypeSpec, other: &Definition) {
+        let name = spec.name.clone();
+        if let Program::Image(image) = &mut spec.runtime.program {
+            self.show(Part::Image, [(&name, &image.source)]);
+            self.add(Part::Image, &name, &image.source);
+            self.add_all(
+                Part::Volume,
+                image
+                    .volumes
+                    .drain(..)
+                    .map(|one| (format!("{name}:{}", one.path), one.name)),
+            );
+            image.source = ImageSource::Registry {
+                reference: String::new(),
+                digest: None,
+            };
+        }
+        self.add_all(
+            Part::Domain,
+            spec.hostnames.drain(..).map(|one| (one, &name)),
+        );
+        self.add_all(
+            Part::Cron,
+            spec.crons
+                .drain(..)
+                .map(|one| (format!("{name}/{}", one.name), one)),
+        );
+        if other.instance_type(&name).is_some() {
+            self.add_all(
+                Part::InheritedVariable,
+                std::mem::take(&mut spec.env)
+                    .into_iter()
+                    .map(|(key, value)| (key, (&name, value))),
+            );
+            (spec.quantity, spec.placement.node) = (0, None);
+            let keys = json!(spec);
+            let keys = keys
+                .as_object()
+                .into_iter()
+                .flatten()
+                .filter(|(_, value)| !value.is_null());
+            self.add_all(
+                Part::Process,
+                keys.map(|(key, value)| (format!("{name}/{key}"), value)),
+            );
+        }
+    }
+}
+
+fn label(part: Part, name: &str) -> String {
+    if name.is_empty() {
+        part.to_string()
+    } else {
+        format!("{part} `{name}`")
+    }
+}
+
+impl Definition {
+    /// Everything in which `wanted` differs.
+    pub(super) fn differences(&self, wanted: &Self) -> Vec<Effect> {
+        let (Facts(before), Facts(after)) = (Facts::of(self, wanted), Facts::of(wanted, self));
+        let keys: BTreeSet<_> = before
+            .keys()
+            .chain(after.keys())
+            .filter(|key| before.get(key) != after.get(key))
+            .collect();
+        let effects = keys.into_iter().map(|key| {
+            let change = match [&before, &after]
+                .map(|facts| facts.get(key).map(|fact| fact.shown.as_ref()))
+            {
+                [Some(Some(old)), Some(Some(new))] if old != new => format!("{old} → {new}"),
+                [None, Some(Some(new))] => new.clone(),
+                [None, _] => "added".to_owned(),
+                [_, None] => "removed".to_owned(),
+                [Some(_), Some(_)] => "changed".to_owned(),
+            };
+            let (part, name) = key.clone();
+            Effect {
+                text: format!("{}: {change}", label(part, &name)),
+                part,
+                name,
+                risk: None,
+            }
+        });
+        effects.collect()
+    }
+
+    /// The names of what a user has changed, for the audit log and the list of releases.
+    pub(super) fn summarize(&self, wanted: &Self) -> String {
+        let mut effects = self.differences(wanted);
+        effects.retain(|one| ![Part::Process, Part::InheritedVariable].contains(&one.part));
+        let labels: Vec<String> = effects
+            .iter()
+            .map(|one| label(one.part, &one.name))
+            .collect();
+        truncate(&format!("changed {}", labels.join(", ")), MESSAGE_MAX_BYTES)
+    }
+}

@@ -1,0 +1,202 @@
+//! Derives what runs from a definition: the manifest, then the overrides, services and kept paths.
+//!
+//! The proposer does this. Programs of different versions may read a manifest differently, so the log has the result.
+
+use common::application::image::{is_reference, repository};
+use common::application::keep::KeptPath;
+use common::application::{InstanceTypeSpec, VersionSpec};
+use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::manifest::overrides::{Overrides, canonical_key};
+use common::manifest::{self, CheckedManifest, Notice};
+use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
+
+use super::define::{Define, Operation};
+use super::invalid;
+use crate::records::definitions::Definition;
+use crate::records::outcome::{Rejection, RejectionCode};
+use crate::state::State;
+
+impl State {
+    /// The command that gives an application a definition. Images whose tags are new must still be pinned.
+    ///
+    /// # Errors
+    /// If the parts of the definition conflict.
+    pub fn define(
+        &self,
+        workspace: &WorkspaceStub,
+        name: &ApplicationName,
+        mut wanted: Definition,
+        operation: Operation,
+    ) -> Result<Define, Rejection> {
+        let before = self.definition(workspace, name);
+        let has_new_paths = wanted
+            .keep
+            .iter()
+            .any(|path| !before.keep.contains(path) && !path.is_in(before.kept_paths()));
+        let is_changed = has_new_paths
+            || (&wanted.code, &wanted.overrides, &wanted.services)
+                != (&before.code, &before.overrides, &before.services);
+        if is_changed && operation != Operation::Prepare {
+            self.compile(workspace, &mut wanted, before.kept_paths())?;
+        }
+        Ok(Define {
+            workspace: workspace.clone(),
+            application: name.clone(),
+            before: Box::new(before),
+            wanted: Box::new(wanted),
+            operation,
+            cron_key: None,
+        })
+    }
+
+    /// Only a deployment stops keeping a path, so those in `kept` stay.
+    fn compile(
+        &self,
+        workspace: &WorkspaceStub,
+        definition: &mut Definition,
+        kept: &[KeptPath],
+    ) -> Result<(), Rejection> {
+        let Some(code) = &mut definition.code else {
+            return Ok(());
+        };
+        let mut spec = read_manifest(&code.manifest, &definition.overrides)?.spec;
+        for new in &mut spec.instance_types {
+            if let Some(old) = code
+                .spec
+                .instance_types
+                .iter()
+                .find(|old| old.name == new.name)
+            {
+                new.pin_like(old);
+            }
+        }
+        if !spec.store_volumes() {
+            return Err(invalid("a service has the name that the volumes need"));
+        }
+        spec.add_services(&definition.services);
+        if code.spec.fetched_languages().next().is_some() {
+            self.fetch_missing_languages(&mut spec);
+        }
+        self.drop_hostnames(workspace, &mut spec);
+        spec.add_kept_paths(&[&code.spec.keep, kept, &definition.keep].concat())
+            .map_err(invalid)?;
+        *code.spec = spec;
+        Ok(())
+    }
+
+    /// Removes the manifest's hostnames and TCP ports in a workspace that allows none, so that one manifest works in all
+    /// workspaces. Those of a preview belong to the application that the pull request changes.
+    pub fn drop_hostnames(
+        &self,
+        workspace: &WorkspaceStub,
+        spec: &mut VersionSpec,
+    ) -> Option<Notice> {
+        let found = self.workspace_by_stub(workspace)?;
+        if !found.policy.forbids_domains && !found.tags.contains_key(PREVIEW_OF) {
+            return None;
+        }
+        let dropped: usize = spec
+            .instance_types
+            .iter_mut()
+            .map(|one| {
+                one.hostnames
+                    .drain(..)
+                    .count()
+                    .saturating_add(one.rules.tcp.drain(..).count())
+            })
+            .sum();
+        (dropped > 0 && found.policy.forbids_domains).then(|| Notice {
+        line: 1,
+        path: HOSTNAMES_KEY.to_owned(),
+        message: format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out"),
+    })
+    }
+}
+
+/// Reads a manifest that is valid by itself, with overrides.
+///
+/// # Errors
+/// If they do not fit it.
+pub fn read_manifest(text: &str, overrides: &Overrides) -> Result<CheckedManifest, Rejection> {
+    manifest::parse_with(text, overrides).map_err(|faults| {
+        let faults: Vec<String> = faults
+            .iter()
+            .map(|fault| format!("`{}`: {}", fault.path, fault.message))
+            .collect();
+        invalid(format!(
+            "the values of `pm set` do not fit the manifest: {}",
+            faults.join("; ")
+        ))
+    })
+}
+
+impl Definition {
+    /// Overrides a key of the manifest, or without a value, stops that.
+    ///
+    /// # Errors
+    /// If the key cannot be overridden, or the type does not exist.
+    pub fn set(
+        &mut self,
+        of: &InstanceTypeName,
+        key: &str,
+        value: Option<&str>,
+    ) -> Result<(), Rejection> {
+        let key = canonical_key(key, value.unwrap_or_default()).map_err(invalid)?;
+        if value.is_some() && !self.overrides.contains_key(of) {
+            self.check_type(of)?;
+        }
+        let values = self.overrides.entry(of.clone()).or_default();
+        match value {
+            Some(value) => values.insert(key, value.to_owned()),
+            None => values.remove(&key),
+        };
+        self.overrides.retain(|_, values| !values.is_empty());
+        Ok(())
+    }
+
+    pub(super) fn check_type(&self, name: &InstanceTypeName) -> Result<(), Rejection> {
+        if self.code.is_none() || self.instance_type(name).is_some() {
+            return Ok(());
+        }
+        let names: Vec<&str> = self.types().map(|one| one.name.as_str()).collect();
+        Err(RejectionCode::InstanceTypeNotFound.with(format!(
+            "there is no instance type `{name}`; the application has {}",
+            names.join(", ")
+        )))
+    }
+
+    /// The types that run the repository of an image, or else the only type with an image from a registry.
+    #[must_use]
+    pub fn types_for_image(&self, image: &str) -> Vec<InstanceTypeName> {
+        let mut all: Vec<_> = self
+            .types()
+            .filter_map(|one| Some((&one.name, one.image_reference()?)))
+            .collect();
+        if all.len() > 1 {
+            all.retain(|(_, known)| repository(known) == repository(image));
+        }
+        all.into_iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Replaces the image of a type, and nothing else.
+    ///
+    /// # Errors
+    /// If the name is not valid, or the type runs no image from a registry.
+    pub fn set_image(&mut self, of: &InstanceTypeName, image: &str) -> Result<(), Rejection> {
+        if !is_reference(image) {
+            return Err(invalid(format!(
+                "`{image:.100}` is not the name of an image"
+            )));
+        }
+        let refusal = || invalid(format!("`{of}` runs no image from a registry"));
+        let code = self.code.as_mut().ok_or_else(refusal)?;
+        code.manifest = manifest::with_image(&code.manifest, of, image).ok_or_else(refusal)?;
+        code.package = None;
+        code.spec
+            .instance_types
+            .iter_mut()
+            .filter(|one| one.name == *of)
+            .for_each(InstanceTypeSpec::unpin);
+        Ok(())
+    }
+}

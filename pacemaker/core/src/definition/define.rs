@@ -1,0 +1,225 @@
+//! The command that gives an application a whole definition, with a release if its processes change.
+
+use common::api::VersionState;
+use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
+use common::secret::Secret;
+use serde::{Deserialize, Serialize};
+
+use super::write::settings_of;
+use crate::applications::check_idle;
+use crate::applications::deploy::Deploy;
+use crate::applications::scale::Scale;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::records::applications::{Application, VersionGoal};
+use crate::records::definitions::{Code, DataSource, Definition, DefinitionUndo};
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Replaces the definition of an application, which need not exist yet. [`State::define`] prepares it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Define {
+    /// The workspace.
+    pub workspace: WorkspaceStub,
+    /// The application.
+    pub application: ApplicationName,
+    /// Fence: the definition that the new one was derived from.
+    pub before: Box<Definition>,
+    /// The new definition. A blank one removes an application that was never deployed.
+    pub wanted: Box<Definition>,
+    /// The operation that derived it.
+    pub operation: Operation,
+    /// As in [`Deploy`].
+    pub cron_key: Option<Secret>,
+}
+
+/// The operations that replace a definition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Operation {
+    /// A change by a user.
+    Edit,
+    /// The same in a release that starts next to the current one.
+    Try,
+    /// A change for the deployment that follows.
+    Prepare,
+    /// The code of this release runs with the current settings.
+    Reuse(VersionNumber),
+    /// A preview gets this definition from its original.
+    Follow(Box<Definition>),
+    /// A deployment that ends with a copy of data.
+    Transfer(DataSource),
+}
+
+impl LogCommand for Define {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::DEFINITIONS)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        AuditMessage::named(state, &self.workspace, &self.application, self.describe())
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let state = &*change.state;
+        let workspace = state.find_workspace(&self.workspace)?.id;
+        let existing = state.application_by_name(workspace, &self.application);
+        let application = existing.cloned().unwrap_or_else(|| {
+            Application::new(&state.counters, workspace, self.application.clone())
+        });
+        let (id, is_new) = (application.id, existing.is_none());
+        check_idle(&application)?;
+        application.check_scrubbed()?;
+        if state.definition_of(&application) != *self.before {
+            return Err(stale(format!(
+                "`{}` was changed at the same time: try again",
+                self.application
+            )));
+        }
+        let defined = state.defined(application, &self.wanted, change.by.as_deref())?;
+        if let Operation::Transfer(source) = self.operation {
+            state.check_transfer(&defined, source)?;
+        }
+        let outcome = match &self.wanted.code {
+            Some(code) if self.needs_release() => self.release(change, code)?,
+            Some(_) => Scale {
+                application: id,
+                quantities: self.wanted.quantities.clone(),
+            }
+            .apply(change)?,
+            None if defined.versions.is_empty() && *self.wanted == Definition::default() => {
+                change.remove_application(id);
+                return Ok(Outcome::Done);
+            }
+            None if is_new => {
+                change.add_application(defined.clone());
+                Outcome::Done
+            }
+            None => Outcome::Done,
+        };
+        if let Outcome::Job { job, .. } = outcome
+            && self.before.code.is_some()
+            && let Some(record) = change.job(job)
+        {
+            record.undo = Some(Box::new(DefinitionUndo {
+                services: self.before.services.clone(),
+                keep: self.before.keep.clone(),
+                followed: defined.followed.clone(),
+            }));
+        }
+        change.write_definition(defined, &self.before, &self.wanted);
+        match &self.operation {
+            Operation::Edit | Operation::Try | Operation::Prepare | Operation::Reuse(_) => {}
+            Operation::Follow(original) => change.record_followed(id, (**original).clone()),
+            Operation::Transfer(source) => change.begin_transfer(id, *source, self.before.stopped),
+        }
+        Ok(outcome)
+    }
+}
+
+impl Define {
+    fn needs_release(&self) -> bool {
+        let (before, wanted) = (&self.before, &self.wanted);
+        matches!(self.operation, Operation::Reuse(_) | Operation::Transfer(_))
+            || (&before.code, &before.variables, &before.overrides)
+                != (&wanted.code, &wanted.variables, &wanted.overrides)
+    }
+
+    fn describe(&self) -> String {
+        match &self.operation {
+            Operation::Edit | Operation::Try | Operation::Prepare => {
+                self.before.summarize(&self.wanted)
+            }
+            Operation::Reuse(release) => {
+                format!("ran the code of release {release} with the current settings")
+            }
+            Operation::Follow(_) => "followed its original".to_owned(),
+            Operation::Transfer(DataSource::Published(_)) => {
+                "published it from another workspace".to_owned()
+            }
+            Operation::Transfer(DataSource::Previewed(_)) => {
+                "copied the data of its original".to_owned()
+            }
+            Operation::Transfer(DataSource::FinalBackups) => super::deleted::UNDELETED.to_owned(),
+        }
+    }
+
+    fn deployment(&self, code: &Code) -> Deploy {
+        let mut spec = code.spec.clone();
+        for one in &mut spec.instance_types {
+            let quantity = self
+                .wanted
+                .quantities
+                .get(&one.name)
+                .copied()
+                .unwrap_or(one.quantity);
+            one.quantity = one
+                .scale
+                .as_ref()
+                .map_or(quantity, |scale| scale.clamp_quantity(quantity));
+        }
+        Deploy {
+            workspace: self.workspace.clone(),
+            spec,
+            manifest: code.manifest.clone(),
+            source: code.source.digest.clone(),
+            promote: self.operation != Operation::Try,
+            cron_key: self.cron_key.clone(),
+            revision: code.revision.clone(),
+            package: code.package.as_ref().map(|package| package.digest.clone()),
+            origin: None,
+            settings_of: None,
+        }
+    }
+
+    fn release(&self, change: &mut Transition<'_>, code: &Code) -> Result<Outcome, Rejection> {
+        let settings = settings_of(&self.wanted.variables)?;
+        let outcome = self.deployment(code).apply(change)?;
+        if let Outcome::Job {
+            application,
+            version: number,
+            ..
+        } = outcome
+            && let Some(application) = change.application(application)
+        {
+            let mut earlier = application
+                .versions
+                .range(..number)
+                .map(|(_, version)| version);
+            let repeated = earlier.rfind(|one| {
+                code.package.is_some()
+                    && (&one.package, &one.manifest) == (&code.package, &code.manifest)
+            });
+            let repeats = repeated.map(|one| one.repeats.unwrap_or(one.number));
+            let is_current = self
+                .before
+                .code
+                .as_ref()
+                .is_some_and(|before| before.package == code.package);
+            let mut has_run = self.operation == Operation::Edit
+                && !is_current
+                && repeated.is_some_and(|one| !one.is_untried);
+            if let Operation::Reuse(release) = self.operation
+                && let Some(reused) = application.versions.get_mut(&release)
+            {
+                has_run = !reused.is_untried;
+                // The new release takes the place of one that ran for a test.
+                if !has_run
+                    && reused.goal == VersionGoal::Running
+                    && application.rules.trial.is_none()
+                {
+                    (reused.goal, reused.state) = (VersionGoal::Registered, VersionState::Ready);
+                }
+            }
+            if let Some(version) = application.versions.get_mut(&number) {
+                version.settings = settings;
+                version.overrides.clone_from(&self.wanted.overrides);
+                version.repeats = repeats;
+                version.change = Some(self.describe());
+                version.has_sandbox = code.has_sandbox || repeats.is_none();
+                // As in a rollback, older migrations must not run on newer data.
+                version.is_released = has_run;
+            }
+        }
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,376 @@
+//! Converts between definitions and the documents of `pm export` and `pm apply`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::applications::SuggestedService;
+use common::api::definitions::Stopped;
+use common::api::documents::{ApplicationDocument, ServiceDocument};
+use common::application::{CronKey, CronSpec, InstanceTypeSpec, ServiceSpec};
+use common::id::ServiceName;
+use common::manifest::added_cron::NewCron;
+use common::manifest::service::{ATTACHED, FILESYSTEM, PARAMETERS};
+use common::secret::Hidden;
+
+use super::operations::{merge, union};
+use super::{invalid, is_secret};
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::records::definitions::{Code, Definition, Previews, Variables};
+use crate::records::outcome::Rejection;
+use crate::records::rules::AccessRules;
+use crate::records::settings::Value;
+use crate::text::truncate;
+
+/// The treatment of what a document does not mention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unmentioned {
+    /// It stays.
+    Keep,
+    /// It is removed.
+    Prune,
+}
+
+impl Definition {
+    /// The definition without its secrets.
+    #[must_use]
+    pub fn export(self) -> ApplicationDocument {
+        let images = self
+            .types()
+            .filter_map(|one| Some((one.name.clone(), one.image_reference()?.to_owned())))
+            .collect();
+        let Self {
+            code,
+            overrides,
+            variables,
+            quantities,
+            services,
+            keep,
+            domains,
+            access,
+            // It lasts minutes, so a file should neither begin nor end it.
+            maintenance: _,
+            error_pages,
+            crons,
+            drains,
+            channels,
+            repository,
+            previews,
+            stopped,
+        } = self;
+        let (variables, secrets) = export_variables(variables);
+        let (preview_variables, preview_secrets) = export_variables(previews.variables);
+        ApplicationDocument {
+            code: code.as_ref().map(Code::id),
+            images,
+            set: overrides,
+            variables,
+            secrets,
+            quantities,
+            services: services
+                .iter()
+                .map(|one| (one.name.clone(), export_service(one)))
+                .collect(),
+            keep,
+            domains,
+            allow: access.networks,
+            login: access.login.then_some(true),
+            passwords: access.passwords.into_keys().collect(),
+            error_pages,
+            crons: crons
+                .iter()
+                .map(|(key, spec)| export_cron(key, spec))
+                .collect(),
+            log_drains: drains.into_iter().map(|(receiver, _)| receiver).collect(),
+            channels: channels.into_iter().map(|one| one.receiver).collect(),
+            repository: repository.map(|one| one.url),
+            preview_variables,
+            preview_secrets,
+            preview_scrub: previews.scrub,
+            stopped: stopped.filter(|one| *one <= Stopped::Background),
+        }
+    }
+
+    /// The definition that a document asks for. The caller has looked up its code.
+    ///
+    /// # Errors
+    /// If a value is not valid, or the document names a secret that the application lacks.
+    pub fn applied(
+        mut self,
+        document: ApplicationDocument,
+        unmentioned: Unmentioned,
+    ) -> Result<Self, Rejection> {
+        self.check_document(&document)?;
+        let mut crons = BTreeMap::new();
+        for cron in &document.crons {
+            crons.extend([self.import_cron(cron)?]);
+        }
+        let (mut set, known) = (Self::default(), self.clone());
+        for (of, values) in &document.set {
+            values
+                .iter()
+                .try_for_each(|(key, value)| set.set(of, key, Some(value)))?;
+        }
+        if unmentioned == Unmentioned::Prune {
+            self = self.pruned(&document);
+        }
+        for (of, values) in set.overrides {
+            self.overrides.entry(of).or_default().extend(values);
+        }
+        for (of, image) in &document.images {
+            if known
+                .instance_type(of)
+                .and_then(InstanceTypeSpec::image_reference)
+                != Some(image)
+            {
+                self.set_image(of, image)?;
+            }
+        }
+        for (name, service) in document.services {
+            self.import_service(name, service)?;
+        }
+        Ok(Self {
+            code: self.code,
+            overrides: self.overrides,
+            variables: import_variables(self.variables, document.variables),
+            quantities: merge(self.quantities, document.quantities),
+            services: self.services,
+            keep: union(self.keep, document.keep),
+            domains: merge(self.domains, document.domains),
+            access: AccessRules {
+                networks: union(self.access.networks, document.allow),
+                passwords: self.access.passwords,
+                login: document.login.unwrap_or(self.access.login),
+            },
+            maintenance: self.maintenance,
+            error_pages: merge(self.error_pages, document.error_pages),
+            crons: merge(self.crons, crons),
+            drains: self.drains,
+            channels: self.channels,
+            repository: self.repository,
+            previews: Previews {
+                variables: import_variables(self.previews.variables, document.preview_variables),
+                scrub: document.preview_scrub.or(self.previews.scrub),
+            },
+            stopped: document.stopped.or(self.stopped),
+        })
+    }
+
+    /// Only what a document cannot contain, as far as it names that.
+    fn pruned(mut self, document: &ApplicationDocument) -> Self {
+        self.variables
+            .retain(|key, _| document.secrets.contains(key));
+        self.previews
+            .variables
+            .retain(|key, _| document.preview_secrets.contains(key));
+        self.services
+            .retain(|one| document.services.contains_key(&one.name));
+        self.access
+            .passwords
+            .retain(|user, _| document.passwords.contains(user));
+        self.drains
+            .retain(|(receiver, _)| document.log_drains.contains(receiver));
+        self.channels
+            .retain(|one| document.channels.contains(&one.receiver));
+        Self {
+            code: self.code,
+            overrides: BTreeMap::new(),
+            variables: self.variables,
+            quantities: self.quantities,
+            services: self.services,
+            keep: Vec::new(),
+            domains: BTreeMap::new(),
+            access: AccessRules {
+                networks: Vec::new(),
+                passwords: self.access.passwords,
+                login: false,
+            },
+            maintenance: self.maintenance,
+            error_pages: BTreeMap::new(),
+            crons: BTreeMap::new(),
+            drains: self.drains,
+            channels: self.channels,
+            repository: self.repository.filter(|_| document.repository.is_some()),
+            previews: Previews {
+                variables: self.previews.variables,
+                scrub: None,
+            },
+            stopped: None,
+        }
+    }
+
+    fn check_document(&self, document: &ApplicationDocument) -> Result<(), Rejection> {
+        if document.stopped > Some(Stopped::Background) {
+            return Err(invalid("`stopped` is either `all` or `background`"));
+        }
+        if let Some(name) = document
+            .variables
+            .keys()
+            .find(|key| matches!(self.variables.get(*key), Some(Value::Secret(_))))
+        {
+            return Err(invalid(format!(
+                "`{name}` is a secret: list it under `secrets`, or unset it first"
+            )));
+        }
+        let domains = document
+            .domains
+            .iter()
+            .filter(|(name, one)| self.domains.get(name) != Some(one));
+        let types = document
+            .set
+            .keys()
+            .filter(|of| !self.overrides.contains_key(of));
+        types
+            .chain(document.quantities.keys())
+            .chain(domains.map(|(_, one)| &one.instance_type))
+            .try_for_each(|of| self.check_type(of))?;
+        let own = self.clone().export();
+        let repository = BTreeSet::from_iter(document.repository.clone());
+        let named = [
+            (
+                &document.secrets,
+                self.variables.keys().cloned().collect(),
+                "env set",
+            ),
+            (
+                &document.preview_secrets,
+                self.previews.variables.keys().cloned().collect(),
+                "repository previews",
+            ),
+            (&document.passwords, own.passwords, "route access password"),
+            (&document.log_drains, own.log_drains, "app log-drain add"),
+            (&document.channels, own.channels, "notify add"),
+            (
+                &repository,
+                BTreeSet::from_iter(own.repository),
+                "repository connect",
+            ),
+        ];
+        let missing = named.iter().flat_map(|(wanted, known, verb)| {
+            wanted
+                .difference(known)
+                .map(move |name| format!("`{name}` (`pm {verb}`)"))
+        });
+        let missing = missing.collect::<Vec<_>>().join(", ");
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(invalid(truncate(
+            &format!("the file has no secrets, so add these first, or leave them out: {missing}"),
+            MESSAGE_MAX_BYTES,
+        )))
+    }
+
+    fn import_service(
+        &mut self,
+        name: ServiceName,
+        document: ServiceDocument,
+    ) -> Result<(), Rejection> {
+        let env = document
+            .env
+            .iter()
+            .map(|(name, template)| (name.to_string(), template.clone()))
+            .collect();
+        match self.services.iter_mut().find(|one| one.name == name) {
+            Some(known) if export_service(known) == document => {}
+            Some(known) if known.plugin == document.plugin => known.env = env,
+            Some(known) => {
+                return Err(invalid(format!(
+                    "`{name}` is a `{}`: choose another name for the new service",
+                    known.plugin
+                )));
+            }
+            None if [ATTACHED, PARAMETERS, FILESYSTEM].contains(&document.plugin.as_str()) => {
+                return Err(invalid(format!(
+                    "a file cannot add `{name}`: use `pm service attach`, `pm keep` or the manifest"
+                )));
+            }
+            None => self.services.push(ServiceSpec {
+                name,
+                plugin: document.plugin,
+                parameters: Hidden::default(),
+                env,
+                extensions: Vec::new(),
+                standby: false,
+            }),
+        }
+        Ok(())
+    }
+
+    fn import_cron(&self, cron: &NewCron) -> Result<(CronKey, CronSpec), Rejection> {
+        if let Some((key, spec)) = self
+            .crons
+            .iter()
+            .find(|(key, spec)| export_cron(key, spec) == *cron)
+        {
+            return Ok((key.clone(), spec.clone()));
+        }
+        let refusal = |reason: &str| invalid(format!("cron `{:.64}`: {reason}", cron.name));
+        let spec = cron.spec().map_err(|error| refusal(&error.to_string()))?;
+        if spec.uri.ends_with(HIDDEN_QUERY) {
+            return Err(refusal(
+                "write the query of its `uri`, which is not exported",
+            ));
+        }
+        let instance_type = cron
+            .instance_type
+            .clone()
+            .ok_or_else(|| refusal("`instance_type` is missing"))?;
+        self.check_type(&instance_type)?;
+        Ok((
+            CronKey {
+                instance_type,
+                name: spec.name.clone(),
+            },
+            spec,
+        ))
+    }
+}
+
+/// The replacement for the query of a cron, which may contain a key.
+const HIDDEN_QUERY: &str = "?...";
+
+fn export_cron(key: &CronKey, spec: &CronSpec) -> NewCron {
+    let uri = spec.uri.split_once('?').map_or_else(
+        || spec.uri.clone(),
+        |(path, _)| format!("{path}{HIDDEN_QUERY}"),
+    );
+    NewCron {
+        name: key.name.to_string(),
+        runspec: spec.runspec.to_string(),
+        uri: spec.command.is_none().then_some(uri),
+        command: spec.command.clone(),
+        instance_type: Some(key.instance_type.clone()),
+        timezone: Some(spec.timezone.to_string()),
+        timeout: Some(spec.timeout.to_string()),
+    }
+}
+
+fn export_service(service: &ServiceSpec) -> ServiceDocument {
+    let SuggestedService {
+        name: _,
+        plugin,
+        env,
+    } = service.into();
+    ServiceDocument { plugin, env }
+}
+
+/// The plain values, and the names of the others.
+fn export_variables(all: Variables) -> (BTreeMap<String, String>, BTreeSet<String>) {
+    let (mut plain, mut secrets) = (BTreeMap::new(), BTreeSet::new());
+    for (key, value) in all {
+        match (is_secret(&key, &value), value) {
+            (false, Value::Plain(text)) => plain.extend([(key, text)]),
+            _ => secrets.extend([key]),
+        }
+    }
+    (plain, secrets)
+}
+
+fn import_variables(known: Variables, plain: BTreeMap<String, String>) -> Variables {
+    merge(
+        known,
+        plain
+            .into_iter()
+            .map(|(key, text)| (key, Value::Plain(text)))
+            .collect(),
+    )
+}

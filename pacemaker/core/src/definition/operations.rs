@@ -1,0 +1,235 @@
+//! The operations on a definition. None uses `..`, so each must say what it does with a new field.
+
+use std::collections::BTreeMap;
+
+use common::application::ServiceSpec;
+use common::id::HostPattern;
+use common::manifest::service::ATTACHED;
+
+use super::{variable_name, variables_of};
+use crate::records::applications::Version;
+use crate::records::definitions::{Definition, Previews, Variables};
+use crate::records::rules::AccessRules;
+
+impl Definition {
+    /// The definition with another of its releases, as that ran.
+    #[must_use]
+    pub fn rolled_back(self, release: &Version) -> Self {
+        Self {
+            code: Some(release.code()),
+            overrides: release.overrides.clone(),
+            variables: variables_of(&release.settings),
+            quantities: release.quantities.clone(),
+            services: self.services,
+            keep: self.keep,
+            domains: self.domains,
+            access: self.access,
+            maintenance: self.maintenance,
+            error_pages: self.error_pages,
+            crons: self.crons,
+            drains: self.drains,
+            channels: self.channels,
+            repository: self.repository,
+            previews: self.previews,
+            stopped: self.stopped,
+        }
+    }
+
+    /// The definition that is ready for the code of another workspace, which an ordinary deployment then brings.
+    #[must_use]
+    pub fn promoted(self, original: Self) -> Self {
+        let is_new = self.code.is_none();
+        Self {
+            code: self.code,
+            overrides: if is_new {
+                merge(original.overrides, self.overrides)
+            } else {
+                self.overrides
+            },
+            variables: self.variables,
+            quantities: self.quantities,
+            services: if is_new {
+                add_services(self.services, original.services)
+            } else {
+                self.services
+            },
+            keep: union(self.keep, original.keep),
+            domains: self.domains,
+            access: self.access,
+            maintenance: self.maintenance,
+            error_pages: self.error_pages,
+            crons: self.crons,
+            drains: self.drains,
+            channels: self.channels,
+            repository: self.repository,
+            previews: self.previews,
+            stopped: self.stopped,
+        }
+    }
+
+    /// The definition after `original` was published over it. Its own settings win.
+    #[must_use]
+    pub fn published(self, original: Self) -> Self {
+        let has_rules = self.code.is_some() || self.access != AccessRules::default();
+        Self {
+            code: original.code,
+            overrides: merge(original.overrides, self.overrides),
+            variables: merge_variables(original.variables, self.variables),
+            quantities: merge(original.quantities, self.quantities),
+            services: add_services(self.services, original.services),
+            keep: union(self.keep, original.keep),
+            // The original's follow when the data is complete.
+            domains: self.domains,
+            access: if has_rules {
+                self.access
+            } else {
+                original.access
+            },
+            maintenance: self.maintenance,
+            error_pages: merge(original.error_pages, self.error_pages),
+            crons: merge(original.crons, self.crons),
+            drains: union(self.drains, original.drains),
+            channels: union(self.channels, original.channels),
+            // A push must not reach the published application unreviewed.
+            repository: self.repository,
+            previews: self.previews,
+            stopped: None,
+        }
+    }
+
+    /// The definition that previews get from their original.
+    #[must_use]
+    pub fn previewed(self) -> Self {
+        let is_private = self.repository.is_some_and(|one| one.has_private_previews);
+        Self {
+            code: None,
+            overrides: self.overrides,
+            variables: merge_variables(self.variables, self.previews.variables),
+            quantities: BTreeMap::new(),
+            services: add_services(Vec::new(), self.services),
+            keep: self.keep,
+            domains: BTreeMap::new(),
+            access: AccessRules {
+                login: self.access.login || is_private,
+                ..self.access
+            },
+            maintenance: None,
+            error_pages: self.error_pages,
+            crons: BTreeMap::new(),
+            drains: Vec::new(),
+            channels: Vec::new(),
+            repository: None,
+            previews: Previews::default(),
+            stopped: None,
+        }
+    }
+
+    /// A preview after what it gets from its original has changed. Its own changes win.
+    #[must_use]
+    pub fn following(self, old: &Self, new: Self) -> Self {
+        let AccessRules {
+            networks,
+            passwords,
+            login,
+        } = self.access;
+        Self {
+            code: self.code,
+            overrides: follow_each(self.overrides, &old.overrides, new.overrides),
+            variables: follow_each(self.variables, &old.variables, new.variables),
+            quantities: self.quantities,
+            services: add_services(self.services, new.services),
+            keep: union(self.keep, new.keep),
+            domains: self.domains,
+            access: AccessRules {
+                networks: if networks == old.access.networks {
+                    new.access.networks
+                } else {
+                    networks
+                },
+                passwords: follow_each(passwords, &old.access.passwords, new.access.passwords),
+                login: if login == old.access.login {
+                    new.access.login
+                } else {
+                    login
+                },
+            },
+            maintenance: self.maintenance,
+            error_pages: follow_each(self.error_pages, &old.error_pages, new.error_pages),
+            crons: self.crons,
+            drains: self.drains,
+            channels: self.channels,
+            repository: self.repository,
+            previews: self.previews,
+            stopped: self.stopped,
+        }
+    }
+
+    /// The definition with which a deleted application comes back.
+    #[must_use]
+    pub fn undeleted(self, is_free: impl Fn(&HostPattern) -> bool) -> Self {
+        Self {
+            code: self.code,
+            overrides: self.overrides,
+            variables: self.variables,
+            quantities: self.quantities,
+            services: add_services(Vec::new(), self.services),
+            keep: self.keep,
+            domains: self
+                .domains
+                .into_iter()
+                .filter(|(name, _)| is_free(name))
+                .collect(),
+            access: self.access,
+            maintenance: self.maintenance,
+            error_pages: self.error_pages,
+            crons: self.crons,
+            drains: self.drains,
+            channels: self.channels,
+            repository: self.repository,
+            previews: self.previews,
+            stopped: self.stopped,
+        }
+    }
+}
+
+pub(super) fn merge<K: Ord, V>(
+    mut weaker: BTreeMap<K, V>,
+    stronger: BTreeMap<K, V>,
+) -> BTreeMap<K, V> {
+    weaker.extend(stronger);
+    weaker
+}
+
+/// A variable also replaces those of the same name that are limited to a type, which would override it.
+fn merge_variables(mut weaker: Variables, stronger: Variables) -> Variables {
+    weaker.retain(|key, _| {
+        stronger
+            .keys()
+            .all(|other| variable_name(other) != variable_name(key))
+    });
+    merge(weaker, stronger)
+}
+
+pub(super) fn union<T: PartialEq>(mut own: Vec<T>, mut others: Vec<T>) -> Vec<T> {
+    others.retain(|one| !own.contains(one));
+    own.extend(others);
+    own
+}
+
+/// Leaves out the services of other applications, because using one needs a role for its owner.
+fn add_services(own: Vec<ServiceSpec>, mut others: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
+    others.retain(|one| {
+        one.plugin.as_str() != ATTACHED && own.iter().all(|known| known.name != one.name)
+    });
+    union(own, others)
+}
+
+fn follow_each<K: Ord, V: PartialEq>(
+    mut own: BTreeMap<K, V>,
+    old: &BTreeMap<K, V>,
+    mut new: BTreeMap<K, V>,
+) -> BTreeMap<K, V> {
+    new.retain(|key, _| own.get(key) == old.get(key));
+    own.retain(|key, value| old.get(key) != Some(value));
+    merge(new, own)
+}

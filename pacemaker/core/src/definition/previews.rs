@@ -1,0 +1,210 @@
+//! Previews follow their original, and may start with a scrubbed copy of its data.
+//!
+//! The copy is made for a release with the original's code, in which the scrubbing command runs. The branch is deployed
+//! over that, so its release commands migrate realistic data.
+
+use std::collections::BTreeMap;
+
+use common::api::definitions::Stopped;
+use common::application::{ReleaseSpec, ShellScript};
+use common::id::{ApplicationId, JobId, WorkspaceId, WorkspaceStub};
+use common::job::StepName;
+use common::manifest::service::PARAMETERS;
+use common::protocol::ProtocolVersion;
+use common::settings::VariableName;
+use common::time::Span;
+use common::workspace::{PREVIEW_OF, Workspace};
+
+use super::define::{Define, Operation};
+use super::{invalid, variable_name};
+use crate::jobs::waiting_step;
+use crate::records::applications::{Application, VersionTarget};
+use crate::records::definitions::{DataSource, Definition};
+use crate::records::outcome::Rejection;
+use crate::state::State;
+use crate::transition::Transition;
+
+/// The time limit of a scrubbing command, which may rewrite large tables.
+const SCRUB_TIMEOUT: Span = Span::seconds(3600);
+
+impl State {
+    /// The workspace whose variables, policy and limits apply to an application: for a preview, its original's.
+    #[must_use]
+    pub fn home_workspace(&self, application: &Application) -> Option<&Workspace> {
+        self.workspaces.get(&self.home_of(application.workspace))
+    }
+
+    pub(crate) fn home_of(&self, workspace: WorkspaceId) -> WorkspaceId {
+        let tag = self
+            .workspaces
+            .get(&workspace)
+            .and_then(|one| one.tags.get(PREVIEW_OF)?.as_u64());
+        let original = tag.and_then(|id| self.applications.get(&ApplicationId(id)));
+        original
+            .filter(|_| self.protocol >= ProtocolVersion::FOURTH)
+            .map_or(workspace, |one| one.workspace)
+    }
+
+    /// The idle previews whose originals have changed, each with its workspace.
+    #[must_use]
+    pub fn outdated_previews(&self) -> Vec<(ApplicationId, WorkspaceStub)> {
+        let all = self.applications.values().filter(|one| {
+            self.protocol >= ProtocolVersion::FOURTH && one.current.is_some() && one.job.is_none()
+        });
+        let outdated = all.filter_map(|preview| {
+            let original = self
+                .preview_source(preview)
+                .filter(|one| one.name == preview.name && one.repository.is_some())?;
+            let is_outdated =
+                preview.followed.as_deref() != Some(&self.definition_of(original).previewed());
+            is_outdated.then_some((original.id, self.stub_of(preview.workspace).ok()?))
+        });
+        outdated.collect()
+    }
+
+    /// The command that creates the preview in a workspace, or brings it up to date.
+    ///
+    /// # Errors
+    /// If the original's settings do not fit the branch, or its data cannot be copied safely.
+    pub fn define_preview(
+        &self,
+        original: ApplicationId,
+        workspace: &WorkspaceStub,
+    ) -> Result<Define, Rejection> {
+        let application = self.find_application(original)?;
+        let (name, definition) = (&application.name, self.definition_of(application));
+        let preview = self.deployed_to(workspace, name);
+        let old = preview
+            .and_then(|one| one.followed.clone())
+            .unwrap_or_default();
+        let new = definition.clone().previewed();
+        let mut wanted = self
+            .definition(workspace, name)
+            .following(&old, new.clone());
+        let is_new = preview.is_none_or(|one| one.versions.is_empty());
+        if is_new
+            && definition.previews.scrub.is_some()
+            && !self.copied_services(application).is_empty()
+        {
+            self.check_scrub(application, &definition)?;
+            wanted.code = definition.code;
+            return self.define(
+                workspace,
+                name,
+                wanted,
+                Operation::Transfer(DataSource::Previewed(original)),
+            );
+        }
+        self.define(workspace, name, wanted, Operation::Follow(Box::new(new)))
+    }
+
+    /// Refuses a scrubbing command that would evidently reach live data instead of the copy.
+    ///
+    /// # Errors
+    /// Names the variable or service that leads there.
+    pub fn check_scrub(
+        &self,
+        application: &Application,
+        definition: &Definition,
+    ) -> Result<(), Rejection> {
+        let of_services = self.service_variables(application, application.current_version());
+        let settings = definition.variables.keys().map(|key| variable_name(key));
+        let inherited = definition
+            .types()
+            .flat_map(|one| one.env.keys())
+            .map(String::as_str);
+        let secrets = definition
+            .code
+            .iter()
+            .flat_map(|code| code.workspace_secrets.keys())
+            .map(VariableName::as_str);
+        let variable = settings
+            .chain(inherited)
+            .chain(secrets)
+            .filter(|name| {
+                definition
+                    .previews
+                    .variables
+                    .get(*name)
+                    .is_none_or(|own| Some(own) == definition.variables.get(*name))
+            })
+            .find(|name| *name == "DATABASE_URL" || of_services.contains_key(*name));
+        let reason = if let Some(name) = variable {
+            format!(
+                "`{name}`: give previews their own with `pm repository previews {} {name}`",
+                self.typed(application.id)
+            )
+        } else if let Some(service) = definition
+            .used_services()
+            .find(|one| one.plugin.as_str() == PARAMETERS)
+        {
+            format!("the outside service `{}`", service.name)
+        } else {
+            return Ok(());
+        };
+        Err(invalid(format!(
+            "the scrubbing command could reach live data through {reason}"
+        )))
+    }
+}
+
+impl Transition<'_> {
+    pub(super) fn record_followed(&mut self, id: ApplicationId, original: Definition) {
+        if let Some(application) = self.application(id) {
+            application.followed = Some(Box::new(original));
+        }
+    }
+
+    /// Makes the scrubbing command the release command of a job, and its next step.
+    pub(super) fn begin_scrubbing(
+        &mut self,
+        job: JobId,
+        original: ApplicationId,
+    ) -> Result<(), Rejection> {
+        let command = self
+            .state
+            .find_application(original)?
+            .previews
+            .scrub
+            .clone();
+        let command =
+            command.ok_or_else(|| invalid("previews no longer get a copy of the data"))?;
+        if let Some(version) = self
+            .target_of(job)
+            .and_then(|(id, number)| self.version(id, number))
+        {
+            version.spec.release = Some(ReleaseSpec {
+                script: ShellScript {
+                    commands: vec![command],
+                },
+                instance_type: version.release_type().map(|one| one.name.clone()),
+                timeout: SCRUB_TIMEOUT,
+                env: BTreeMap::new(),
+            });
+        }
+        if let Some(record) = self.job(job) {
+            record.job.steps.push(waiting_step(StepName::Release));
+        }
+        Ok(())
+    }
+
+    /// Lets a preview run if the release command that has just succeeded was its scrubbing command.
+    pub(crate) fn end_scrubbing(
+        &mut self,
+        VersionTarget {
+            application: id,
+            version,
+        }: VersionTarget,
+    ) {
+        let application = self.state.applications.get(&id);
+        if application.is_some_and(|one| {
+            one.stopped == Some(Stopped::Unscrubbed) && one.current == Some(version)
+        }) {
+            self.set_stopped(id, None);
+            // It must not run again with other settings.
+            if let Some(version) = self.version(id, version) {
+                version.spec.release = None;
+            }
+        }
+    }
+}

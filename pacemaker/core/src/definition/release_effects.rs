@@ -1,0 +1,159 @@
+//! The effects of replacing instances, which no definition shows: on requests, and on the files that they have written.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::comparison::Risk;
+use common::id::InstanceTypeName;
+use common::size::ByteSize;
+
+use super::compare::Effect;
+use super::risks::argument;
+use crate::node_reports::NodeReports;
+use crate::records::applications::{Application, Version};
+use crate::records::definitions::Definition;
+use crate::state::State;
+
+pub(super) fn unpromoted(version: &Version) -> Effect {
+    let text = if version
+        .spec
+        .instance_types
+        .iter()
+        .any(|one| one.exclusive && one.is_public())
+    {
+        "the new release answers no requests until it is promoted, because it keeps files or is exclusive"
+    } else {
+        "the new release starts next to the current one, which stays as it is"
+    };
+    Effect::note(text, None)
+}
+
+/// The current release of an application and the next one, which may be the same.
+pub(super) struct ReleaseChange<'a> {
+    pub(super) state: &'a State,
+    pub(super) application: &'a Application,
+    pub(super) current: &'a Version,
+    pub(super) next: &'a Version,
+}
+
+impl ReleaseChange<'_> {
+    pub(super) fn switch_effects(&self) -> Vec<Effect> {
+        let Self {
+            state,
+            application,
+            current,
+            next,
+        } = self;
+        let untouched = state.untouched_types(current, next);
+        let mut notes: Vec<String> = untouched
+            .iter()
+            .map(|name| format!("`{name}` keeps running"))
+            .collect();
+        if next.is_untried && next.repeats.is_some() && next.change.is_none() {
+            notes.push("all instances are replaced".to_owned());
+        }
+        if next.change.is_none()
+            && next
+                .quantities
+                .iter()
+                .any(|(name, new)| current.quantities.get(name).is_some_and(|old| old != new))
+        {
+            notes.push(
+                "to let `pm scale` decide for all releases, remove `quantity` from the manifest"
+                    .to_owned(),
+            );
+        }
+        let typed = state.typed(application.id);
+        notes.extend(application.unserved_domains(next).map(|(name, of)| {
+            format!("`{name}` leads nowhere, because the application has no instance type `{of}` now; choose another with `pm domain add {typed} {name} --type TYPE`")
+        }));
+        let trial = application
+            .rules
+            .trial
+            .filter(|trial| trial.version != next.number);
+        notes.extend(
+            trial.map(|trial| format!("release {} loses its weight, and stops", trial.version)),
+        );
+        notes.extend(
+            application
+                .rules
+                .maintenance
+                .iter()
+                .map(|_| "maintenance stays on, so visitors do not get the new release".to_owned()),
+        );
+        notes.extend(
+            state
+                .describe_stopped(application)
+                .filter(|_| !state.transfers.contains_key(&application.id)),
+        );
+        let mut effects: Vec<_> = notes
+            .into_iter()
+            .map(|text| Effect::note(text, None))
+            .collect();
+        if next.spec.instance_types.iter().any(|one| {
+            one.exclusive
+                && one.is_public()
+                && !untouched.contains(&one.name)
+                && !application.has_stopped(one)
+        }) {
+            effects.push(Effect::note(
+                "requests wait while the old instances stop and the new ones start",
+                Some(Risk::RequestsWait),
+            ));
+        }
+        effects
+    }
+
+    /// The files outside of kept paths that replaced, removed or published instances have written.
+    pub(super) fn written_files(&self, running: &Definition, reports: &NodeReports) -> Vec<Effect> {
+        let Self {
+            state,
+            application,
+            current,
+            next,
+        } = self;
+        let untouched = state.untouched_types(current, next);
+        let is_affected = |of: &InstanceTypeName| {
+            current.number != next.number && !untouched.contains(of)
+                || next.quantities.get(of) < running.quantities.get(of)
+                || state.is_being_published(application.id)
+        };
+        let (mut left, mut writers) = (BTreeMap::<&str, u64>::new(), BTreeSet::new());
+        for instance in state
+            .instances_of(current)
+            .filter(|one| is_affected(&one.instance_type))
+        {
+            let report = reports.hearts.get(&instance.node).and_then(|heart| {
+                heart
+                    .report
+                    .instances
+                    .iter()
+                    .find(|one| one.id == instance.id)
+            });
+            for files in report
+                .into_iter()
+                .flat_map(|one| &one.usage)
+                .flat_map(|usage| &usage.unkept)
+            {
+                if next.spec.persists(&files.path) {
+                    writers.insert(instance.node);
+                } else {
+                    let bytes = left.entry(&files.path).or_default();
+                    *bytes = bytes.saturating_add(files.bytes);
+                }
+            }
+        }
+        writers.retain(|node| Some(*node) != application.data_node);
+        let mut texts: Vec<_> = writers.iter().map(|node| format!("only the files on one node are carried over, not those on node {node}: `pm app exec` can copy them first")).collect();
+        if !left.is_empty() {
+            let (sizes, paths): (Vec<_>, Vec<_>) = left
+                .iter()
+                .map(|(path, bytes)| (format!("{} to `{path}`", ByteSize(*bytes)), argument(path)))
+                .unzip();
+            texts.push(format!("the instances have written {}, which the new ones do not get: `pm keep {} {}` keeps these files, also within a week afterwards", sizes.join(", "), state.typed(application.id), paths.join(" ")));
+        }
+        texts
+            .into_iter()
+            .map(|text| Effect::note(text, Some(Risk::LosesData)))
+            .collect()
+    }
+}

@@ -1,0 +1,149 @@
+//! The definition of an application, and the records of the operations on it.
+
+use std::collections::BTreeMap;
+
+use common::api::definitions::Stopped;
+use common::api::documents::DomainDocument;
+use common::application::keep::KeptPath;
+use common::application::{CronKey, CronSpec, ServiceSpec, VersionSpec};
+use common::assignment::PackageReference;
+use common::id::{
+    ApplicationId, ApplicationName, HostPattern, InstanceTypeName, JobId, ServiceName, WorkspaceId,
+};
+use common::manifest::overrides::Overrides;
+use common::revision::Revision;
+use common::rules::Maintenance;
+use common::settings::VariableName;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::notifications::Subscription;
+use super::repositories::Repository;
+use super::rules::AccessRules;
+use super::settings::{Sealed, Value};
+
+/// All that users have specified for an application. It is a view of other records: see [`crate::definition`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Definition {
+    /// The code of the current release.
+    pub code: Option<Code>,
+    /// The values of `pm set`.
+    pub overrides: Overrides,
+    /// The settings, by `NAME` or `TYPE/NAME`.
+    pub variables: Variables,
+    /// The number of instances of each type.
+    pub quantities: BTreeMap<InstanceTypeName, u32>,
+    /// The services that commands have added, oldest first.
+    pub services: Vec<ServiceSpec>,
+    /// The paths of `pm keep`.
+    pub keep: Vec<KeptPath>,
+    /// The domains that commands have added.
+    pub domains: BTreeMap<HostPattern, DomainDocument>,
+    /// The visitors that it accepts.
+    pub access: AccessRules,
+    /// The maintenance in progress, and the HTML of its page.
+    pub maintenance: Option<(Maintenance, Option<String>)>,
+    /// The HTML for each status of the router's errors.
+    pub error_pages: BTreeMap<u16, String>,
+    /// The crons that commands have added.
+    pub crons: BTreeMap<CronKey, CronSpec>,
+    /// The receiver and the URL of each log drain.
+    pub drains: Vec<(String, Sealed)>,
+    /// The shared channels that are limited to it. Their scope has no meaning here.
+    pub channels: Vec<Subscription>,
+    /// Its repository, without the fetches.
+    pub repository: Option<Repository>,
+    /// The ways in which its previews differ from it.
+    pub previews: Previews,
+    /// The processes that do not run.
+    pub stopped: Option<Stopped>,
+}
+
+/// Settings by `NAME` or `TYPE/NAME`.
+pub type Variables = BTreeMap<String, Value>;
+
+/// The code of a release.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Code {
+    /// The text of the manifest.
+    pub manifest: String,
+    /// The uploaded package.
+    pub source: PackageReference,
+    /// The built package. None if it must be built.
+    pub package: Option<PackageReference>,
+    /// The commit of the source.
+    pub revision: Option<Revision>,
+    /// False for code that was deployed before applications had sandboxes.
+    pub has_sandbox: bool,
+    /// The manifest with pinned images, and with what commands and the workspace add.
+    pub spec: Box<VersionSpec>,
+    /// The secrets that the release got from its workspace.
+    pub workspace_secrets: BTreeMap<VariableName, Sealed>,
+}
+
+/// The ways in which previews differ from their original.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Previews {
+    /// The variables that replace the original's.
+    pub variables: Variables,
+    /// The shell command that scrubs a copy of the data. Without one, previews start empty.
+    pub scrub: Option<String>,
+}
+
+/// A deleted application that can be brought back.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeletedApplication {
+    /// Its workspace.
+    pub workspace: WorkspaceId,
+    /// Its name.
+    pub name: ApplicationName,
+    /// Its last definition.
+    pub definition: Definition,
+    /// The time at which it is forgotten.
+    pub expires: Timestamp,
+}
+
+/// The source of the data that a deployment ends with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DataSource {
+    /// The application that is being published.
+    Published(ApplicationId),
+    /// The original of a preview.
+    Previewed(ApplicationId),
+    /// The final backups of a deleted application.
+    FinalBackups,
+}
+
+/// The progress of a deployment that ends with a copy of data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DataTransfer {
+    pub(crate) job: JobId,
+    pub(crate) source: DataSource,
+    pub(crate) stage: TransferStage,
+    /// The services that are left, the present one last.
+    pub(crate) services: Vec<ServiceName>,
+    /// The state of the target after a success.
+    pub(crate) on_success: Option<Stopped>,
+    /// The state of the target after a failure.
+    pub(crate) on_failure: Option<Stopped>,
+    /// The state of a published application before it was stopped.
+    pub(crate) source_before: Option<Stopped>,
+}
+
+/// The stages of a transfer. The last three repeat for each service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum TransferStage {
+    Deploying,
+    Waiting,
+    BackingUp,
+    Restoring,
+}
+
+/// The parts of a definition that go back if its release fails, so that repeating the change tries again.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DefinitionUndo {
+    pub(crate) services: Vec<ServiceSpec>,
+    pub(crate) keep: Vec<KeptPath>,
+    pub(crate) followed: Option<Box<Definition>>,
+}
