@@ -12,10 +12,13 @@ mod changes;
 mod clocks;
 mod cluster;
 mod cluster_backups;
+mod comparison;
 mod crons;
+mod definitions;
 mod deployments;
 mod disks;
 mod dns;
+mod documents;
 mod domains;
 mod endpoint;
 mod error;
@@ -82,12 +85,11 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
 use axum::serve::ListenerExt as _;
 use common::api::BODY_MAX_BYTES;
+use common::api::comparison::dry_run_path;
 use common::metrics::Names;
 use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
 use pacemaker_client::tls::Tls;
-use pacemaker_core::State;
-use pacemaker_core::command::{Command, Outcome};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -204,11 +206,6 @@ pub(crate) struct Logins {
 common::debug_fields!(Api);
 
 impl Api {
-    /// Reads the state as it is applied here.
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        self.replica.read(read)
-    }
-
     /// True when answers reflect everything that was ever acknowledged.
     pub(crate) fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire)
@@ -220,11 +217,6 @@ impl Api {
         if !matches!(caught_up, Ok(Ok(()))) {
             tracing::debug!("no leader answered in time: deciding a request by the local state");
         }
-    }
-
-    /// Proposes a command, and turns refusals and errors into failures.
-    async fn propose(&self, command: Command) -> ApiResult<Outcome> {
-        Ok(self.proposer.propose(command).await??)
     }
 
     /// Reads and stores the backups of services.
@@ -273,7 +265,7 @@ impl Api {
 
 /// All endpoints, without a fallback.
 pub(crate) fn router(api: &Arc<Api>) -> Router {
-    let mut by_path: BTreeMap<&'static str, MethodRouter<Arc<Api>>> = BTreeMap::new();
+    let mut by_path: BTreeMap<String, MethodRouter<Arc<Api>>> = BTreeMap::new();
     for Route { declared, handler } in table::endpoints() {
         let gate = Gate {
             api: Arc::clone(api),
@@ -290,16 +282,33 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         } else {
             handler
         };
-        let guarded = handler.layer(from_fn_with_state(gate, authentication::middleware));
-        let merged = match by_path.remove(declared.path) {
-            Some(others) => others.merge(guarded),
-            None => guarded,
+        let mut add = |path: String, handler: MethodRouter<Arc<Api>>| {
+            let guarded =
+                handler.layer(from_fn_with_state(gate.clone(), authentication::middleware));
+            let merged = match by_path.remove(&path) {
+                Some(others) => others.merge(guarded),
+                None => guarded,
+            };
+            by_path.insert(path, merged);
         };
-        by_path.insert(declared.path, merged);
+        if declared.is_compared {
+            add(
+                dry_run_path(declared.path),
+                handler
+                    .clone()
+                    .layer(from_fn_with_state(Arc::clone(api), comparison::dry_run)),
+            );
+            add(
+                declared.path.to_owned(),
+                handler.layer(from_fn_with_state(Arc::clone(api), comparison::report)),
+            );
+        } else {
+            add(declared.path.to_owned(), handler);
+        }
     }
     let mut router = Router::new();
     for (path, methods) in by_path {
-        router = router.route(path, methods.fallback(wrong_method));
+        router = router.route(&path, methods.fallback(wrong_method));
     }
     router
         .with_state(Arc::clone(api))

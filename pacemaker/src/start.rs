@@ -35,7 +35,7 @@ use crate::duties::crons::{self, CronParts};
 use crate::duties::crowded_disks::CrowdedDisks;
 use crate::duties::expiries::Expiries;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
-use crate::duties::repositories::{AbandonedPreviews, Repositories};
+use crate::duties::repositories::{AbandonedPreviews, OutdatedPreviews, Repositories};
 use crate::duties::runner::DutyLoop;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
@@ -262,6 +262,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         statistics: Arc::clone(&api.statistics),
     }));
     tasks.spawn(duties.clone().run(repositories.clone()));
+    tasks.spawn(duties.clone().run(OutdatedPreviews(repositories.clone())));
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
     start_data_duties(tasks, api, &duties);
     let outage_monitor = OutageMonitor {

@@ -5,6 +5,7 @@
 use std::io;
 
 use bytes::Bytes;
+use common::api::comparison::{DryRun, dry_run_path};
 use common::api::{Endpoint, Form, Json, Names, NoQuery, Watch, WatchQuery};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
@@ -73,6 +74,23 @@ impl Client {
     {
         let path = endpoint.path_to(&names);
         self.transport.watch(endpoint.action, &path, &query).await
+    }
+
+    /// Asks what a change would do, without making it.
+    ///
+    /// # Errors
+    /// See [`Error`]. Pacemakers without dry runs do not know the path.
+    pub async fn dry_run<P, B: Form<Value: Serialize + Sync>, A>(
+        &self,
+        endpoint: &Endpoint<P, NoQuery, B, A>,
+        path: &str,
+        body: &B::Value,
+    ) -> Result<DryRun, Error> {
+        let response = self
+            .transport
+            .change(endpoint, &dry_run_path(path), body, None)
+            .await?;
+        read_json(endpoint.action, response).await
     }
 
     /// Sends a change. Repeating it with the same `key` has no further effect.

@@ -5,7 +5,7 @@
 
 mod updates;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::application::VersionSpec;
@@ -46,19 +46,22 @@ pub(crate) fn references(spec: &VersionSpec) -> BTreeSet<String> {
     names.collect()
 }
 
-/// Pins the images with these names to the digests that they have now. Those that have not changed stay as they are.
+/// Pins the images with these names to the given digests, or else to those that they have now.
 pub(crate) async fn resolve(
     context: &ClusterContext,
     workspace: &WorkspaceStub,
-    names: BTreeSet<String>,
+    names: BTreeMap<String, Option<String>>,
     spec: &mut VersionSpec,
 ) -> Result<(), ResolveError> {
     let registries = registries(context, workspace)?;
     let known = spec.image_sources();
-    let lookups = names.into_iter().map(async |name| {
+    let lookups = names.into_iter().map(async |(name, held)| {
         let lookup = async {
             let image = RemoteImage::new(&name, &registries)?;
-            let digest = image.digest().await?;
+            let digest = match held {
+                Some(digest) => digest,
+                None => image.digest().await?,
+            };
             let source = ImageSource::Registry {
                 reference: name.clone(),
                 digest: Some(digest.clone()),

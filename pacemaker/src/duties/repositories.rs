@@ -34,7 +34,7 @@ use crate::nodes::one_off::{OneOffError, OneOffs};
 use crate::nodes::task::DelegatedTask;
 use crate::raft::{ProposeError, Proposer};
 
-pub(crate) use self::previews::AbandonedPreviews;
+pub(crate) use self::previews::{AbandonedPreviews, OutdatedPreviews};
 
 /// The name under which the secrets of a repository are sealed.
 const SEALED: &str = "PM_REPOSITORY";
@@ -100,6 +100,9 @@ enum RetryReason {
     /// Something else must finish first.
     #[error("it is being removed")]
     Removing,
+    /// Another attempt would not help.
+    #[error("{0}")]
+    Failed(String),
 }
 
 impl Duty for Repositories {
@@ -122,7 +125,11 @@ impl Duty for Repositories {
             Ok(()) | Err(RetryReason::Removing) => return AttemptOutcome::Done,
             Err(error) => error,
         };
-        *tries += 1;
+        *tries += if matches!(error, RetryReason::Failed(_)) {
+            TRIES
+        } else {
+            1
+        };
         let reason = host::error_chain(&error);
         tracing::debug!(application = %due.application, reason, "could not fetch a repository: trying again");
         let lost = Outcome {

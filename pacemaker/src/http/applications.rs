@@ -19,6 +19,7 @@ use pacemaker_core::command::{
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::users::Scope;
 
+use super::definitions::retry;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::deployments::{self, job_started};
@@ -163,6 +164,9 @@ async fn roll_back(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobSta
 
 async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
+    if let Some(started) = retry(&api, &call.key, application, None).await? {
+        return Ok(started);
+    }
     start_job(&api, call.key, Command::Restart(Restart { application })).await
 }
 
@@ -183,6 +187,11 @@ async fn act_on_version(
     call: Call<(ApplicationId, VersionNumber, VersionAction)>,
 ) -> ApiResult<JobStarted> {
     let (application, version, action) = call.path;
+    if action == VersionAction::Promote
+        && let Some(started) = retry(&api, &call.key, application, Some(version)).await?
+    {
+        return Ok(started);
+    }
     let target = VersionTarget {
         application,
         version,

@@ -6,18 +6,20 @@ use std::sync::Arc;
 use common::api::applications::{RebuildRequest, SuggestedService};
 use common::api::{CopyRequest, DeployRequest, JobStarted, NoQuery};
 use common::application::keep::KeptPath;
-use common::application::{Limits, ServiceSpec, VersionSpec};
+use common::application::{Limits, VersionSpec};
+use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::secret::Secret;
-use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
 use http::StatusCode;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, Deploy, Deployed, Outcome};
+use pacemaker_core::command::{AddService, Command, CommitPackage, Deploy, Deployed, Outcome};
+use pacemaker_core::definition::Operation;
 use pacemaker_core::records::users::Scope;
 
+use super::definitions;
 use super::suggested_services::NewRelease;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
@@ -83,15 +85,34 @@ pub(crate) async fn copy(
 ) -> ApiResult<JobStarted> {
     let content = current(&api, call.path)?;
     let workspace = call.body.workspace;
-    let (add, name) = api.read(|state| {
-        let (_, name) = state.scope_names(Scope::Application(call.path));
-        (state.services_to_add(call.path, &workspace), name)
-    });
-    if let Some(name) = name {
-        api.read(|state| may_deploy(state, &call.caller, &workspace, &name))?;
-    }
-    for service in add {
-        suggested_services::add(&api, &call.caller, service).await?;
+    let define = api.read(|state| {
+        let (original, _) = definitions::find(state, call.path)?;
+        may_deploy(state, &call.caller, &workspace, &original.name)?;
+        let wanted = state
+            .definition(&workspace, &original.name)
+            .promoted(state.definition_of(original));
+        Ok::<_, Failure>(state.define(&workspace, &original.name, wanted, Operation::Prepare)?)
+    })?;
+    if api.read(State::protocol) >= ProtocolVersion::FOURTH {
+        definitions::propose(&api, call.key.clone().without_key(), define).await?;
+    } else {
+        for service in define
+            .wanted
+            .services
+            .into_iter()
+            .skip(define.before.services.len())
+        {
+            suggested_services::add(
+                &api,
+                &call.caller,
+                AddService {
+                    workspace: workspace.clone(),
+                    application: define.application.clone(),
+                    service,
+                },
+            )
+            .await?;
+        }
     }
     let deployment = Deployment {
         workspace,
@@ -187,18 +208,16 @@ async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
         .map_err(Failure::manifest)
 }
 
-/// Checks the manifest, and proposes the deployment.
-async fn deploy(
+/// Checks the caller, the source and the manifest, and reads that with the application's overrides.
+async fn check_content(
     api: &Api,
     caller: &Caller,
-    key: Key,
-    deployment: Deployment,
-) -> ApiResult<JobStarted> {
-    let (workspace, content, options) = (
-        &deployment.workspace,
-        &deployment.content,
-        &deployment.options,
-    );
+    Deployment {
+        workspace,
+        content,
+        options,
+    }: &Deployment,
+) -> ApiResult<CheckedManifest> {
     let checked = read_manifest(&content.manifest).await?;
     let name = &checked.spec.application;
     api.read(|state| may_deploy(state, caller, workspace, name))?;
@@ -206,7 +225,37 @@ async fn deploy(
         api.read(|state| check_changed(state, workspace, name, content))?;
     }
     api.read(|state| state.check_before_upload(&content.source, &checked.spec))?;
-    packages::check_usable(api, caller, &content.source).await?;
+    if !super::comparison::is_dry_run() {
+        packages::check_usable(api, caller, &content.source).await?;
+    } else if !api.read(|state| state.has_package(&content.source)) {
+        // A dry run needs no upload.
+        let package = PackageReference {
+            digest: content.source.clone(),
+            size: 1,
+        };
+        api.propose(Command::CommitPackage(CommitPackage { package }))
+            .await?;
+    }
+    let overrides = api.read(|state| Some(state.deployed_to(workspace, name)?.overrides().clone()));
+    match overrides.filter(|overrides| !overrides.is_empty()) {
+        Some(overrides) => Ok(pacemaker_core::definition::read_manifest(
+            &content.manifest,
+            &overrides,
+        )?),
+        None => Ok(checked),
+    }
+}
+
+/// Checks the manifest, and proposes the deployment.
+async fn deploy(
+    api: &Api,
+    caller: &Caller,
+    key: Key,
+    deployment: Deployment,
+) -> ApiResult<JobStarted> {
+    let workspace = &deployment.workspace;
+    let checked = check_content(api, caller, &deployment).await?;
+    let name = checked.spec.application.clone();
     let release = api.read(State::protocol);
     let is_second = release >= ProtocolVersion::SECOND;
     let mut spec = checked.spec;
@@ -227,7 +276,13 @@ async fn deploy(
             spec: &spec,
         };
         notices.extend(suggested_services::add_suggested(api, caller, new, services).await?);
-        add_attached(api, workspace, &mut spec);
+        api.read(|state| {
+            spec.add_services(
+                state
+                    .deployed_to(workspace, &name)
+                    .map_or(&[], |one| &one.attached),
+            );
+        });
     }
     if release >= ProtocolVersion::THIRD
         && (content.package.is_none() || content.has_fetched_languages)
@@ -237,7 +292,7 @@ async fn deploy(
     if let Some(prepare) = &mut spec.prepare {
         prepare.is_clean = options.clean;
     }
-    notices.extend(api.read(|state| drop_hostnames(state, workspace, &mut spec)));
+    notices.extend(api.read(|state| state.drop_hostnames(workspace, &mut spec)));
     notices.extend(keep::add_kept_paths(api, workspace, &mut spec, suggested_paths).await?);
     drop_unsupported(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
@@ -295,7 +350,25 @@ async fn pin_images(
     } else {
         content.pinned.clone()
     };
-    let notices = images::apply_pinned(api, workspace, spec, pinned).await?;
+    // As in Compose, a tag keeps its image until the user pulls.
+    let held = api.read(|state| {
+        let current = state
+            .deployed_to(workspace, &spec.application)?
+            .current_version()?;
+        Some(images::digests(current.spec.images().filter(|image| {
+            !options.pulls && image.interpolates && !image.is_updated
+        })))
+    });
+    let notices = images::apply_pinned(
+        api,
+        workspace,
+        spec,
+        images::Pins {
+            types: pinned,
+            held: held.unwrap_or_default(),
+        },
+    )
+    .await?;
     let before: BTreeSet<_> = content
         .pinned
         .iter()
@@ -313,32 +386,6 @@ async fn pin_images(
         ));
     }
     Ok(notices)
-}
-
-/// Removes the manifest's hostnames and TCP ports in a workspace that allows none, so that one manifest works in all
-/// workspaces. Those of a preview belong to the application that the pull request changes.
-fn drop_hostnames(
-    state: &State,
-    workspace: &WorkspaceStub,
-    spec: &mut VersionSpec,
-) -> Option<Notice> {
-    let found = state
-        .workspaces()
-        .into_iter()
-        .find(|one| one.stub == *workspace)?;
-    if !found.policy.forbids_domains && !found.tags.contains_key(PREVIEW_OF) {
-        return None;
-    }
-    let dropped: usize = spec
-        .instance_types
-        .iter_mut()
-        .map(|one| one.hostnames.drain(..).count() + one.rules.tcp.drain(..).count())
-        .sum();
-    (dropped > 0 && found.policy.forbids_domains).then(|| Notice {
-        line: 1,
-        path: HOSTNAMES_KEY.to_owned(),
-        message: format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out"),
-    })
 }
 
 /// Gives the `scaled` types, and those with `scale`, the number of instances that they have now.
@@ -382,15 +429,6 @@ fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
     }
 }
 
-/// Services that a command added to the application stay, unless the manifest now has one of the same name.
-fn add_attached(api: &Api, workspace: &WorkspaceStub, spec: &mut VersionSpec) {
-    let attached = |state: &State| state.attached_to(workspace, &spec.application);
-    let attached = api.read(attached).into_iter();
-    let is_new = |service: &ServiceSpec| spec.services.iter().all(|one| one.name != service.name);
-    let attached: Vec<ServiceSpec> = attached.filter(is_new).collect();
-    spec.services.extend(attached);
-}
-
 /// Allows callers that may deploy an application, or its first version.
 pub(crate) fn may_deploy(
     state: &State,
@@ -415,7 +453,7 @@ pub(crate) fn may_deploy(
 
 /// The key that signs requests of the application's crons, if this is its first deployment; see
 /// [`Sealer::cron_key`](crate::auth::sealing::Sealer::cron_key).
-fn cron_key(is_seed: bool) -> ApiResult<Secret> {
+pub(super) fn cron_key(is_seed: bool) -> ApiResult<Secret> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| Failure::internal("making a key", &error))?;
     let digits = bytes.iter().map(|byte| match is_seed {

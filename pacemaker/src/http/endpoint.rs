@@ -38,12 +38,17 @@ impl Route {
 
 /// The declaration of an endpoint, with its types as schemas.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent properties"
+)]
 pub(crate) struct EndpointDeclaration {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) access: Access,
     pub(crate) is_fresh: bool,
+    pub(crate) is_compared: bool,
     pub(crate) waits: bool,
     pub(crate) takes_key: bool,
     pub(crate) headers: &'static [(&'static str, bool)],
@@ -147,6 +152,7 @@ impl EndpointDeclaration {
             summary: endpoint.summary,
             access: endpoint.access,
             is_fresh: endpoint.is_fresh,
+            is_compared: endpoint.is_compared,
             waits: endpoint.waits,
             takes_key: endpoint.takes_key,
             headers: endpoint.headers,

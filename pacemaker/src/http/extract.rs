@@ -154,7 +154,7 @@ pub(crate) fn list_length(requested: Option<u64>) -> usize {
 }
 
 /// The `Idempotency-Key`, if the client gave one, and the caller.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Key {
     client_key: Option<String>,
     by: Option<Author>,

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
-use common::application::image::VOLUMES;
 use common::application::keep::{self, KeepError, KeptPath, SQLITE_EXTENSIONS};
 use common::application::{HOME, ServiceSpec, VersionSpec};
 use common::assignment::DISK_RESERVE_BYTES;
@@ -50,7 +49,9 @@ async fn change(
             let known = added
                 .iter()
                 .find(|one| call.body.remove && one.path() == Path::new(text));
-            known.cloned().map_or_else(|| parse_path(text, spec), Ok)
+            known
+                .cloned()
+                .map_or_else(|| parse_path(text, spec.map(AsRef::as_ref)), Ok)
         });
         paths.collect::<Result<Vec<KeptPath>, _>>()
     });
@@ -269,15 +270,6 @@ pub(super) async fn add_kept_paths(
     }
     if spec.keep.iter().any(|path| !path.is_in(&current)) {
         check_space(api, id).await?;
-    }
-    let dropped = current.into_iter().filter(|path| !path.is_in(&spec.keep));
-    let dropped: Vec<KeptPath> = dropped.collect();
-    if !dropped.is_empty() {
-        messages.push(format!(
-            "this release no longer keeps {}, and starts with the package's files there. The data stays in the service `{}`: `pm keep` with the same paths brings it back",
-            keep::describe(&dropped),
-            if dropped.iter().all(KeptPath::is_in_image) { VOLUMES } else { keep::SERVICE }
-        ));
     }
     let notice = |message| Notice {
         line: 1,

@@ -8,6 +8,7 @@ mod schemas;
 use std::sync::LazyLock;
 
 use axum::Json;
+use common::api::comparison::{DryRun, dry_run_path};
 use common::api::{Access, PROBLEM_CONTENT_TYPE, Problem, STALE};
 use common::rights::UserRole;
 use schemars::SchemaGenerator;
@@ -132,6 +133,10 @@ fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) ->
         "responses": responses,
         "security": security,
     });
+    if endpoint.is_compared {
+        let schema = generator.subschema_for::<DryRun>();
+        operation["x-dry-run"] = json!({ "path": dry_run_path(endpoint.path), "schema": schema });
+    }
     if let Some(content) = content(endpoint.body, generator) {
         operation["requestBody"] = json!({ "required": true, "content": content });
     }

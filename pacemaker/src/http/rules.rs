@@ -77,9 +77,10 @@ async fn change(
     })))
     .await?;
     // The caller may begin a migration next.
-    let is_pending = timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application))
-        .await
-        .is_err();
+    let is_pending = !super::comparison::is_dry_run()
+        && timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application))
+            .await
+            .is_err();
     let view = api.read(|state| state.rules_view(application))?;
     Ok(RulesView { is_pending, ..view })
 }

@@ -268,7 +268,7 @@ fn known_secrets(
     })
 }
 
-fn invalid_value(name: &VariableName) -> Failure {
+pub(super) fn invalid_value(name: &VariableName) -> Failure {
     Failure::unprocessable(
         "invalid",
         "A value is not allowed.",
@@ -278,6 +278,6 @@ fn invalid_value(name: &VariableName) -> Failure {
     )
 }
 
-fn is_valid_value(value: &str) -> bool {
+pub(super) fn is_valid_value(value: &str) -> bool {
     value.len() <= VALUE_MAX_BYTES && !value.contains('\0')
 }

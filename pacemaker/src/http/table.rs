@@ -1,6 +1,6 @@
 //! Every endpoint, once: one line for each resource.
 
-use super::users;
+use super::{definitions, documents, users};
 use crate::http::endpoint::Route;
 use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster,
@@ -25,6 +25,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
         runs::endpoints,
         applications::endpoints,
         crons::endpoints,
+        definitions::endpoints,
+        documents::endpoints,
         domains::endpoints,
         keep::endpoints,
         log_drains::endpoints,

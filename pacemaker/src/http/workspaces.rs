@@ -8,6 +8,7 @@ use common::api::workspaces::{
 use common::api::{CreateWorkspace, NoQuery};
 use common::id::WorkspaceStub;
 use common::rights::UserRole;
+use common::secret::Secret;
 use common::workspace::{Workspace, WorkspaceLimits};
 use pacemaker_core::State;
 use pacemaker_core::command::{
@@ -106,9 +107,15 @@ async fn change(
     if call.body.policy.is_some() {
         check_administrator(&api, &call.caller)?;
     }
+    let mut change = call.body;
+    for (name, value) in &mut change.secrets {
+        if let Some(value) = value {
+            *value = Secret::new(super::definitions::seal(&api, name, value)?.0);
+        }
+    }
     let command = Command::ChangeWorkspace(ChangeWorkspace {
         workspace: call.path,
-        change: call.body,
+        change,
     });
     api.propose(call.key.once(command)).await.map(drop)
 }

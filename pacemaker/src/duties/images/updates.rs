@@ -206,6 +206,7 @@ impl ImageUpdates {
             return Ok(());
         };
         let mut deploy = before.clone();
+        let names = names.into_iter().map(|name| (name, None)).collect();
         let resolved =
             super::resolve(&self.context, &before.workspace, names, &mut deploy.spec).await;
         resolved.map_err(|error| error.to_string())?;

@@ -2,26 +2,35 @@
 //! deleted with everything in them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use common::api::definitions::Stopped;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::job::JobState;
+use common::protocol::ProtocolVersion;
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::State;
 use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{
-    ChangeSettings, Command, ConnectRepository, CreateWorkspace, DeleteApplication,
-    DeleteWorkspace, SettingChanges,
+    ChangeSettings, Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication,
+    DeleteWorkspace, Rejection, SettingChanges,
 };
+use pacemaker_core::definition::Operation;
+use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::users::Scope;
 
 use super::{Repositories, RetryReason};
 use crate::duties::runner::{AttemptOutcome, Duty};
+use pacemaker_core::records::definitions::Definition;
 
 /// The workspace that does not appear in the names of others.
 const DEFAULT_WORKSPACE: &str = "default";
+/// The pause after a preview could not follow its original.
+const FOLLOW_RETRY_DELAY: Duration = Duration::from_secs(120);
 /// The longest name of a workspace in hostnames.
 const LABEL_MAX_BYTES: usize = 63;
 
-/// The duty to delete the workspaces of pull requests whose application is disconnected from its repository.
+/// The duty to delete previews whose original is disconnected from its repository, or whose data could not be scrubbed.
 #[derive(Clone, Debug)]
 pub(crate) struct AbandonedPreviews(pub(crate) Repositories);
 
@@ -34,7 +43,15 @@ impl Duty for AbandonedPreviews {
         let workspaces = state.workspaces().into_iter();
         let abandoned = workspaces.filter(|one| {
             let owner = one.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64);
-            owner.is_some_and(|owner| state.repository(ApplicationId(owner)).is_err())
+            let has_failed = |preview: &Application| {
+                preview.workspace == one.id
+                    && preview.job.is_none()
+                    && preview.stopped == Some(Stopped::Unscrubbed)
+            };
+            owner.is_some_and(|owner| {
+                state.repository(ApplicationId(owner)).is_err()
+                    || state.applications().values().any(has_failed)
+            })
         });
         abandoned.map(|one| (one.stub.clone(), one.stub)).collect()
     }
@@ -44,6 +61,40 @@ impl Duty for AbandonedPreviews {
             tracing::debug!(workspace = %stub, %error, "could not remove a preview yet: trying again");
         }
         AttemptOutcome::Done
+    }
+}
+
+/// The duty to pass changes of an application on to its previews.
+#[derive(Clone)]
+pub(crate) struct OutdatedPreviews(pub(crate) Repositories);
+
+impl Duty for OutdatedPreviews {
+    type Key = WorkspaceStub;
+    /// The original and the workspace; none once it was tried.
+    type Task = Option<(ApplicationId, WorkspaceStub)>;
+    const POLL_DELAY: Duration = Duration::from_secs(1);
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
+        state
+            .outdated_previews()
+            .into_iter()
+            .map(|due| (due.1.clone(), Some(due)))
+            .collect()
+    }
+
+    async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
+        let Some((original, workspace)) = task.take() else {
+            return AttemptOutcome::Done;
+        };
+        let define = self
+            .0
+            .context
+            .read(|state| state.define_preview(original, &workspace));
+        let Err(error) = self.0.complete(define).await else {
+            return AttemptOutcome::Done;
+        };
+        tracing::warn!(%workspace, %error, "could not update a preview: trying again");
+        AttemptOutcome::RetryAfter(FOLLOW_RETRY_DELAY)
     }
 }
 
@@ -62,6 +113,9 @@ impl Repositories {
             tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
         }));
         created.await?;
+        if self.context.read(State::protocol) >= ProtocolVersion::FOURTH {
+            return self.define_preview(due.application, stub, name).await;
+        }
         let settings = self.context.read(|state| {
             let is_new = matches!(
                 state.deployment_scope(stub, name),
@@ -78,6 +132,57 @@ impl Repositories {
                 .map(drop),
             None => Ok(()),
         }
+    }
+
+    /// Defines a new preview, and waits until its data is scrubbed if it gets any.
+    async fn define_preview(
+        &self,
+        original: ApplicationId,
+        stub: &WorkspaceStub,
+        name: &ApplicationName,
+    ) -> Result<(), RetryReason> {
+        let (is_deployed, stopped) = self.context.read(|state| {
+            state
+                .deployed_to(stub, name)
+                .map(|one| (one.current.is_some() || one.job.is_some(), one.stopped))
+                .unwrap_or_default()
+        });
+        if stopped == Some(Stopped::Unscrubbed) {
+            return Err(RetryReason::Removing);
+        }
+        if is_deployed {
+            return Ok(());
+        }
+        self.complete(
+            self.context
+                .read(|state| state.define_preview(original, stub)),
+        )
+        .await
+    }
+
+    /// Proposes a definition, and waits for its job.
+    async fn complete(&self, define: Result<Define, Rejection>) -> Result<(), RetryReason> {
+        let define = define.map_err(|refusal| RetryReason::Failed(refusal.message))?;
+        let pacemaker_core::command::Outcome::Job { job, .. } =
+            self.propose(Command::Define(define)).await?
+        else {
+            return Ok(());
+        };
+        let ended = self
+            .context
+            .replica
+            .wait_for(|state| state.job(job).filter(|job| job.state.is_final()).cloned())
+            .await;
+        if ended.state == JobState::Succeeded {
+            return Ok(());
+        }
+        let reason = ended.failure.map_or_else(
+            || "it was aborted".to_owned(),
+            |one| format!("{}\n{}", one.message, one.output_tail),
+        );
+        Err(RetryReason::Failed(format!(
+            "why: could not prepare the preview, or copy and scrub the data: {reason}"
+        )))
     }
 
     async fn change_settings(
@@ -130,6 +235,19 @@ impl Repositories {
                 repository: None,
             });
             self.propose(command).await?;
+        } else if application.versions.is_empty()
+            && self.context.read(State::protocol) >= ProtocolVersion::FOURTH
+        {
+            let blank = self.context.read(|state| {
+                state.define(
+                    stub,
+                    &application.name,
+                    Definition::default(),
+                    Operation::Edit,
+                )
+            });
+            self.propose(Command::Define(blank.map_err(RetryReason::Refused)?))
+                .await?;
         } else if application.versions.is_empty() {
             let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
             for (instance_type, variable, _) in application.settings().iter() {
