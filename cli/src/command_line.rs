@@ -6,6 +6,7 @@
 mod help;
 mod inference;
 pub(crate) mod other_platforms;
+mod review;
 #[cfg(test)]
 mod tests;
 mod variable;
@@ -16,10 +17,11 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain, env, git,
-    init, job, keep, log_drain, login, logs, machine, man_pages, new, node, notify, offer, open,
-    promote, publish, registry, release, repository, restart, rollback, route, rules, run, runtime,
-    scale, service, status, token, top, up, usage, user, validate, what_if, why, workspace,
+    agent, audit, cert, cluster, completions, console, cron, definitions, delete, deploy, dev,
+    domain, env, git, init, job, keep, log_drain, login, logs, machine, man_pages, new, node,
+    notify, offer, open, promote, publish, registry, release, repository, restart, rollback, route,
+    rules, run, runtime, scale, service, set, status, token, top, up, usage, user, validate,
+    what_if, why, workspace,
 };
 use crate::connection::access::GlobalArguments;
 use crate::connection::{Connection, access};
@@ -51,7 +53,7 @@ pub(crate) struct Arguments {
 impl Arguments {
     /// The verbs as the help shows them.
     fn definition() -> clap::Command {
-        help::arrange(Self::command())
+        help::arrange(review::add_flags(Self::command()))
     }
 
     /// Parses the command line and the environment variables.
@@ -98,6 +100,7 @@ impl Arguments {
                 });
                 let mut arguments =
                     Self::from_arg_matches(group.map_or(&matches, |(_, inner)| inner))?;
+                arguments.global.review = review::read_flags(&matches);
                 let is_about_machines = matches!(
                     arguments.verb,
                     Verb::Cluster(_) | Verb::Node(_) | Verb::Logout
@@ -154,6 +157,18 @@ pub(crate) enum Verb {
     Rollback(rollback::RollbackArguments),
     /// Replace the processes of the current release, without losing a request.
     Restart(restart::RestartArguments),
+    /// Change the command, port, health check, limits, scaling or sleep, without a manifest.
+    Set(set::SetArguments),
+    /// Stop an application's instances and crons, and keep its files.
+    Stop(restart::RestartArguments),
+    /// Start a stopped application.
+    Start(restart::RestartArguments),
+    /// Bring back an application that was deleted within the last week, with its settings and data.
+    Undelete(restart::RestartArguments),
+    /// Print the definition of an application, or of all in the workspace, as YAML.
+    Export(definitions::ExportArguments),
+    /// Make applications match the definitions in a file.
+    Apply(definitions::ApplyArguments),
     /// Make uploads and other files persist across releases.
     ///
     /// Files that the running instance has written there are carried over.
@@ -279,6 +294,12 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Open(verb) => with_connection(global, &verb, open::run),
         Verb::Rollback(verb) => with_connection(global, &verb, rollback::run),
         Verb::Restart(verb) => with_connection(global, &verb, restart::run),
+        Verb::Set(verb) => with_connection(global, &verb, set::run),
+        Verb::Stop(verb) => with_connection(global, &verb, restart::stop),
+        Verb::Start(verb) => with_connection(global, &verb, restart::start),
+        Verb::Undelete(verb) => with_connection(global, &verb, delete::undo),
+        Verb::Export(verb) => with_connection(global, &verb, definitions::export),
+        Verb::Apply(verb) => with_connection(global, &verb, definitions::apply),
         Verb::Keep(verb) => with_connection(global, &verb, keep::run),
         Verb::Git(verb) => wait(git::run(&verb, global)),
         Verb::Service(service::ServiceVerb::Client(verb)) => Ok(service_tools::run(&verb)?),

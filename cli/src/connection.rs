@@ -6,6 +6,7 @@ pub(crate) mod follow;
 pub(crate) mod last_output;
 pub(crate) mod new_application;
 pub(crate) mod queue;
+pub(crate) mod review;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -41,16 +42,22 @@ pub(crate) struct Connection {
     pub(crate) output: Output,
     /// Where progress goes.
     pub(crate) progress: Progress,
+    /// The treatment of comparisons.
+    pub(crate) review: review::Review,
 }
 
 impl Connection {
     /// Chooses the cluster: `--url`, `PM_URL` or the login. Does not connect yet.
     pub(crate) fn open(global: &GlobalArguments) -> CommandResult<Self> {
-        Self::to(
+        let connection = Self::to(
             Access::choose(global)?,
             global.workspace.clone(),
             Output::new(global.format),
-        )
+        )?;
+        Ok(Self {
+            review: global.review,
+            ..connection
+        })
     }
 
     /// Like [`open`](Self::open), but with the user's only workspace unless another one was named.
@@ -83,6 +90,7 @@ impl Connection {
             workspace: global.workspace.clone(),
             output,
             progress: Progress::new(output),
+            review: review::Review::default(),
         })
     }
 
@@ -98,6 +106,7 @@ impl Connection {
             workspace,
             output,
             progress: Progress::new(output),
+            review: review::Review::default(),
         })
     }
 
@@ -129,6 +138,10 @@ impl Connection {
             workspace: self.workspace.clone(),
             output: self.output,
             progress,
+            review: review::Review {
+                asks: false,
+                ..self.review
+            },
         }
     }
 
@@ -166,9 +179,9 @@ impl Connection {
         response.map_err(self.failed(action))
     }
 
-    /// Makes a change once, even if the request has to be repeated.
+    /// Shows the effects of a change, and makes it once, even if the request has to be repeated.
     pub(crate) async fn change<
-        P: Names + Send,
+        P: Names + Clone + Send,
         B: Form<Value: Serialize + Sync>,
         A: ResponseForm,
     >(
@@ -178,6 +191,7 @@ impl Connection {
         body: &B::Value,
         action: &str,
     ) -> CommandResult<A::Value> {
+        self.confirm(endpoint, names.clone(), body, action).await?;
         let key = idempotency_key()?;
         let response = self.client.change(endpoint, names, body, Some(&key)).await;
         response.map_err(self.failed(action))

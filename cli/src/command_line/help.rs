@@ -53,7 +53,10 @@ pub(super) const EVERYDAY: [(&str, &str); 8] = [
 
 /// The other sections.
 const SECTIONS: [(&str, &str); 5] = [
-    ("Applications", "init release scale cron repository app"),
+    (
+        "Applications",
+        "init set release scale stop start cron repository app",
+    ),
     ("Data and traffic", "service keep domain route"),
     ("Monitoring", "why top job notify console"),
     ("Accounts", "login logout user workspace"),
@@ -62,7 +65,10 @@ const SECTIONS: [(&str, &str); 5] = [
 
 /// Verbs that the help shows below another one. They also work without it, as they were released.
 pub(super) const GROUPS: [(&str, &str); 7] = [
-    ("app", "new validate exec publish log-drain delete"),
+    (
+        "app",
+        "new validate exec publish export apply log-drain delete undelete",
+    ),
     ("service", "offer"),
     ("domain", "cert"),
     ("route", "access maintenance error-page"),
@@ -72,7 +78,7 @@ pub(super) const GROUPS: [(&str, &str); 7] = [
 ];
 
 const ABOUT_APP: &str =
-    "Delete, publish or validate an application; templates, `exec` and log drains";
+    "Delete, publish, export or validate an application; templates, `exec`, log drains";
 
 /// Arranges the flat list of verbs.
 pub(super) fn arrange(flat: Command) -> Command {

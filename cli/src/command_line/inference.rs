@@ -6,6 +6,7 @@ use std::ffi::OsString;
 
 use clap::Command;
 use clap::error::ErrorKind;
+use common::text::typed;
 
 use super::{Arguments, help, other_platforms, wait};
 use crate::connection::Connection;
@@ -13,7 +14,6 @@ use crate::error::CommandResult;
 use crate::projects::current;
 use crate::terminal::output::{Format, Output};
 use crate::terminal::progress::Progress;
-use crate::terminal::suggestion::typed;
 
 /// A command line that is valid once an application is inserted after its verb.
 pub(crate) struct IncompleteLine {

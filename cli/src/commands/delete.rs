@@ -3,6 +3,7 @@
 use clap::Args;
 use common::api::ApplicationView;
 use common::api::applications::{DELETE, DELETE_WITHOUT_BACKUP};
+use common::api::definitions::{UNDELETE, UndeleteRequest};
 use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
 use common::id::ApplicationName;
 use common::manifest::service::PARAMETERS;
@@ -60,20 +61,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &DeleteArguments) ->
         .change(endpoint, application.id, &(), &action)
         .await?;
     finish(connection, &started, &action, *detach).await?;
-    let job = connection.client.job(started.job).await;
-    // The job says whether there was a backup: pacemakers of earlier releases make none.
-    if job.is_ok_and(|view| view.job.has_final_backups()) {
-        let typed = typed_application(&application);
-        for service in application
-            .services
-            .iter()
-            .filter(|one| has_final_backup(one))
-        {
-            let service = &service.name;
-            connection.inform(&format!(
-                "A final backup of `{service}` is kept for a week. To get the data back, deploy `{name}` again, and restore the backup that `pm service show {typed} {service}` then lists."
-            ));
-        }
+    if application.current.is_some() {
+        connection.inform(&format!("`pm app undelete {}` brings it back within a week, with its settings and the data of its last backups.", typed_application(&application)));
     }
     Ok(())
 }
@@ -109,7 +98,7 @@ async fn unset_all(
         .is_empty())
 }
 
-/// A deleted application cannot be recovered, so the user has to type its name again.
+/// The user has to type the name again, because the data is gone after a week.
 fn confirm(
     application: &ApplicationView,
     arguments: &DeleteArguments,
@@ -133,9 +122,9 @@ fn confirm(
     };
     let has_backups = !arguments.no_backup && services.iter().any(has_final_backup);
     let end = if has_backups {
-        "A final backup of each database and directory is kept for a week"
+        "A final backup of each database and directory is kept for a week, with its settings"
     } else {
-        "This cannot be undone"
+        "Only its settings and its last backups are kept, for a week"
     };
     let warning = match versions.is_empty() {
         true => format!(
@@ -152,4 +141,19 @@ fn confirm(
     };
     let yes_command = command_with_yes(&format!("app delete {name}{flag}"), workspace);
     confirm::ask(&warning, name.as_str(), action, &yes_command)
+}
+
+/// `pm app undelete`.
+pub(crate) async fn undo(
+    connection: &Connection,
+    arguments: &super::restart::RestartArguments,
+) -> CommandResult {
+    let action = format!("undo the deletion of `{}`", arguments.application);
+    let request = UndeleteRequest {
+        application: arguments.application.clone(),
+    };
+    let started = connection
+        .change(&UNDELETE, connection.workspace.clone(), &request, &action)
+        .await?;
+    finish(connection, &started, &action, arguments.detach).await
 }

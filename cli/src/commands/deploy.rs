@@ -13,7 +13,7 @@ mod start;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
-use common::api::applications::SuggestedService;
+use common::api::applications::{DEPLOY, SuggestedService};
 use common::api::{ApplicationView, DeployRequest, JobStarted};
 use common::id::ApplicationName;
 use common::origin::Origin;
@@ -22,12 +22,15 @@ use common::revision::Revision;
 use common::suggestions::SERVICES_KEY;
 use project::without_suggestions;
 
-use super::domain::warn_unrouted;
-use super::keep::{print_suggestions, warn_unkept};
-use super::scale::report_changes;
+use self::output::human;
+use self::package::Package;
+use self::recognition::{fit_runtimes, print_detected, read_manifest};
+use self::start::Start;
+use super::keep::print_suggestions;
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::follow::follow;
+use crate::connection::queue::when_idle;
 use crate::error::{CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::projects::origin::Project;
@@ -36,11 +39,6 @@ use crate::projects::revision;
 use crate::projects::source::Source;
 use crate::terminal::output::Output;
 use crate::terminal::value;
-
-use self::output::human;
-use self::package::Package;
-use self::recognition::{fit_runtimes, print_detected, read_manifest};
-use self::start::Start;
 
 pub(crate) use self::output::DeployOutput;
 pub(crate) use self::start::superseded_error;
@@ -83,6 +81,9 @@ pub(crate) struct DeployArguments {
     /// The port on which an image listens [default: the one that it exposes].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
+    /// A directory of an image whose files persist; repeat it for more.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) volume: Vec<String>,
     /// Deploy newer images with this tag automatically: daily, and after the registry's webhook. `=false` ends that.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(crate) auto_update: Option<bool>,
@@ -355,6 +356,10 @@ async fn deploy_checked(
     // It does not exist before its first deployment.
     let before = connection.application(&application).await.ok();
     settings::import(connection, &manifest, before.as_ref(), &action).await?;
+    when_idle(connection, &application, async || {
+        connection.confirm(&DEPLOY, (), &request, &action).await
+    })
+    .await?;
     let started = start.send(&request).await?;
     let deployed = await_deployment(
         connection,
@@ -473,9 +478,6 @@ async fn await_deployment(
         deployed.urls = view.urls;
         if !arguments.no_promote {
             requests::report_requests(connection, &view.job, before).await;
-            report_changes(connection, application).await;
-            warn_unrouted(connection, application).await;
-            warn_unkept(connection, application, before).await;
         }
     }
     Ok(deployed)

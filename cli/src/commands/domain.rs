@@ -1,7 +1,6 @@
 //! `pm domain`: the hostnames of an application.
 
 use clap::Subcommand;
-use common::api::NoQuery;
 use common::api::domains::{
     ADD, AddDomain, CHECK, DomainChecked, DomainSource, DomainView, LIST, REMOVE,
 };
@@ -103,25 +102,6 @@ async fn list(connection: &Connection, application: &ApplicationName) -> Command
         )
         .await?;
     connection.print(&domains, |domains| describe(domains))
-}
-
-/// Warns about domains that lead nowhere since a deployment removed their instance type.
-pub(crate) async fn warn_unrouted(connection: &Connection, application: &ApplicationName) {
-    // The deployment itself has succeeded, so failures of this extra check are ignored.
-    let Ok(view) = connection.application(application).await else {
-        return;
-    };
-    let Ok(domains) = connection.client.get(&LIST, view.id, &NoQuery {}).await else {
-        return;
-    };
-    for domain in domains.iter().filter(|domain| domain.is_unanswered) {
-        connection.inform(&format!(
-            "`{name}` leads nowhere, because the application has no instance type `{}` now; choose another with `pm domain add {} {name} --type TYPE`",
-            domain.instance_type,
-            typed_application(&view),
-            name = domain.name
-        ));
-    }
 }
 
 async fn add(

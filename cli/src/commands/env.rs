@@ -4,6 +4,8 @@ mod file;
 mod pull;
 mod set;
 
+pub(crate) use self::set::Assignment;
+
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};

@@ -9,6 +9,7 @@ use common::application::keep::{self, COST_NOTICE};
 use common::id::ApplicationName;
 use common::manifest::Notice;
 use common::size::ByteSize;
+use common::text::typed;
 use host::printable;
 use serde_json::json;
 
@@ -16,7 +17,7 @@ use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
-use crate::terminal::suggestion::{typed, typed_application};
+use crate::terminal::suggestion::typed_application;
 
 /// Arguments of `pm keep`.
 #[derive(Debug, Args)]
@@ -40,7 +41,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
             paths: arguments.paths.clone(),
             remove: arguments.remove,
         };
-        change(connection, &view, request).await?;
+        change(connection, name, &view, request).await?;
         view = connection.application(name).await?;
     }
     let result = json!({ "keep": view.keep });
@@ -58,28 +59,15 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
     })
 }
 
-/// Keeps paths and follows the job, without printing a result.
-pub(crate) async fn add(
-    connection: &Connection,
-    name: &ApplicationName,
-    paths: &[String],
-) -> CommandResult {
-    let view = connection.application(name).await?;
-    let request = KeepRequest {
-        paths: paths.to_vec(),
-        remove: false,
-    };
-    change(connection, &view, request).await
-}
-
 async fn change(
     connection: &Connection,
+    name: &ApplicationName,
     view: &ApplicationView,
     request: KeepRequest,
 ) -> CommandResult {
     let action = format!("change the kept paths of `{}`", view.name);
     let send = async || connection.change(&CHANGE, view.id, &request, &action).await;
-    let changed = when_idle(connection, &view.name, send).await?;
+    let changed = when_idle(connection, name, send).await?;
     if view.keep.is_empty() && !request.remove {
         let line = format!("notice: from now on, {COST_NOTICE}");
         connection.inform(&line);

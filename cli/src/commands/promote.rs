@@ -1,8 +1,8 @@
 //! `pm app publish --code-only`: deploys what runs in one workspace to another one.
 
 use clap::Args;
+use common::api::CopyRequest;
 use common::api::applications::COPY;
-use common::api::{CopyRequest, JobStarted};
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 
 use super::job::finish;
@@ -41,16 +41,12 @@ pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) 
         workspace: arguments.to.clone(),
         with_settings: false,
     };
-    let started = start(
-        &target,
-        ApplicationRef {
-            id: application.id,
-            name: &arguments.application,
-        },
-        &request,
-        &action,
-    )
-    .await?;
+    let send = async || {
+        target
+            .change(&COPY, application.id, &request, &action)
+            .await
+    };
+    let started = when_idle(&target, &arguments.application, send).await?;
     finish(connection, &started, &action, arguments.detach).await
 }
 
@@ -59,15 +55,4 @@ pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) 
 pub(crate) struct ApplicationRef<'a> {
     pub(crate) id: ApplicationId,
     pub(crate) name: &'a ApplicationName,
-}
-
-/// Starts the deployment in the `target` workspace when it is its turn.
-pub(crate) async fn start(
-    target: &Connection,
-    ApplicationRef { id, name }: ApplicationRef<'_>,
-    request: &CopyRequest,
-    action: &str,
-) -> CommandResult<JobStarted> {
-    let send = async || target.change(&COPY, id, request, action).await;
-    when_idle(target, name, send).await
 }

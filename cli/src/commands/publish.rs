@@ -1,29 +1,24 @@
 //! `pm app publish`: takes an application to another workspace, with its settings, its data and its domains.
 //!
-//! The domains move last, so visitors see the original until its copy is complete. The original keeps all its data.
+//! The cluster does the work, as one job.
 
-use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
 
 use clap::Args;
-use common::api::applications::{SCALE, ScaleRequest, ServiceView};
-use common::api::domains::{ADD, AddDomain, DomainSource, DomainView, LIST, REMOVE};
-use common::api::{ApplicationView, CopyRequest};
-use common::id::{ApplicationId, ApplicationName, HostPattern, InstanceTypeName, WorkspaceStub};
-use common::instance::InstanceState;
+use common::api::comparison::Difference;
+use common::api::definitions::{PUBLISH, PublishRequest};
+use common::id::{ApplicationName, WorkspaceStub};
 use common::manifest::service::PARAMETERS;
-use tokio::time::{Duration, interval};
 
-use super::promote::ApplicationRef;
-use super::{promote, service};
+use super::job::finish;
+use super::promote;
 use crate::connection::access::GlobalArguments;
 use crate::connection::follow::follow;
+use crate::connection::queue::when_idle;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
-
-/// The time between two looks at instances that are stopping.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `pm app publish`.
 #[derive(Debug, Args)]
@@ -33,14 +28,11 @@ pub(crate) struct PublishArguments {
     /// The workspace to publish it in.
     #[arg(long, value_name = "WORKSPACE")]
     to: WorkspaceStub,
-    /// Skip the confirmation prompt.
-    #[arg(long)]
-    yes: bool,
     /// Deploy only the built code, with the settings and data that the other workspace has.
     #[arg(long)]
     code_only: bool,
     /// Return immediately instead of waiting.
-    #[arg(long, requires = "code_only")]
+    #[arg(long)]
     detach: bool,
 }
 
@@ -66,185 +58,50 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
     let action = format!("publish `{name}` in workspace `{to}`");
     destination.check_workspace().await?;
     let source = origin.application(name).await?;
-    check_source(&source, to, &action)?;
-    let services = source.services.iter();
-    let used = services.filter(|one| one.is_used && one.plugin.as_str() != PARAMETERS);
-    let (data, others): (Vec<&ServiceView>, Vec<_>) =
-        used.partition(|one| service::has_final_backup(one));
-    let before = destination
-        .application_if_any(name.as_str())
-        .await?
-        .filter(|one| one.current.is_some());
-    if !arguments.yes && (before.is_some() || !data.is_empty() || !others.is_empty()) {
-        let replaces = before.map(|_| {
-            format!(
-                "This replaces the release and the data of {to}/{name}, but not its access rules. "
-            )
-        });
-        let stops = (!data.is_empty()).then(|| {
-            format!(
-                "{}/{name} stops while its data is copied.",
-                source.workspace
-            )
-        });
-        let not_copied = others
-            .iter()
-            .map(|one| format!("The data of `{}` cannot be copied. ", one.name));
-        let sentences = replaces.into_iter().chain(not_copied);
-        let warning: String = sentences.chain(stops).collect();
-        confirm::ask(
-            warning.trim(),
-            to.as_str(),
-            &action,
-            &command_with_yes(&format!("app publish {name} --to {to}"), &source.workspace),
-        )?;
-    }
-    let request = CopyRequest {
+    let request = PublishRequest {
         workspace: to.clone(),
-        with_settings: true,
     };
-    let id = source.id;
-    let started =
-        promote::start(destination, ApplicationRef { id, name }, &request, &action).await?;
+    let has_data = source
+        .services
+        .iter()
+        .any(|one| one.is_used && one.plugin.as_str() != PARAMETERS)
+        || destination
+            .application_if_any(name.as_str())
+            .await?
+            .is_some_and(|one| one.current.is_some());
+    let send = async || {
+        let comparison = origin
+            .compare(&PUBLISH, source.id, &request, &action)
+            .await?
+            .unwrap_or_default();
+        origin.show_comparison(&comparison)?;
+        // Unlike other changes, copying or replacing data stops scripts too.
+        if origin.review.asks
+            && (has_data
+                || std::io::stdin().is_terminal()
+                    && comparison.iter().any(Difference::needs_consent))
+        {
+            let yes_command =
+                command_with_yes(&format!("app publish {name} --to {to}"), &source.workspace);
+            confirm::ask(
+                "Publishing interrupts the application, or leaves or replaces data.",
+                to.as_str(),
+                &action,
+                &yes_command,
+            )?;
+        }
+        origin
+            .client
+            .change(&PUBLISH, source.id, &request, Some(&idempotency_key()?))
+            .await
+            .map_err(origin.failed(&action))
+    };
+    let started = when_idle(destination, name, send).await?;
+    if arguments.detach {
+        return finish(destination, &started, &action, true).await;
+    }
     follow(destination, started.job, &action).await?;
-    let target = destination.application(name).await?;
-    let stopped = if data.is_empty() {
-        BTreeMap::new()
-    } else {
-        quantities(&source)
-    };
-    let moved = async {
-        stop(origin, source.id, name, &stopped).await?;
-        service::copy_data(destination, &source, &data, &target).await?;
-        move_domains(origin, source.id, target.id).await
-    };
-    let moved = moved.await;
-    let resumed = scale(origin, source.id, stopped).await;
-    moved.and(resumed)?;
-    origin.output.result(&destination.application(name).await?, |target| {
-        let urls: String = target.urls.iter().flat_map(|url| [url.as_str(), "\n"]).collect();
-        format!("Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm app delete {}`.\n{urls}", typed_application(&source))
-    })
-}
-
-fn check_source(source: &ApplicationView, to: &WorkspaceStub, action: &str) -> CommandResult {
-    if source.workspace == *to {
-        return Err(CommandError::usage(action, "it is already there"));
-    }
-    source.weight.map_or(Ok(()), |weight| {
-        let reason = format!(
-            "release {} has a weight, and would write while the data is copied",
-            weight.version
-        );
-        Err(CommandError::failed(action, reason).next("promote it, or roll it back"))
-    })
-}
-
-fn quantities(application: &ApplicationView) -> BTreeMap<InstanceTypeName, u32> {
-    let current = application
-        .versions
-        .iter()
-        .filter(|version| version.is_current);
-    current
-        .flat_map(|version| &version.instance_types)
-        .map(|one| (one.name.clone(), one.quantity))
-        .collect()
-}
-
-/// Stops these types, so that nothing is written after the data has been copied.
-async fn stop(
-    connection: &Connection,
-    id: ApplicationId,
-    name: &ApplicationName,
-    types: &BTreeMap<InstanceTypeName, u32>,
-) -> CommandResult {
-    if types.is_empty() {
-        return Ok(());
-    }
-    let undo: String = types
-        .iter()
-        .map(|(name, quantity)| format!(" {name}={quantity}"))
-        .collect::<Vec<_>>()
-        .concat();
-    connection.inform(&format!("stopping the original; if this command is interrupted, run `pm --workspace {} scale {name}{undo}`", connection.workspace));
-    scale(
-        connection,
-        id,
-        types.keys().map(|name| (name.clone(), 0)).collect(),
-    )
-    .await?;
-    let mut ticker = interval(POLL_INTERVAL);
-    loop {
-        ticker.tick().await;
-        let versions = connection.application(name).await?.versions;
-        let current = versions.iter().filter(|version| version.is_current);
-        let mut instances = current
-            .flat_map(|version| &version.instance_types)
-            .flat_map(|one| &one.instances);
-        if instances.all(|one| one.pid.is_none() || one.state == InstanceState::Lost) {
-            return Ok(());
-        }
-    }
-}
-
-async fn scale(
-    connection: &Connection,
-    id: ApplicationId,
-    quantities: BTreeMap<InstanceTypeName, u32>,
-) -> CommandResult {
-    if quantities.is_empty() {
-        return Ok(());
-    }
-    let scaled = connection
-        .client
-        .change(
-            &SCALE,
-            id,
-            &ScaleRequest { quantities },
-            Some(&idempotency_key()?),
-        )
-        .await;
-    scaled
-        .map(drop)
-        .map_err(connection.failed("scale the original"))
-}
-
-/// Moves the domains that were added by command. One that the target refuses goes back.
-async fn move_domains(
-    connection: &Connection,
-    from: ApplicationId,
-    to: ApplicationId,
-) -> CommandResult {
-    let domains = connection.get(&LIST, from, "list the domains").await?;
-    for DomainView {
-        name,
-        instance_type,
-        redirect_to,
-        ..
-    } in domains
-        .into_iter()
-        .filter(|one| one.source == DomainSource::Added)
-    {
-        let action = format!("move the domain `{name}`");
-        let domain = HostPattern::parse(&name)
-            .map_err(|error| CommandError::failed(&action, error.to_string()))?;
-        let request = AddDomain {
-            instance_type: Some(instance_type),
-            redirect_to,
-        };
-        let add = async |id| {
-            connection
-                .change(&ADD, (id, domain.clone()), &request, &action)
-                .await
-        };
-        connection
-            .change(&REMOVE, (from, domain.clone()), &(), &action)
-            .await?;
-        if let Err(error) = add(to).await {
-            add(from).await?;
-            return Err(error);
-        }
-        connection.inform(&format!("moved the domain {name}"));
-    }
-    Ok(())
+    origin.print(&destination.application(name).await?, |target| {
+ let typed = typed_application(&source);
+ format!("Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm app delete {typed}`. Its workers and crons are stopped, until `pm start {typed}`.\n{}", target.urls.join("\n")) })
 }

@@ -2,6 +2,7 @@
 
 mod connect;
 mod keys;
+mod previews;
 
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub(crate) enum RepositoryVerb {
     Remote(super::git::remote::RemoteArguments),
     /// Deploy an application from a repository whenever something is pushed there.
     Connect(connect::ConnectArguments),
+    /// Give previews their own variables and secrets, or a scrubbed copy of the data.
+    Previews(previews::PreviewsArguments),
     /// Show an application's repository, and the outcome of its latest commits.
     Show {
         /// The application.
@@ -50,6 +53,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
     match verb {
         RepositoryVerb::Remote(_) => unreachable!("it is dispatched without a connection"),
         RepositoryVerb::Connect(arguments) => connect::run(connection, arguments).await,
+        RepositoryVerb::Previews(arguments) => previews::run(connection, arguments).await,
         RepositoryVerb::Show { application } => {
             let id = connection.application(application).await?.id;
             let view = view(connection, id, application).await?;

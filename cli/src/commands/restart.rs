@@ -1,39 +1,62 @@
-//! `pm restart`: replaces the processes of the current version.
+//! `pm restart`, `pm stop` and `pm start`.
 
 use clap::Args;
 use common::api::applications::RESTART;
-use common::id::ApplicationName;
+use common::api::definitions::{START, STOP};
+use common::api::{Endpoint, JobStarted, Json, NoQuery};
+use common::id::{ApplicationId, ApplicationName};
 
 use super::job::finish;
-use super::keep::warn_unkept;
 use crate::connection::Connection;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
 
-/// Arguments of `pm restart`.
+/// Arguments of a verb that only names an application.
 #[derive(Debug, Args)]
 pub(crate) struct RestartArguments {
     /// The application.
-    application: ApplicationName,
+    pub(super) application: ApplicationName,
     /// Return immediately instead of waiting.
     #[arg(long)]
-    detach: bool,
+    pub(super) detach: bool,
 }
 
-/// Restarts an application, and waits for it unless `--detach` is given.
+/// Restarts an application.
 pub(crate) async fn run(connection: &Connection, arguments: &RestartArguments) -> CommandResult {
-    let (name, detach) = (&arguments.application, arguments.detach);
+    act(connection, arguments, &RESTART, "restart").await
+}
+
+/// Stops an application.
+pub(crate) async fn stop(connection: &Connection, arguments: &RestartArguments) -> CommandResult {
+    act(connection, arguments, &STOP, "stop").await
+}
+
+/// Starts an application.
+pub(crate) async fn start(connection: &Connection, arguments: &RestartArguments) -> CommandResult {
+    act(connection, arguments, &START, "start").await
+}
+
+async fn act(
+    connection: &Connection,
+    RestartArguments {
+        application: name,
+        detach,
+    }: &RestartArguments,
+    endpoint: &Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>>,
+    verb: &str,
+) -> CommandResult {
     let application = connection.application(name).await?;
-    let action = format!("restart `{}`", application.name);
+    let action = format!("{verb} `{}`", application.name);
     let send = async || {
         connection
-            .change(&RESTART, application.id, &(), &action)
+            .change(endpoint, application.id, &(), &action)
             .await
     };
-    let started = when_idle(connection, name, send).await?;
-    finish(connection, &started, &action, detach).await?;
-    if !detach {
-        warn_unkept(connection, name, Some(&application)).await;
-    }
-    Ok(())
+    finish(
+        connection,
+        &when_idle(connection, name, send).await?,
+        &action,
+        *detach,
+    )
+    .await
 }

@@ -3,10 +3,10 @@
 use clap::Args;
 use common::api::VersionAction;
 use common::api::applications::{ACT_ON_VERSION, ROLLBACK};
+use common::api::definitions::{CodeRollback, ROLL_BACK_CODE};
 use common::id::{ApplicationName, VersionNumber};
 
 use super::job::finish;
-use super::scale::report_changes;
 use crate::connection::Connection;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
@@ -23,6 +23,9 @@ pub(crate) struct RollbackArguments {
     /// The release, if the application is left out.
     #[arg(long, value_name = "RELEASE", value_parser = value::release, conflicts_with = "release")]
     to: Option<VersionNumber>,
+    /// Go back to the earlier code, but keep today's settings, secrets and services.
+    #[arg(long)]
+    code_only: bool,
     /// Return immediately instead of waiting.
     #[arg(long)]
     detach: bool,
@@ -34,6 +37,16 @@ pub(crate) async fn run(connection: &Connection, arguments: &RollbackArguments) 
     let application = connection.application(name).await?;
     let action = format!("roll `{}` back", application.name);
     let send = async || match arguments.release.or(arguments.to) {
+        release if arguments.code_only => {
+            connection
+                .change(
+                    &ROLL_BACK_CODE,
+                    application.id,
+                    &CodeRollback { release },
+                    &action,
+                )
+                .await
+        }
         Some(release) => {
             let path = (application.id, release, VersionAction::Promote);
             connection.change(&ACT_ON_VERSION, path, &(), &action).await
@@ -45,9 +58,5 @@ pub(crate) async fn run(connection: &Connection, arguments: &RollbackArguments) 
         }
     };
     let started = when_idle(connection, name, send).await?;
-    finish(connection, &started, &action, detach).await?;
-    if !detach && application.weight.is_none() {
-        report_changes(connection, name).await;
-    }
-    Ok(())
+    finish(connection, &started, &action, detach).await
 }

@@ -4,12 +4,11 @@ pub(crate) mod access;
 pub(crate) mod error_page;
 pub(crate) mod maintenance;
 
-use common::api::NoQuery;
 use common::api::rules::{CHANGE, RuleChange, RulesView, VIEW};
 use common::id::ApplicationName;
 use common::network::{Network, NetworkError};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandResult;
 
 /// Makes the change, if there is one, and prints the rules that are in effect.
@@ -19,17 +18,24 @@ async fn apply(
     change: Option<RuleChange>,
     describe: fn(&RulesView) -> String,
 ) -> CommandResult {
-    let (client, id) = (&connection.client, connection.application(name).await?.id);
-    let (verb, rules) = match &change {
-        Some(change) => (
-            "change",
-            client
-                .change(&CHANGE, id, change, Some(&idempotency_key()?))
-                .await,
-        ),
-        None => ("read", client.get(&VIEW, id, &NoQuery {}).await),
+    let id = connection.application(name).await?.id;
+    let rules = match &change {
+        Some(change) => {
+            connection
+                .change(
+                    &CHANGE,
+                    id,
+                    change,
+                    &format!("change the rules of `{name}`"),
+                )
+                .await?
+        }
+        None => {
+            connection
+                .get(&VIEW, id, &format!("read the rules of `{name}`"))
+                .await?
+        }
     };
-    let rules = rules.map_err(connection.failed(format!("{verb} the rules of `{name}`")))?;
     if rules.is_pending {
         connection
             .inform("warning: a router has not confirmed the change yet: see `pm cluster status`");

@@ -80,7 +80,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
     let mut view = connection
         .change(&SCALE, application.id, &request, &action)
         .await?;
-    if !arguments.detach {
+    if !arguments.detach && view.stopped.is_none() {
         connection.progress.spin(&action);
         view = wait(connection, view, &request, &action).await?;
         connection.progress.clear();
@@ -95,33 +95,6 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
         });
         table(&["TYPE", "RUNNING", "WANTED"], rows)
     })
-}
-
-/// Reports types whose number of instances differs from the previous version. A manifest that sets one overrides `pm
-/// scale`, and nobody should learn that from an overload.
-pub(crate) async fn report_changes(connection: &Connection, application: &ApplicationName) {
-    // The request itself has succeeded, so failures of this extra information are ignored.
-    let Ok(view) = connection.application(application).await else {
-        return;
-    };
-    let mut versions = view.versions.iter();
-    let Some(before) = versions.find(|version| Some(version.number) == view.previous) else {
-        return;
-    };
-    for now in current_types(&view) {
-        let mut types = before.instance_types.iter();
-        if let Some(before) = types.find(|before| before.name == now.name)
-            && before.quantity != now.quantity
-        {
-            connection.inform(&format!(
-                "instances of `{}`: {} now, but {} in release {}. To let `pm scale` decide for all releases, remove `quantity` from the manifest",
-                now.name,
-                now.quantity,
-                before.quantity,
-                view.previous.unwrap_or_default()
-            ));
-        }
-    }
 }
 
 fn current_types(view: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {

@@ -39,7 +39,6 @@ use crate::error::{CommandError, CommandResult};
 
 pub(crate) use self::backup::follow as follow_order;
 pub(crate) use self::change::has_final_backup;
-pub(crate) use self::clone::copy_data;
 pub(crate) use self::restore::{describe_restore, run_restore as order_restore};
 pub(crate) use self::sets::make_set;
 pub(crate) use self::standby::force as force_primary;

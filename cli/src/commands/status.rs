@@ -8,13 +8,14 @@ use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, 
 use common::id::ApplicationName;
 use common::instance::{InstanceGoal, InstanceState};
 use common::size::ByteSize;
+use common::text::typed;
 use host::printable;
 
 use super::keep::unkept_files;
 use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
 use crate::terminal::output::{ago, table, variant_name};
-use crate::terminal::suggestion::{typed, typed_application, with_workspace};
+use crate::terminal::suggestion::{typed_application, with_workspace};
 
 /// Arguments of `pm status`.
 #[derive(Debug, Args)]

@@ -49,6 +49,9 @@ pub(crate) struct GlobalArguments {
     /// True if neither the flag nor the variable names the workspace.
     #[arg(skip)]
     pub(crate) is_workspace_open: bool,
+    /// The flags of the verbs that show a comparison.
+    #[arg(skip)]
+    pub(crate) review: super::review::Review,
 }
 
 /// The largest certificate file that is read; ours have one kilobyte.

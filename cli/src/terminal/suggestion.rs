@@ -6,17 +6,6 @@ use common::api::ApplicationView;
 use common::id::WorkspaceStub;
 use common::workspace::DEFAULT_WORKSPACE;
 
-/// Quotes `word` for a shell, if necessary.
-pub(crate) fn typed(word: &str) -> String {
-    let is_plain =
-        |character: char| character.is_ascii_alphanumeric() || "-_./:@%+,".contains(character);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
 /// An application as an argument: with its workspace, unless that is the default one.
 pub(crate) fn typed_application(view: &ApplicationView) -> String {
     with_workspace(&view.name, &view.workspace)
@@ -38,7 +27,7 @@ pub(crate) fn command_with_yes(command: &str, workspace: &WorkspaceStub) -> Stri
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use common::text::typed;
 
     #[test]
     fn arguments_with_shell_metacharacters_are_quoted() {

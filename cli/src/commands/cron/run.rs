@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::api::{CronRunState, CronRunView};
+use common::text::typed;
 use host::printable;
 use tokio::time::Instant;
 
@@ -13,7 +14,7 @@ use super::{CronTarget, read_log, suggest_list};
 use crate::connection::follow::INTERRUPTED;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::suggestion::{typed, typed_application};
+use crate::terminal::suggestion::typed_application;
 
 /// Arguments of `pm cron run`.
 #[derive(Debug, Args)]

@@ -1,12 +1,16 @@
-//! `pm deploy IMAGE`: deploys a manifest that names nothing but the image.
+//! `pm deploy IMAGE`: changes the image of an application, or deploys a manifest that names nothing else.
 
-use common::application::image::is_reference;
+use common::api::ApplicationView;
+use common::api::definitions::{SET, SetRequest};
+use common::application::image::{is_reference, repository};
 use common::id::ApplicationName;
 use project::from_image;
 
 use super::{DeployArguments, deploy, find, human};
+use super::{StartedDeployment, await_deployment};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
+use crate::connection::queue::when_idle;
 use crate::error::{CommandError, CommandResult};
 use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::temporary::TemporaryDirectory;
@@ -22,10 +26,15 @@ pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Optio
         is_reference(text) && (text.contains(':') || has_registry) && !arguments.directory.exists()
     };
     let reference = arguments.directory.to_str().filter(is_image);
-    if reference.is_none() && (arguments.port.is_some() || arguments.auto_update.is_some()) {
-        let reason = "--port and --auto-update are for an image with its tag, such as nginx:1";
+    if reference.is_none()
+        && (arguments.port.is_some()
+            || !arguments.volume.is_empty()
+            || arguments.auto_update.is_some())
+    {
+        let reason =
+            "--port, --volume and --auto-update are for an image with its tag, such as nginx:1";
         return Err(CommandError::usage("deploy", reason)
-            .next("for a project, write `port` or `auto_update` in its manifest"));
+            .next("for a project, write `port`, `volumes` or `auto_update` in its manifest"));
     }
     Ok(reference)
 }
@@ -37,38 +46,44 @@ pub(super) async fn run(
 ) -> CommandResult {
     let action = format!("deploy {reference}");
     let connection = Connection::to_workspace(global).await?;
-    let image_name = repository(reference)
-        .rsplit('/')
-        .next()
-        .unwrap_or_default()
-        .replace('_', "-");
-    let name = match &arguments.name {
-        Some(name) => name.clone(),
-        None => ApplicationName::parse(&image_name).map_err(|error| {
-            CommandError::usage(&action, error.to_string()).next("choose one with --name")
-        })?,
-    };
+    let name = application_name(reference, arguments, &action)?;
     let before = find(&connection, &name).await?;
     let current = before
         .iter()
         .flat_map(|view| &view.versions)
         .find(|version| version.is_current);
-    let types = current.map(|version| version.instance_types.as_slice());
-    let matching = match types {
-        Some([only]) => Some(only).filter(|only| {
-            only.image
-                .as_deref()
-                .is_some_and(|image| repository(image) == repository(reference))
-        }),
-        _ => None,
-    };
-    if types.is_some() && matching.is_none() && arguments.name.is_none() {
+    let types = current
+        .into_iter()
+        .flat_map(|version| &version.instance_types);
+    let matching = types.clone().find(|one| {
+        one.image
+            .as_deref()
+            .is_some_and(|image| repository(image) == repository(reference))
+    });
+    if current.is_some()
+        && !connection.review.is_dry_run
+        && connection.review.asks
+        && matching.is_none()
+        && arguments.name.is_none()
+    {
         let warning =
             format!("`{name}` runs something else than this image, and would be replaced.");
         let next = format!(
             "choose another name with --name, or replace the application with `--name {name}`"
         );
         confirm::ask(&warning, name.as_str(), &action, &next)?;
+    }
+    let has_image = types
+        .filter_map(|one| one.image.as_ref())
+        .any(|image| image.contains("sha256:"));
+    if let Some(before) = before.as_ref().filter(|_| has_image) {
+        match update(&connection, reference, arguments, before).await {
+            // An older cluster can only replace the whole manifest.
+            Err(error)
+                if ["path_not_found", "release_not_in_force"].contains(&error.code.as_str())
+                    && matching.is_none_or(|one| !one.interpolates) => {}
+            result => return result,
+        }
     }
     let port = arguments.port.or_else(|| matching?.port);
     let mut manifest = from_image(name.as_str(), reference, port).manifest;
@@ -77,6 +92,9 @@ pub(super) async fn run(
         .unwrap_or_else(|| matching.is_some_and(|matching| matching.auto_update))
     {
         manifest.push_str("        auto_update: true\n");
+    }
+    if !arguments.volume.is_empty() {
+        manifest += &format!("        volumes: {}\n", serde_json::json!(arguments.volume));
     }
     let failed = |error: std::io::Error| CommandError::file(&action, &error);
     let temp_dir = TemporaryDirectory::new().map_err(failed)?;
@@ -89,10 +107,65 @@ pub(super) async fn run(
     connection.print(&deploy(&connection, &arguments).await?, human)
 }
 
-/// The name of an image without its tag and its digest.
-fn repository(image: &str) -> &str {
-    let name = image.split(['@', ' ']).next().unwrap_or(image);
-    name.rsplit_once(':')
-        .filter(|(_, tag)| !tag.contains('/'))
-        .map_or(name, |(name, _)| name)
+/// Changes the image of an application, and what the flags name.
+async fn update(
+    connection: &Connection,
+    reference: &str,
+    arguments: &DeployArguments,
+    before: &ApplicationView,
+) -> CommandResult {
+    let action = format!("deploy {reference}");
+    let name = ApplicationName::parse(&before.name)
+        .map_err(|error| CommandError::failed(&action, error.to_string()))?;
+    let values = [
+        ("port", arguments.port.map(|port| port.to_string())),
+        (
+            "auto_update",
+            arguments.auto_update.map(|is_on| is_on.to_string()),
+        ),
+    ];
+    let request = SetRequest {
+        instance_type: None,
+        values: values
+            .into_iter()
+            .filter(|(_, value)| value.is_some())
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect(),
+        image: Some(reference.to_owned()),
+        no_promote: arguments.no_promote,
+        volumes: arguments.volume.clone(),
+    };
+
+    let send = async || connection.change(&SET, before.id, &request, &action).await;
+    for started in &when_idle(connection, &name, send).await?.jobs {
+        let deployment = StartedDeployment {
+            application: &name,
+            started,
+            before: Some(before),
+        };
+        connection.print(
+            &await_deployment(connection, arguments, deployment, &action).await?,
+            human,
+        )?;
+    }
+    Ok(())
+}
+
+fn application_name(
+    reference: &str,
+    arguments: &DeployArguments,
+    action: &str,
+) -> CommandResult<ApplicationName> {
+    let image_name = repository(reference)
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .replace('_', "-");
+    arguments
+        .name
+        .clone()
+        .map_or_else(|| ApplicationName::parse(&image_name), Ok)
+        .map_err(|error| {
+            CommandError::usage(action, error.to_string()).next("choose one with --name")
+        })
 }

@@ -41,9 +41,9 @@ pub(crate) struct SetArguments {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Assignment {
     /// Before the first equals sign.
-    name: VariableName,
+    pub(crate) name: VariableName,
     /// After it.
-    value: Option<String>,
+    pub(crate) value: Option<String>,
 }
 
 impl std::str::FromStr for Assignment {

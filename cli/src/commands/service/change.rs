@@ -87,8 +87,9 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
     if let Some(started) = &added.job {
         return finish(connection, started, &action, false).await;
     }
+    let retry = crate::commands::set::retry_hint(connection, name).await?;
     connection.print(&added, |_| {
-        format!("Saved. `{service}` is created with the next deployment of `{name}`.")
+        format!("Saved. `{service}` is created with the next deployment of `{name}`.{retry}")
     })
 }
 

@@ -1,14 +1,12 @@
 //! `pm service clone`: backs up one application's service, and restores that into another application.
 
 use clap::Args;
-use common::api::applications::{ApplicationView, ServiceView};
 use common::api::backups::BackupReason;
-use common::api::services::{Origin, RestoreRequest};
 use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
 use super::backup::make_temporary;
 use super::choose;
-use super::restore::{BackupRef, RestoreTarget, Service, replace, run_restore};
+use super::restore::{BackupRef, Service, replace};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
@@ -105,36 +103,4 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
         &message,
     )
     .await
-}
-
-/// Replaces the data of an application's services with that of another's, which have the same names.
-pub(crate) async fn copy_data(
-    connection: &Connection,
-    source: &ApplicationView,
-    services: &[&ServiceView],
-    target: &ApplicationView,
-) -> CommandResult {
-    for ServiceView { name, .. } in services {
-        connection.inform(&format!("copying the data of `{name}`"));
-        let request = RestoreRequest {
-            backup: Some(make_temporary(connection, source.id, name, BackupReason::Clone).await?),
-            of: Some(Origin {
-                application: source.id,
-                service: name.clone(),
-            }),
-            ..RestoreRequest::default()
-        };
-        run_restore(
-            connection,
-            RestoreTarget {
-                application: target,
-                service: name,
-            },
-            &request,
-            &format!("copy the data of `{name}`"),
-        )
-        .await?;
-    }
-
-    Ok(())
 }

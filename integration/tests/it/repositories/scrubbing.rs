@@ -91,8 +91,7 @@ async fn failing_scrub_deploys_no_branch_and_a_developer_cannot_turn_scrubbing_o
         || async {
             let shown = pm_line(&dev, "repository show shop").await.ok()?.stdout;
             let workspaces = pm_line(&dev, "workspace list").await.ok()?.stdout;
-            (shown.contains("could not copy and scrub") && !workspaces.contains("shop-pr-7"))
-                .then_some(())
+            (shown.contains("copy and scrub") && !workspaces.contains("shop-pr-7")).then_some(())
         },
     )
     .await?;

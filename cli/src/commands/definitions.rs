@@ -1,0 +1,84 @@
+//! `pm app export` and `pm app apply`: definitions as YAML.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueHint};
+use common::api::applications::ApplicationFilter;
+use common::api::documents::{APPLY, ApplyRequest, Document, EXPORT};
+use common::id::ApplicationName;
+
+use crate::connection::Connection;
+use crate::connection::follow::follow;
+use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::{text_file, value};
+
+/// Arguments of `pm app export`.
+#[derive(Debug, Args)]
+pub(crate) struct ExportArguments {
+    /// The application [default: all of the workspace].
+    application: Option<ApplicationName>,
+}
+
+/// Arguments of `pm app apply`.
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArguments {
+    /// A file from `pm app export`, or `-` for standard input.
+    #[arg(value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    file: PathBuf,
+    /// Remove the settings and rules that a definition does not mention. Applications and data are never deleted.
+    #[arg(long)]
+    prune: bool,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+}
+
+/// The definition of an application, or of all in the workspace.
+pub(super) async fn fetch(
+    connection: &Connection,
+    name: Option<&ApplicationName>,
+) -> CommandResult<Document> {
+    if connection.application_id(name).await?.is_none() {
+        connection.check_workspace().await?;
+    }
+    let filter = ApplicationFilter {
+        workspace: Some(connection.workspace.clone()),
+        name: name.map(ToString::to_string),
+    };
+    connection
+        .client
+        .get(&EXPORT, (), &filter)
+        .await
+        .map_err(connection.failed(EXPORT.action))
+}
+
+pub(crate) async fn export(connection: &Connection, arguments: &ExportArguments) -> CommandResult {
+    let document = fetch(connection, arguments.application.as_ref()).await?;
+    let text = serde_saphyr::to_string(&document)
+        .map_err(|error| CommandError::failed(EXPORT.action, error.to_string()))?;
+    connection.print(&document, |_| text)
+}
+
+pub(crate) async fn apply(connection: &Connection, arguments: &ApplyArguments) -> CommandResult {
+    let action = format!("apply {}", arguments.file.display());
+    let document = serde_saphyr::from_str(&text_file::read_page(&arguments.file)?);
+    let document =
+        document.map_err(|error| CommandError::new(code::FILE, &action, error.to_string()))?;
+    let request = ApplyRequest {
+        workspace: connection.workspace.clone(),
+        document,
+        prune: arguments.prune,
+    };
+    let defined = connection.change(&APPLY, (), &request, &action).await?;
+    for started in defined.jobs.iter().filter(|_| !arguments.detach) {
+        follow(connection, started.job, &action).await?;
+    }
+    connection.print(&defined, |defined| {
+        if arguments.detach && !defined.jobs.is_empty() {
+            "Applied; `pm job list` shows the new releases."
+        } else {
+            "The applications match the file."
+        }
+        .to_owned()
+    })
+}
