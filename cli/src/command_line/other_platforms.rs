@@ -28,12 +28,7 @@ const VERBS: [(&str, &str); 21] = [
 ];
 
 /// The beginnings of foreign commands without an equivalent, and what to type instead.
-const ADVICE: [(&str, &str); 4] = [
-    ("stop", "`pm scale APP web=0` stops the instances of a type"),
-    (
-        "start",
-        "`pm scale APP web=1` starts the instances of a type",
-    ),
+const ADVICE: [(&str, &str); 2] = [
     (
         "env get",
         "`pm env list APP` shows the variables, except for secrets",
@@ -169,7 +164,6 @@ mod tests {
     #[test]
     fn untranslated_commands_suggest_an_equivalent_or_keep_their_error() {
         for (typed, expected) in [
-            ("stop shop", "pm scale APP web=0"),
             ("config", "pm env list"),
             ("logs shop --nonsense", "--nonsense"),
             ("status -a", "-a"),

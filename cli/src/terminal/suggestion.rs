@@ -29,6 +29,8 @@ pub(crate) fn command_with_yes(command: &str, workspace: &WorkspaceStub) -> Stri
 mod tests {
     use common::text::typed;
 
+    use super::*;
+
     #[test]
     fn arguments_with_shell_metacharacters_are_quoted() {
         assert_eq!(typed("web/clean-up"), "web/clean-up");

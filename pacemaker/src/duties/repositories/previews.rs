@@ -43,14 +43,19 @@ impl Duty for AbandonedPreviews {
         let workspaces = state.workspaces().into_iter();
         let abandoned = workspaces.filter(|one| {
             let owner = one.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64);
-            let has_failed = |preview: &Application| {
-                preview.workspace == one.id
-                    && preview.job.is_none()
-                    && preview.stopped == Some(Stopped::Unscrubbed)
-            };
+            let mut previews = state
+                .applications()
+                .values()
+                .filter(|preview| preview.workspace == one.id);
             owner.is_some_and(|owner| {
-                state.repository(ApplicationId(owner)).is_err()
-                    || state.applications().values().any(has_failed)
+                match (state.repository(ApplicationId(owner)), previews.next()) {
+                    (Err(_), _) => true,
+                    (Ok(_), Some(preview)) => {
+                        preview.job.is_none() && preview.stopped == Some(Stopped::Unscrubbed)
+                    }
+                    // A pending fetch may be about to use it.
+                    (Ok(repository), None) => repository.wanted.is_empty(),
+                }
             })
         });
         abandoned.map(|one| (one.stub.clone(), one.stub)).collect()
