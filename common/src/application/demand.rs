@@ -27,7 +27,7 @@ pub struct ScaleSpec {
     pub latency: Option<Span>,
     /// Processor use, in percent of `limits.cpu` or else of one core.
     pub cpu: Option<u32>,
-    /// The path at which the application returns the number of waiting tasks.
+    /// The path at which the application returns the number of waiting and running tasks.
     pub url: Option<String>,
     /// Waiting tasks.
     pub backlog: u32,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use common::api::statistics::{NodeSeries, SeriesGrouping, StatisticsQuery};
 use common::id::{ApplicationId, InstanceTypeName};
 use common::node::{Node, NodeState};
-use common::statistics::{Subject, Window};
+use common::statistics::{PeriodMetrics, Subject, Window};
 use common::time::Span;
 use futures_util::future::join_all;
 use pacemaker_client::Waker;
@@ -63,7 +63,7 @@ impl Duty for Autoscaling {
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
         let backlogs = join_all(types.iter().map(|one| backlog::query(one, &self.waker)));
         let (measured, backlogs) = tokio::join!(
-            self.measure(Some(SeriesGrouping::InstanceType), &nodes),
+            self.measure(Some(SeriesGrouping::Instance), &nodes),
             backlogs
         );
         let mut before = std::mem::take(scalers);
@@ -128,14 +128,8 @@ fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>
         version: None,
         instance: None,
     };
-    let amount = measured
-        .applications
-        .get(&subject)
-        .and_then(|steps| steps.values().next());
     let seconds = WINDOW.duration().as_secs();
-    let point = amount
-        .map(|amount| point(amount, seconds))
-        .unwrap_or_default();
+    let point = point(&sum_instances(&subject, measured), seconds);
     let demand = Demand {
         requests: point.requests / seconds,
         latency: Span(point.p95_us.unwrap_or(0) / 1000),
@@ -147,6 +141,22 @@ fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>
         .memory
         .unwrap_or_else(|| point.memory / u64::from(scaled.running.max(1)));
     (demand, memory.max(MEMORY_MIN_BYTES))
+}
+
+/// The metrics of a type's instances. Requests that a router has refused belong to none of them.
+fn sum_instances(of: &Subject, measured: &MergedStatistics) -> PeriodMetrics {
+    let parts = measured
+        .applications
+        .range(of.clone()..)
+        .take_while(|(one, _)| {
+            one.application == of.application && one.instance_type == of.instance_type
+        })
+        .filter(|(one, _)| one.instance.is_some());
+    let mut sum = PeriodMetrics::default();
+    for amount in parts.filter_map(|(_, steps)| steps.values().next()) {
+        sum.add_part(amount);
+    }
+    sum
 }
 
 /// Reserves memory for up to `wanted` instances, so that no other type counts on it. Returns how many fit.
@@ -169,4 +179,41 @@ fn reserve_memory(
         }
     }
     wanted - u32::try_from(remaining).unwrap_or(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use common::id::{InstanceId, VersionNumber};
+    use common::statistics::Latency;
+
+    use super::*;
+
+    #[test]
+    fn refused_requests_are_not_demand() {
+        let subject = |name: &str, instance: Option<u64>| Subject {
+            application: ApplicationId(1),
+            instance_type: InstanceTypeName::parse(name).ok(),
+            version: instance.map(|_| VersionNumber(1)),
+            instance: instance.map(InstanceId),
+        };
+        let mut measured = MergedStatistics::default();
+        for (name, instance, requests) in [
+            ("web", None, 277),
+            ("web", Some(1), 20),
+            ("web", Some(2), 3),
+            ("wiki", Some(3), 9),
+        ] {
+            let amount = PeriodMetrics {
+                latency: Latency::new([requests].into()),
+                ..PeriodMetrics::default()
+            };
+            measured
+                .applications
+                .insert(subject(name, instance), [(0, amount)].into());
+        }
+
+        let sum = sum_instances(&subject("web", None), &measured);
+
+        assert_eq!(sum.latency.requests(), 23);
+    }
 }

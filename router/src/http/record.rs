@@ -224,6 +224,11 @@ impl Record {
         self.status = Some(response.status());
         self.ends_with_connection &= response.body().size_hint().exact().is_none();
         self.upstream = Some(upstream);
+        // Like a WebSocket, an event stream is idle for most of its life.
+        self.permit.take_if(|_| {
+            let content_type = response.headers().get(header::CONTENT_TYPE);
+            content_type.is_some_and(|one| one.as_bytes().starts_with(b"text/event-stream"))
+        });
     }
 
     /// Called if the response comes from the cache instead of the chosen backend.

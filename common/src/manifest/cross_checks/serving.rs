@@ -64,7 +64,7 @@ fn scale_rules(instance: &Node, all: &[Rc<Node>]) -> [KeyRule; 5] {
         ),
         (
             has("backlog") && !has("url"),
-            "`backlog` needs a `url` that returns the number of waiting tasks",
+            "`backlog` needs a `url` that returns the number of waiting and running tasks",
         ),
     ]
     .map(|(is_broken, message)| ("scale", is_broken, message))

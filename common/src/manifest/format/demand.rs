@@ -47,14 +47,10 @@ pub(super) static SCALE: Table = Table {
         ),
         Key::optional(
             "url",
-            "The path at which the application returns the number of waiting tasks.",
+            "The path at which the application returns the number of waiting and running tasks.",
             Shape::Text(&rule::URI),
         ),
-        Key::optional(
-            "backlog",
-            "The waiting tasks for one instance; 1 by default.",
-            LOAD,
-        ),
+        Key::optional("backlog", "The tasks for one instance; 1 by default.", LOAD),
         Key::optional(
             "cooldown",
             "How long the demand must stay lower before each step down; 5m by default.",

@@ -104,3 +104,22 @@ fn a_type_does_not_shrink_while_a_node_is_silent() {
 
     assert_eq!(changes(start, |_| 0, true), []);
 }
+
+#[test]
+fn last_worker_stays_until_its_running_task_has_ended() {
+    let (mut worker, mut scaler) = (scaled(None, None), Scaler::default());
+    (worker.scale.min, worker.scale.backlog) = (0, 100);
+    worker.scale.url = Some("/tasks".to_owned());
+
+    let decisions = [(0, 1), (900_000, 1), (902_000, 0), (1_202_000, 0)].map(|(ms, backlog)| {
+        let demand = Demand {
+            backlog,
+            ..Demand::default()
+        };
+        scaler
+            .decide(&worker, demand, Timestamp(ms))
+            .map(|one| one.0)
+    });
+
+    assert_eq!(decisions, [None, None, None, Some(0)]);
+}
