@@ -61,6 +61,12 @@ impl Failure {
         self
     }
 
+    /// Adds a sentence about what to do next.
+    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+        self.problem.detail.extend([" ", advice]);
+        self
+    }
+
     /// Adds a header to the answer.
     pub(crate) fn with_header(mut self, name: HeaderName, value: u64) -> Self {
         self.headers.insert(name, HeaderValue::from(value));

@@ -52,6 +52,14 @@ fn has_role(state: &State, caller: &Caller, role: UserRole, channel: &Subscripti
     }
 }
 
+fn missing_role(state: &State, caller: &Caller, channel: &Subscription) -> Failure {
+    let Some(user) = caller.user() else {
+        return caller.forbidden();
+    };
+    user.missing_role(state, UserRole::Developer, Some(channel.scope))
+        .with_advice("Every user can add a personal channel with `pm notify add --me`.")
+}
+
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<ChannelView>> {
     Ok(api.read(|state| {
         let seen = state
@@ -103,7 +111,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
             return Err(unknown());
         }
         if !has_role(state, caller, UserRole::Developer, &subscription) {
-            return Err(Failure::forbidden());
+            return Err(missing_role(state, caller, &subscription));
         }
         // A verified certificate keeps the pacemakers from being used to reach internal services.
         let is_email_or_https =
@@ -139,7 +147,7 @@ fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
             .filter(|channel| has(UserRole::Viewer, channel))
         {
             Some(channel) if has(UserRole::Developer, channel) => Ok(channel.clone()),
-            Some(_) => Err(Failure::forbidden()),
+            Some(channel) => Err(missing_role(state, &call.caller, &channel.subscription)),
             None => Err(Failure::not_found(
                 "channel_not_found",
                 format!(

@@ -91,6 +91,16 @@ impl Admin {
     }
 }
 
+async fn refused_channel_names_the_missing_role(admin: &Admin, token: &str) -> Result<()> {
+    let add = ["notify", "add", "email", "laura@example.com"];
+    let refused = admin.pm_by(token, &add).await?.failure()?.stderr;
+    ensure!(
+        refused.contains("the role `developer`") && refused.contains("--me"),
+        "{refused}"
+    );
+    Ok(())
+}
+
 /// One application for each of them.
 async fn deploy_both(admin: &Admin) -> Result<()> {
     for name in ["tea", OTHERS] {
@@ -149,6 +159,7 @@ async fn users_see_only_their_own_applications() -> Result<()> {
         admin.pm_by(&laura, &create).await?.failure()?;
     }
 
+    refused_channel_names_the_missing_role(&admin, &laura).await?;
     every_path_to_the_other_is_closed(&admin, &laura).await?;
 
     // She leaves, while she watches.

@@ -366,7 +366,8 @@ impl State {
                 None if record.failures > 0 => ("failed", self.last_words(record)),
                 None => return None,
             };
-            let text = format!("{reason}\n`pm cron history {typed} {cron}` shows its runs.");
+            let name = common::text::typed(&cron.to_string());
+            let text = format!("{reason}\n`pm cron history {typed} {name}` shows its runs.");
             self.alert(
                 id,
                 &format!("cron/{cron}"),

@@ -141,3 +141,29 @@ fn details(message: &Notification) -> String {
 fn code_block(message: &Notification) -> String {
     format!("```\n{}\n```", details(message).replace("```", "'''"))
 }
+
+/// A title in bold, or as code if it could link or mention. Backslashes would not prevent either.
+fn markdown_title(title: &str) -> String {
+    let is_plain = |one: char| one.is_alphanumeric() || " /:,-%'".contains(one);
+    if title.chars().all(is_plain) && !title.contains("://") {
+        return format!("**{title}**");
+    }
+    format!("`{}`", title.replace('`', "'").replace(['\r', '\n'], " "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_of_a_cron_neither_links_nor_mentions() {
+        assert_eq!(
+            markdown_title("shop: cron web/a failed"),
+            "**shop: cron web/a failed**"
+        );
+        assert_eq!(
+            markdown_title("`\n@all [pay](http://x.test)"),
+            "`' @all [pay](http://x.test)`"
+        );
+    }
+}

@@ -135,3 +135,17 @@ fn a_missed_cron_is_an_alert_until_a_run_has_succeeded() {
     world.run_for(MINUTE);
     assert!(!is_reported(&world));
 }
+
+#[test]
+fn alert_quotes_the_name_of_a_cron_for_the_shell() {
+    let mut world = CronWorld::new(1);
+    world.deploy(&with_crons("hello", vec![cron("a b", "*/10 * * * *")]));
+
+    world.run_for(MINUTE);
+    world.sleep_for(3 * HOUR);
+    world.kill_leader();
+    world.run_for(MINUTE);
+
+    let mut alerts = world.state.alerts(world.wall()).into_iter();
+    assert!(alerts.any(|alert| alert.notification.text.contains("/a b'` shows")));
+}
