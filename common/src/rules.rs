@@ -143,7 +143,7 @@ pub struct RouteRules {
     /// The hostname to which all requests are redirected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub redirect_to: Option<HostPattern>,
-    /// The redirects of the hostname, in the format of `_redirects`. Routes of paths have none.
+    /// The redirects of the instance type, in the format of `_redirects`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub redirects: Vec<String>,
     /// The conditions that a visitor must meet.
@@ -181,6 +181,9 @@ pub struct Restrictions {
     /// Lists that must each contain the visitor's address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub networks: Vec<Vec<Network>>,
+    /// The addresses that are refused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked: Vec<Network>,
     /// The applications to which the visitor must authenticate.
     #[serde(default, skip_serializing_if = "is_default")]
     pub guards: Vec<Guard>,
@@ -200,6 +203,7 @@ impl Restrictions {
             }
         }
         add_new(&mut self.networks, &other.networks);
+        add_new(&mut self.blocked, &other.blocked);
         add_new(&mut self.guards, &other.guards);
         add_new(&mut self.maintenance, &other.maintenance);
     }
@@ -216,6 +220,15 @@ pub struct Guard {
     /// Set if the cluster's users can sign in. Sessions end when this number changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub login: Option<u64>,
+    /// The user behind each of the latest increases of `login`, oldest first. Other users' sessions survive those.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revoked_users: Vec<String>,
+    /// The paths that need no password or login, with everything below them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub open_paths: Vec<String>,
+    /// True if CORS preflights need no password or login.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub preflights: bool,
 }
 
 /// The maintenance of an application.

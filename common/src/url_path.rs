@@ -40,6 +40,13 @@ pub fn names(path: &str) -> Vec<String> {
         .collect()
 }
 
+/// True if no server could resolve a path to one above its beginning, even by decoding twice or normalizing Unicode.
+#[must_use]
+pub fn is_unambiguous(path: &str) -> bool {
+    let is_plain = |one: char| matches!(one, ' '..='~') && !"%\\;".contains(one);
+    decode(path).is_some_and(|path| path.chars().all(is_plain) && !path.contains(".."))
+}
+
 /// A path in which `:name` matches any name, `*` matches the rest, and `*.js` matches any path with this ending.
 #[derive(Debug)]
 pub struct PathPattern(Vec<String>);

@@ -14,7 +14,7 @@ const SUBVERBS: [(&str, &str); 10] = [
     ("release", "promote rollback start stop deregister"),
     ("service", "create attach detach rotate"),
     ("domain", "add remove"),
-    ("access", "password login allow"),
+    ("access", "password login allow block open preflights"),
     ("maintenance", "on off"),
     ("error-page", "set remove"),
     ("cron", "add remove"),

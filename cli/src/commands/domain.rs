@@ -32,7 +32,7 @@ pub(crate) enum DomainVerb {
         #[arg(long = "type", value_name = "TYPE")]
         instance_type: Option<InstanceTypeName>,
         /// Redirect its requests to the same path at this hostname.
-        #[arg(long, value_name = "HOSTNAME", value_parser = value::hostname)]
+        #[arg(long, value_name = "HOSTNAME", value_parser = redirect_target)]
         redirect_to: Option<HostPattern>,
     },
     /// Check whether a hostname leads to the cluster's routers, and what is missing.
@@ -51,6 +51,21 @@ pub(crate) enum DomainVerb {
         #[arg(value_parser = value::hostname)]
         domain: HostPattern,
     },
+}
+
+fn redirect_target(text: &str) -> Result<HostPattern, String> {
+    let hostname = value::hostname(text)?;
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    if rest
+        .trim()
+        .trim_end_matches('/')
+        .contains(['/', ':', '?', '#'])
+    {
+        return Err(format!(
+            "this redirect changes only the hostname: write `{hostname}`, or use `redirects` in the manifest"
+        ));
+    }
+    Ok(hostname)
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> CommandResult {
@@ -115,6 +130,12 @@ async fn add(
     connection
         .change(&ADD, target, &wanted, &format!("add `{domain}`"))
         .await?;
+    if let Some(target) = &wanted.redirect_to
+        && let Ok(domains) = connection.get(&LIST, view.id, "list the domains").await
+        && domains.iter().all(|one| one.name != target.as_str())
+    {
+        connection.inform(&format!("warning: `{target}` is not a domain of `{application}`; unless it is served elsewhere, visitors get an error until you run `pm domain add {} {target}`", typed_application(&view)));
+    }
     // The domain is kept, wherever it leads now.
     let checked = check(connection, application, domain).await;
     let checked = checked.unwrap_or_else(|_| DomainChecked {
@@ -175,4 +196,24 @@ fn describe(domains: &[DomainView]) -> String {
         ]
     });
     table(&["DOMAIN", "TYPE", "FROM", "CERTIFICATE"], rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirect_target_with_a_path_or_port_is_refused() {
+        for text in ["https://a.test/shop", "a.test:8080", "a.test?b"] {
+            assert!(
+                redirect_target(text)
+                    .unwrap_err()
+                    .contains("write `a.test`")
+            );
+        }
+        assert_eq!(
+            redirect_target("https://a.test/").unwrap().as_str(),
+            "a.test"
+        );
+    }
 }

@@ -99,6 +99,15 @@ pub struct ApplicationDocument {
     /// The visitors who have a password.
     #[serde(skip_serializing_if = "is_default")]
     pub passwords: BTreeSet<String>,
+    /// The addresses that are refused.
+    #[serde(skip_serializing_if = "is_default")]
+    pub blocked: Vec<Network>,
+    /// The paths that need no password or login, with everything below them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub open_paths: Vec<String>,
+    /// True if CORS preflights need no password or login.
+    #[serde(skip_serializing_if = "is_default")]
+    pub preflights: Option<bool>,
     /// The HTML for each status of the router's errors.
     #[serde(skip_serializing_if = "is_default")]
     pub error_pages: BTreeMap<u16, String>,

@@ -7,7 +7,7 @@ use super::{Endpoint, JobStarted, Json, NoQuery};
 use crate::id::{ApplicationId, VersionNumber};
 use crate::network::Network;
 use crate::rights::UserRole;
-use crate::rules::Maintenance;
+use crate::rules::{Maintenance, is_default};
 use crate::secret::Secret;
 use crate::time::Span;
 
@@ -71,6 +71,27 @@ pub enum RuleChange {
         /// True if visitors must sign in.
         is_on: bool,
     },
+    /// Blocks addresses, or unblocks them.
+    Block {
+        /// The address ranges.
+        networks: Vec<Network>,
+        /// True to unblock them.
+        #[serde(default)]
+        remove: bool,
+    },
+    /// Exempts paths from passwords and the login, or protects them again.
+    Open {
+        /// The paths, such as `/hooks`.
+        paths: Vec<String>,
+        /// True to protect them again.
+        #[serde(default)]
+        remove: bool,
+    },
+    /// Exempts CORS preflights from passwords and the login, or protects them again.
+    Preflights {
+        /// True to exempt them.
+        is_on: bool,
+    },
     /// Begins maintenance, or changes its options.
     MaintenanceOn {
         /// The addresses that still reach the application.
@@ -103,6 +124,15 @@ pub struct RulesView {
     pub users: Vec<String>,
     /// True if the cluster's users can sign in.
     pub login: bool,
+    /// The addresses that are refused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked: Vec<Network>,
+    /// The paths that need no password or login, with everything below them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub open_paths: Vec<String>,
+    /// True if CORS preflights need no password or login.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub preflights: bool,
     /// The instance types whose current manifest restricts access too.
     pub restricted_types: Vec<String>,
     /// The maintenance in progress.

@@ -2,10 +2,13 @@
 
 use std::cmp::Reverse;
 
-use crate::url_path::{PathPattern, encode};
+use crate::url_path::{PathPattern, encode, names};
 
 /// Few servers accept a longer URL.
 const TARGET_MAX_BYTES: usize = 16 * 1024;
+
+/// A line that still matches its own target after this many redirects is taken to be endless.
+const HOPS_MAX: usize = 8;
 
 /// A line such as `/old/* /new/:splat 301`.
 #[derive(Debug)]
@@ -84,9 +87,26 @@ impl Redirect {
         self.to.ends_with(":splat")
     }
 
+    /// True if the line keeps matching its own targets, like `/help/* /help/v2/:splat`.
+    #[must_use]
+    pub fn is_endless(&self) -> bool {
+        let follow = |to: String, _| self.substitute(&names(local_path(&to)?));
+        self.is_redirect() && (0..HOPS_MAX).try_fold(self.to.clone(), follow).is_some()
+    }
+
     /// The target for the decoded names of a path; none if they do not match, or would be redirected forever.
     #[must_use]
     pub fn target(&self, names: &[String]) -> Option<String> {
+        let target = self.substitute(names)?;
+        let has_arrived = |to: &str| {
+            PathPattern::of(&to.replace(":splat", "*"))
+                .find(names)
+                .is_some()
+        };
+        (!self.is_endless() || !local_path(&self.to).is_some_and(has_arrived)).then_some(target)
+    }
+
+    fn substitute(&self, names: &[String]) -> Option<String> {
         let mut values = self.from.find(names)?;
         // Replace the longest names first, because `:id` is also the beginning of `:idea`.
         values.sort_by_key(|(name, _)| Reverse(name.len()));
@@ -115,6 +135,21 @@ impl Redirect {
     }
 }
 
+/// The path of a target on the same hostname.
+fn local_path(target: &str) -> Option<&str> {
+    let path = target.split(['?', '#']).next()?;
+    (path.starts_with('/') && !path.starts_with("//") && !path.starts_with("/\\")).then_some(path)
+}
+
+/// Puts the path at which a site is mounted before a target on that site.
+#[must_use]
+pub fn with_prefix(prefix: &str, target: &str) -> String {
+    let prefix = local_path(target)
+        .and_then(|_| local_path(prefix))
+        .unwrap_or_default();
+    format!("{}{target}", prefix.trim_end_matches('/'))
+}
+
 /// Adds the query of a request to a target that has none.
 #[must_use]
 pub fn with_query(target: &str, query: Option<&str>) -> String {
@@ -125,5 +160,28 @@ pub fn with_query(target: &str, query: Option<&str>) -> String {
         (None, _) => target.to_owned(),
         (Some(query), None) => format!("{target}?{query}"),
         (Some(query), Some((address, fragment))) => format!("{address}?{query}#{fragment}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_that_matches_its_own_target_redirects_only_once() {
+        let parse = |line| Redirect::parse(line).unwrap().unwrap();
+        let endless = parse("/help/* /help/v2/:splat");
+
+        assert!(endless.is_endless());
+        assert_eq!(endless.target(&names("/help/a")).unwrap(), "/help/v2/a");
+        assert_eq!(endless.target(&names("/help/v2/a")), None);
+        for line in [
+            "/a/* /a/index",
+            "/a/* /:splat",
+            "/* https://a.test/:splat",
+            "/* /a/:splat 200",
+        ] {
+            assert!(!parse(line).is_endless(), "{line}");
+        }
     }
 }

@@ -22,6 +22,7 @@ fn invalid_rule_is_refused_with_the_reason() {
             "already in use",
         ),
         ("redirects: ['/* /index.html 200']", "serves a file"),
+        ("redirects: ['/help/* /help/v2/:splat']", "without end"),
         ("redirects: \"/a /b\\n/c\"", "line 2"),
         ("access: {networks: []}", "at least one"),
         ("access: {networks: 10.0.0.0/33}", "a range such as"),

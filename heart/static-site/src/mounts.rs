@@ -8,7 +8,6 @@ use std::io;
 use std::path::Path;
 
 use common::routing_table::is_below;
-use http::header::LOCATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 
 use super::body::ResponseBody;
@@ -75,17 +74,16 @@ impl Mounts {
             return response::text(StatusCode::NOT_FOUND, "not found");
         };
         *request.uri_mut() = subpath;
-        let mut response = response::respond(
+        let outer = response::forwarded_prefix(request.headers());
+        if let Ok(both) = HeaderValue::try_from(format!("{outer}{prefix}")) {
+            request
+                .headers_mut()
+                .insert(response::FORWARDED_PREFIX, both);
+        }
+        response::respond(
             &mut files.borrow_mut(),
             &request,
             Visitor::of(&request, client),
-        );
-        if let Some(location) = response.headers_mut().get_mut(LOCATION)
-            && let Ok(prefixed) =
-                HeaderValue::from_bytes(&[prefix.as_bytes(), location.as_bytes()].concat())
-        {
-            *location = prefixed;
-        }
-        response
+        )
     }
 }

@@ -5,11 +5,12 @@
 
 use std::io;
 
+use common::routing_table::is_below;
 use common::rules::compression::compresses_well;
-use common::rules::redirect::with_query;
+use common::rules::redirect::{with_prefix, with_query};
 use http::header::{
-    ACCEPT_RANGES, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
-    HeaderName, IF_MATCH, IF_NONE_MATCH, IF_RANGE, LOCATION, RANGE, VARY, WWW_AUTHENTICATE,
+    ACCEPT, ACCEPT_RANGES, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE,
+    ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_RANGE, LOCATION, RANGE, VARY, WWW_AUTHENTICATE,
 };
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 
@@ -27,6 +28,9 @@ const INDEX: &str = "index.html";
 
 /// The file that is served, with status 404, for missing pages.
 const NOT_FOUND_PAGE: &str = "404.html";
+
+/// The header with the path at which the site is mounted.
+pub(super) const FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 
 /// The files of a site, and its rules.
 #[derive(Debug)]
@@ -115,15 +119,23 @@ fn answer_get<Ignored>(
         return not_found(site);
     };
     let query = request.uri().query();
+    let prefix = forwarded_prefix(request.headers());
     let found = find(&mut site.root, &path);
     match site.rules.outcome(&path.names, found.is_some()) {
-        Some(RuleOutcome::Elsewhere(status, to)) => return redirect_to(status, &to, query),
+        Some(RuleOutcome::Elsewhere(status, to)) => {
+            // A site may have written the prefix into its targets.
+            let prefix = if is_below(&to, prefix) { "" } else { prefix };
+            return redirect_to(status, &with_prefix(prefix, &to), query);
+        }
         Some(RuleOutcome::File(status, to)) => {
             let target = RequestPath::parse(&to);
             if let Some(Page::File(file, name)) =
                 target.and_then(|path| find(&mut site.root, &path))
             {
                 return match status {
+                    StatusCode::OK if name.ends_with(".html") && wants_asset(request) => {
+                        not_found(site)
+                    }
                     StatusCode::OK => send(site, file, &name, visitor),
                     status => {
                         // This applies the file's passwords and headers, but ignores ranges and cached versions.
@@ -143,11 +155,30 @@ fn answer_get<Ignored>(
         Some(Page::File(file, name)) => send(site, file, &name, visitor),
         Some(Page::Directory) => redirect_to(
             StatusCode::MOVED_PERMANENTLY,
-            &path.directory_location(),
+            &with_prefix(prefix, &path.directory_location()),
             query,
         ),
         None => not_found(site),
     }
+}
+
+/// The path at which the site is mounted; empty at the root.
+pub(super) fn forwarded_prefix(headers: &HeaderMap) -> &str {
+    let prefix = headers
+        .get(FORWARDED_PREFIX)
+        .and_then(|value| value.to_str().ok());
+    prefix.unwrap_or_default()
+}
+
+/// True for a script or the like, which no page can replace. A browser that opens `/packages/vue.js` wants a page.
+fn wants_asset<Ignored>(request: &Request<Ignored>) -> bool {
+    let accept = request
+        .headers()
+        .get(ACCEPT)
+        .and_then(|value| value.to_str().ok());
+    let extension = request.uri().path().rsplit('.').next();
+    matches!(extension, Some("js" | "mjs" | "css" | "map" | "wasm"))
+        && !accept.unwrap_or_default().contains("text/html")
 }
 
 /// What a path refers to.

@@ -38,6 +38,8 @@ pub enum SignedFor<'a> {
     Ticket(&'a str, &'a str),
     /// A session in a cookie of this origin.
     Session(&'a str),
+    /// A session in a cookie of this origin, which ends with the password that has this signature.
+    PasswordSession(&'a str, &'a str),
     /// The instance that a visitor stays with.
     Instance,
 }

@@ -43,6 +43,7 @@ async fn table(
         match &mut table {
             Some(table) if caller.user().is_some() => hide_passwords(table),
             Some(table) if protocol < ProtocolVersion::THIRD => close_restricted(table),
+            Some(table) if protocol < ProtocolVersion::FOURTH => close_blocking(table),
             Some(_) | None => {}
         }
         Ok(table)
@@ -69,5 +70,16 @@ fn close_restricted(table: &mut RoutingTable) {
         .filter(|route| !is_default(&route.rules.restrictions))
     {
         route.backends.clear();
+    }
+}
+
+/// The same for a router that would only ignore blocked addresses.
+fn close_blocking(table: &mut RoutingTable) {
+    for route in table.routes.values_mut() {
+        route.change_all(&|route| {
+            if !route.rules.restrictions.blocked.is_empty() {
+                route.backends.clear();
+            }
+        });
     }
 }

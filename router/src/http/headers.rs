@@ -121,7 +121,9 @@ pub(crate) fn name_user(headers: &mut HeaderMap, user: &str) {
     remove_all(headers, |name| {
         name_matches(Some(name.as_ref()), FORWARDED_USER.as_ref())
     });
-    headers.extend(HeaderValue::try_from(user).map(|user| (FORWARDED_USER, user)));
+    if !user.is_empty() {
+        headers.extend(HeaderValue::try_from(user).map(|user| (FORWARDED_USER, user)));
+    }
 }
 
 /// The port in the host that the visitor asked for, or else the usual one of the scheme.

@@ -2,14 +2,36 @@
 
 use std::net::IpAddr;
 
+use common::routing_table::is_below;
 use common::rules::{Guard, Restrictions};
+use common::url_path::is_unambiguous;
 
 use super::visitor::Visitor;
 use super::{login, password};
 use crate::http::refusal::Refusal;
 
-/// Refuses an address that is missing in one of the lists.
+/// The facts that can exempt a request from passwords and the login.
+pub(crate) struct AccessRequest {
+    /// The path as the client wrote it.
+    pub(crate) path: String,
+    pub(crate) is_preflight: bool,
+}
+
+impl AccessRequest {
+    fn is_exempt(&self, guard: &Guard) -> bool {
+        let is_open = guard
+            .open_paths
+            .iter()
+            .any(|open| is_below(&self.path, open));
+        is_open && is_unambiguous(&self.path) || guard.preflights && self.is_preflight
+    }
+}
+
+/// Refuses an address that is blocked, or missing in one of the lists.
 pub(crate) fn check_address(restrictions: &Restrictions, address: IpAddr) -> Result<(), Refusal> {
+    if restrictions.blocked.iter().any(|one| one.contains(address)) {
+        return Err(Refusal::AddressDenied);
+    }
     let mut lists = restrictions.networks.iter();
     lists
         .all(|list| list.iter().any(|network| network.contains(address)))
@@ -22,11 +44,17 @@ pub(crate) fn check_address(restrictions: &Restrictions, address: IpAddr) -> Res
 pub(crate) fn identify<'a>(
     guards: &'a [Guard],
     visitor: &Visitor,
+    request: &AccessRequest,
 ) -> Result<Option<String>, &'a Guard> {
     let mut first = None;
     for guard in guards {
-        let user = login::user(guard, visitor).or_else(|| password::user(guard, visitor));
-        first.get_or_insert(user.ok_or(guard)?);
+        let user = login::user(guard, visitor)
+            .or_else(|| password::user(guard, visitor))
+            .or_else(|| password::session_user(guard, visitor));
+        if user.is_none() && !request.is_exempt(guard) {
+            return Err(guard);
+        }
+        first.get_or_insert(user);
     }
-    Ok(first)
+    Ok(first.flatten())
 }

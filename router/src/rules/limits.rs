@@ -8,8 +8,8 @@ use common::rules::RequestLimits;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::password::GUESS_RATE;
-use super::rate::RateLimit;
+use super::password::{ADDRESS_GUESS_RATE, GUESS_RATE};
+use super::rate::{RateKey, RateLimit};
 use crate::http::refusal::Refusal;
 
 /// The requests to one instance type.
@@ -17,6 +17,7 @@ use crate::http::refusal::Refusal;
 pub(crate) struct Limiter {
     requests: Option<Mutex<RateLimit>>,
     guesses: Mutex<RateLimit>,
+    address_guesses: Mutex<RateLimit>,
     running: Option<Arc<Semaphore>>,
     waiting: Semaphore,
 }
@@ -26,6 +27,7 @@ impl Limiter {
         Self {
             requests: limits.rate.map(|rate| Mutex::new(RateLimit::new(rate))),
             guesses: Mutex::new(RateLimit::new(GUESS_RATE)),
+            address_guesses: Mutex::new(RateLimit::new(ADDRESS_GUESS_RATE)),
             running: limits
                 .concurrent
                 .map(|count| Arc::new(Semaphore::new(count as usize))),
@@ -38,23 +40,31 @@ impl Limiter {
         let is_allowed = self
             .requests
             .as_ref()
-            .is_none_or(|rate| lock(rate).take(address, now));
+            .is_none_or(|rate| lock(rate).take(RateKey::of(address), now));
         is_allowed.then_some(()).ok_or(Refusal::RateLimited)
     }
 
-    /// The wrong passwords of each address.
-    pub(crate) fn guesses(&self) -> MutexGuard<'_, RateLimit> {
-        lock(&self.guesses)
+    /// Counts a wrong password.
+    pub(crate) fn count_guess(&self, address: IpAddr, name: &str, now: Instant) {
+        let key = RateKey::of(address);
+        lock(&self.guesses).take(key.with_name(name), now);
+        lock(&self.address_guesses).take(key, now);
     }
 
-    /// The time until an address is within both rates again.
-    pub(crate) fn wait(&self, address: IpAddr, now: Instant) -> Duration {
+    /// The time until an address may try another password for a name.
+    pub(crate) fn guess_wait(&self, address: IpAddr, name: &str, now: Instant) -> Duration {
+        let key = RateKey::of(address);
+        let wait = lock(&self.guesses).wait(key.with_name(name), now);
+        wait.max(lock(&self.address_guesses).wait(key, now))
+    }
+
+    /// The time until an address is within all rates again.
+    pub(crate) fn wait(&self, address: IpAddr, name: &str, now: Instant) -> Duration {
         let wait = self
             .requests
             .as_ref()
-            .map(|rate| lock(rate).wait(address, now));
-        self.guesses()
-            .wait(address, now)
+            .map(|rate| lock(rate).wait(RateKey::of(address), now));
+        self.guess_wait(address, name, now)
             .max(wait.unwrap_or_default())
     }
 

@@ -33,8 +33,12 @@ pub(crate) fn user(guard: &Guard, visitor: &Visitor) -> Option<String> {
         .as_ref()?
         .read(SignedFor::Session(&visitor.origin()), cookie)?;
     // The console may know of a revocation sooner than this router.
+    let missed = usize::try_from(guard.login?.saturating_sub(session.login)).ok()?;
+    let revoked = &guard.revoked_users[guard.revoked_users.len().checked_sub(missed)?..];
+    // Routers do not know who owns a token.
+    let is_affected = |user: &String| *user == session.user || session.user.starts_with("token:");
     let is_valid = session.application == guard.application
-        && session.login >= guard.login?
+        && !revoked.iter().any(is_affected)
         && visitor.arrival.time < session.expires;
     is_valid.then_some(session.user)
 }
@@ -117,6 +121,9 @@ mod tests {
                 application: ApplicationId(application),
                 passwords: [].into(),
                 login,
+                revoked_users: vec!["tester".to_owned(), "other".to_owned()],
+                open_paths: Vec::new(),
+                preflights: false,
             };
             user(&guard, &Visitor::take_from(&mut headers, arrival))
         };
@@ -124,7 +131,10 @@ mod tests {
         assert_eq!(user("a.test", 1, Some(4), 99).unwrap(), "tester");
         assert_eq!(user("b.test", 1, Some(4), 99), None);
         assert_eq!(user("a.test", 2, Some(4), 99), None);
-        assert_eq!(user("a.test", 1, Some(5), 99), None);
+        // Only the last revocation was of another user.
+        assert_eq!(user("a.test", 1, Some(5), 99).unwrap(), "tester");
+        assert_eq!(user("a.test", 1, Some(6), 99), None);
+        assert_eq!(user("a.test", 1, Some(7), 99), None);
         assert_eq!(user("a.test", 1, None, 99), None);
         assert_eq!(user("a.test", 1, Some(4), 100), None);
     }

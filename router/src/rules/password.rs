@@ -1,9 +1,9 @@
-//! Passwords, by HTTP basic authentication.
+//! Passwords, by HTTP basic authentication, and the sessions that follow them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use common::rules::{Guard, RequestRate};
-use common::time::Span;
+use common::time::{Span, Timestamp};
 use http::HeaderValue;
 use pacemaker_client::rule_key::SignedFor;
 
@@ -13,14 +13,28 @@ use super::visitor::Visitor;
 pub(crate) const CHALLENGE: HeaderValue =
     HeaderValue::from_static("Basic realm=\"Restricted\", charset=\"UTF-8\"");
 
-/// The wrong passwords of one address. A page that was open while its password changed sends one per asset.
+/// The wrong passwords of one address for one name. A page with an old password sends one per asset.
 pub(crate) const GUESS_RATE: RequestRate = RequestRate {
     count: 60,
     per: Span::seconds(600),
 };
 
+/// The same for all names together: ten colleagues in one office.
+pub(crate) const ADDRESS_GUESS_RATE: RequestRate = RequestRate {
+    count: 600,
+    ..GUESS_RATE
+};
+
+/// As long as a session of the login.
+const SESSION_AGE: Span = Span::seconds(12 * 3600);
+
+/// The name for which the visitor has sent a password, right or wrong.
+pub(crate) fn claimed_name(visitor: &Visitor) -> Option<String> {
+    Some(credentials(visitor)?.split_once(':')?.0.to_owned())
+}
+
 /// The user and password of a request, with a colon between them.
-pub(crate) fn credentials(visitor: &Visitor) -> Option<String> {
+fn credentials(visitor: &Visitor) -> Option<String> {
     let (scheme, encoded) = visitor
         .authorization
         .as_ref()?
@@ -46,4 +60,32 @@ pub(crate) fn user(guard: &Guard, visitor: &Visitor) -> Option<String> {
     let key = visitor.arrival.key.as_ref()?;
     key.verifies(SignedFor::Password(user), password, signature)
         .then(|| user.to_owned())
+}
+
+fn session_cookie(guard: &Guard) -> String {
+    format!("password_{}", guard.application)
+}
+
+/// The user of the visitor's session.
+pub(crate) fn session_user(guard: &Guard, visitor: &Visitor) -> Option<String> {
+    let (name, signed) = visitor.cookie(&session_cookie(guard))?.split_once('.')?;
+    let user = String::from_utf8(STANDARD.decode(name).ok()?).ok()?;
+    let origin = visitor.origin();
+    let purpose = SignedFor::PasswordSession(&origin, guard.passwords.get(&user)?.reveal());
+    let expires: Timestamp = visitor.arrival.key.as_ref()?.read(purpose, signed)?;
+    (visitor.arrival.time < expires).then_some(user)
+}
+
+/// Begins a session after a correct password, so that the page's scripts can use `Authorization` for their tokens.
+pub(crate) fn begin_session(guard: &Guard, visitor: &mut Visitor, user: &str) {
+    if session_user(guard, visitor).as_deref() != Some(user)
+        && let Some((key, password)) = visitor.arrival.key.as_ref().zip(guard.passwords.get(user))
+    {
+        let signed = key.sign(
+            SignedFor::PasswordSession(&visitor.origin(), password.reveal()),
+            &visitor.arrival.time.after(SESSION_AGE),
+        );
+        let cookie = format!("{}.{signed}", STANDARD.encode(user));
+        visitor.set_cookie(&session_cookie(guard), &cookie, SESSION_AGE);
+    }
 }

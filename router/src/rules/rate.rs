@@ -1,13 +1,30 @@
 //! Limits the rate of each address, with the generic cell rate algorithm: it needs one instant per address.
 
 use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hasher as _};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 use common::rules::RequestRate;
 
-/// An address is remembered until at least this many others have come. That takes up to 10 MB per limit.
+/// An address is remembered until at least this many others have come. That takes up to 13 MB per limit.
 const ADDRESSES_MAX: usize = 100_000;
+
+/// The sender whose requests are counted together: an address, and perhaps the hash of a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct RateKey(IpAddr, u64);
+
+impl RateKey {
+    pub(crate) fn of(address: IpAddr) -> Self {
+        Self(client_key(address), 0)
+    }
+
+    pub(crate) fn with_name(self, name: &str) -> Self {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(name.as_bytes());
+        Self(self.0, hasher.finish())
+    }
+}
 
 /// The recent requests of each address.
 #[derive(Debug)]
@@ -16,8 +33,8 @@ pub(crate) struct RateLimit {
     /// The time in which an address earns one request.
     interval: Duration,
     /// The instant at which each address has its whole allowance again.
-    recent: HashMap<IpAddr, Instant>,
-    older: HashMap<IpAddr, Instant>,
+    recent: HashMap<RateKey, Instant>,
+    older: HashMap<RateKey, Instant>,
     /// When `recent` replaces `older`, whose entries have all expired by then.
     rotate_at: Option<Instant>,
 }
@@ -35,14 +52,14 @@ impl RateLimit {
     }
 
     /// The time until the address may send a request; zero if it may now.
-    pub(crate) fn wait(&self, address: IpAddr, now: Instant) -> Duration {
-        self.next_refill(address, now)
+    pub(crate) fn wait(&self, key: RateKey, now: Instant) -> Duration {
+        self.next_refill(key, now)
             .saturating_duration_since(now + self.period)
     }
 
     /// Counts a request; false if it is above the limit.
-    pub(crate) fn take(&mut self, address: IpAddr, now: Instant) -> bool {
-        let refilled = self.next_refill(address, now);
+    pub(crate) fn take(&mut self, key: RateKey, now: Instant) -> bool {
+        let refilled = self.next_refill(key, now);
         if refilled > now + self.period {
             return false;
         }
@@ -50,16 +67,12 @@ impl RateLimit {
             self.older = std::mem::take(&mut self.recent);
             self.rotate_at = Some(now + self.period);
         }
-        self.recent.insert(client_key(address), refilled);
+        self.recent.insert(key, refilled);
         true
     }
 
-    fn next_refill(&self, address: IpAddr, now: Instant) -> Instant {
-        let address = client_key(address);
-        let known = self
-            .recent
-            .get(&address)
-            .or_else(|| self.older.get(&address));
+    fn next_refill(&self, key: RateKey, now: Instant) -> Instant {
+        let known = self.recent.get(&key).or_else(|| self.older.get(&key));
         known.map_or(now, |refilled| now.max(*refilled)) + self.interval
     }
 }
@@ -89,7 +102,10 @@ mod tests {
 
         let allowed = (0..5000).filter(|ms| {
             let address = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, *ms);
-            limit.take(address.into(), start + Duration::from_millis((*ms).into()))
+            limit.take(
+                RateKey::of(address.into()),
+                start + Duration::from_millis((*ms).into()),
+            )
         });
 
         assert_eq!(allowed.count(), 10 + 49);
@@ -99,7 +115,10 @@ mod tests {
     fn many_addresses_neither_fill_the_memory_nor_lock_others_out() {
         let (mut limit, now) = (RateLimit::new(TEN), Instant::now());
 
-        assert!((0..250_000_u32).all(|number| limit.take(number.to_be_bytes().into(), now)));
+        assert!(
+            (0..250_000_u32)
+                .all(|number| limit.take(RateKey::of(number.to_be_bytes().into()), now))
+        );
         assert!(limit.recent.len() + limit.older.len() <= 2 * ADDRESSES_MAX);
     }
 }

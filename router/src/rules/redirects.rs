@@ -1,6 +1,6 @@
 //! Redirects of whole domains, and those in the manifest.
 
-use common::rules::redirect::{Redirect, with_query};
+use common::rules::redirect::{Redirect, with_prefix, with_query};
 use common::url_path::names;
 use http::{Method, StatusCode, Uri};
 
@@ -15,12 +15,16 @@ pub(crate) fn permanent(method: &Method) -> StatusCode {
 /// Longer paths match no redirect, because each line may have to read the whole path.
 const PATH_MAX_BYTES: usize = 4096;
 
-/// The status and the target of the first line that matches a URL.
-pub(crate) fn find(redirects: &[Redirect], uri: &Uri) -> Option<(StatusCode, String)> {
+/// The status and the target of the first line that matches a URL, for a type that is mounted at `prefix`.
+pub(crate) fn find(
+    redirects: &[Redirect],
+    uri: &Uri,
+    prefix: &str,
+) -> Option<(StatusCode, String)> {
     if redirects.is_empty() || uri.path().len() > PATH_MAX_BYTES {
         return None;
     }
-    let names = names(uri.path());
+    let names = names(uri.path().strip_prefix(prefix)?);
     let (redirect, mut target) = redirects
         .iter()
         .find_map(|one| Some((one, one.target(&names)?)))?;
@@ -29,6 +33,6 @@ pub(crate) fn find(redirects: &[Redirect], uri: &Uri) -> Option<(StatusCode, Str
     }
     Some((
         StatusCode::from_u16(redirect.status).ok()?,
-        with_query(&target, uri.query()),
+        with_query(&with_prefix(prefix, &target), uri.query()),
     ))
 }

@@ -113,6 +113,9 @@ async fn new_password_protects_a_cached_file_immediately() {
         application: ApplicationId(1),
         passwords: [].into(),
         login: None,
+        revoked_users: Vec::new(),
+        open_paths: Vec::new(),
+        preflights: false,
     });
     site.world.publish(&[("a.test", protected)]).await;
 

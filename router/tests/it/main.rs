@@ -33,6 +33,8 @@ mod proxy_protocol;
 #[cfg(test)]
 mod refusals;
 #[cfg(test)]
+mod rules;
+#[cfg(test)]
 mod several_pacemakers;
 #[cfg(test)]
 mod smuggling;

@@ -47,6 +47,36 @@ pub(crate) enum AccessVerb {
         #[arg(long, conflicts_with = "networks")]
         all: bool,
     },
+    /// Refuse addresses, in addition to those that are already blocked.
+    Block {
+        /// The application.
+        application: ApplicationName,
+        /// Addresses, or ranges such as 192.0.2.0/24.
+        #[arg(required = true, value_delimiter = ',', value_parser = network)]
+        networks: Vec<Network>,
+        /// Unblock them instead.
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Exempt paths from passwords and the login.
+    Open {
+        /// The application.
+        application: ApplicationName,
+        /// Paths such as /hooks, each with everything below it.
+        #[arg(required = true)]
+        paths: Vec<String>,
+        /// Protect them again instead.
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Exempt CORS preflights from passwords and the login.
+    Preflights {
+        /// The application.
+        application: ApplicationName,
+        /// `on` or `off`.
+        #[arg(value_name = "on|off", default_value = "on", action = ArgAction::Set, value_parser = value::boolean)]
+        is_on: bool,
+    },
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> CommandResult {
@@ -71,6 +101,25 @@ pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> CommandRe
         } => {
             let networks = networks.clone();
             (application, Some(RuleChange::Networks { networks }))
+        }
+        AccessVerb::Block {
+            application,
+            networks,
+            remove,
+        } => {
+            let (networks, remove) = (networks.clone(), *remove);
+            (application, Some(RuleChange::Block { networks, remove }))
+        }
+        AccessVerb::Open {
+            application,
+            paths,
+            remove,
+        } => {
+            let (paths, remove) = (paths.clone(), *remove);
+            (application, Some(RuleChange::Open { paths, remove }))
+        }
+        AccessVerb::Preflights { application, is_on } => {
+            (application, Some(RuleChange::Preflights { is_on: *is_on }))
         }
     };
     if matches!(
@@ -100,6 +149,19 @@ fn describe(rules: &RulesView) -> String {
         format_list(&rules.users, "none"),
         if rules.login { "on" } else { "off" }
     );
+    text.extend(
+        rules
+            .blocked
+            .iter()
+            .map(|one| format!("blocked    {one}\n")),
+    );
+    text.extend(
+        rules
+            .open_paths
+            .iter()
+            .map(|one| format!("open       {one}\n")),
+    );
+    text.extend(rules.preflights.then_some("open       CORS preflights\n"));
     text.extend(
         rules
             .restricted_types

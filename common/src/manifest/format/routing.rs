@@ -87,6 +87,9 @@ static REDIRECT_LINES: Rule = Rule {
                 Ok(Some(one)) if !one.is_redirect() => {
                     "serves a file, which only a site's own `_redirects` can do"
                 }
+                Ok(Some(one)) if one.is_endless() => {
+                    "matches its own target, so it would redirect without end"
+                }
                 Ok(_) => continue,
                 Err(reason) => reason,
             };

@@ -49,6 +49,50 @@ async fn files_directories_and_types_are_served() {
 }
 
 #[tokio::test]
+async fn redirects_keep_the_prefix_that_the_router_has_stripped() {
+    let root = sample();
+    fs::write(
+        root.path().join("_redirects"),
+        "/a /new\n/b /m/new\n/c https://c.test/\n",
+    )
+    .unwrap();
+    let site = Site::for_project(root, "", None).await;
+
+    for (prefix, path, location) in [
+        ("/m", "/docs?a=1", "/m/docs/?a=1"),
+        ("/docs", "/docs", "/docs/docs/"),
+        ("/m", "/a", "/m/new"),
+        ("/m", "/b", "/m/new"),
+        ("/m", "/c", "https://c.test/"),
+        ("//other.test", "/a", "/new"),
+    ] {
+        let headers = [("x-forwarded-prefix".parse().unwrap(), prefix)];
+        assert_eq!(
+            site.get_with(path, &headers).await.headers()[LOCATION],
+            location
+        );
+    }
+}
+
+#[tokio::test]
+async fn missing_script_of_a_single_page_application_is_404() {
+    let root = sample();
+    fs::write(root.path().join("_redirects"), "/* /index.html 200\n").unwrap();
+    let site = Site::for_project(root, "", None).await;
+
+    let script = site.get("/assets/gone.js").await;
+    let page = site
+        .get_with(
+            "/packages/vue.js",
+            &[(reqwest::header::ACCEPT, "text/html")],
+        )
+        .await;
+
+    assert_eq!(script.status(), StatusCode::NOT_FOUND);
+    assert_eq!(page.text().await.unwrap(), "home");
+}
+
+#[tokio::test]
 async fn only_immutable_files_without_access_rules_are_cacheable() {
     for (is_immutable, file, content, expected) in [
         (true, "other", "", true),
@@ -441,7 +485,7 @@ async fn redirect_and_cache_header_rules_are_applied() {
         asset.headers()[CACHE_CONTROL],
         "max-age=31536000, immutable"
     );
-    for path in ["/shop/7", "/assets/gone.js", "/_redirects", "/assets/"] {
+    for path in ["/shop/7", "/_redirects", "/assets/"] {
         let answer = site.get(path).await;
         assert_eq!(answer.status(), StatusCode::OK, "{path}");
         assert!(!answer.headers().contains_key(CACHE_CONTROL), "{path}");

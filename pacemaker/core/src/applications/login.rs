@@ -4,14 +4,16 @@ use common::id::ApplicationId;
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::routing_table::Route;
-use common::rules::is_default;
 use common::workspace::PREVIEW_OF;
 
 use crate::records::applications::Application;
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
-use crate::users::Holder;
+use crate::users::{Grantee, Holder};
+
+/// The revocations that a session survives. Their users are named in every route with a login.
+const REVOKED_USERS_MAX: usize = 32;
 
 impl State {
     /// The number to sign a new session with. None unless the application asks for a login at this hostname, and the
@@ -43,7 +45,7 @@ impl State {
     ) {
         if application.current.is_some()
             || application.followed.is_some()
-            || !is_default(&application.rules.access)
+            || application.rules.access.is_private()
         {
             return;
         }
@@ -70,12 +72,19 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Ends all sessions at applications. Routers do not know the roles, so all visitors pass the console again.
-    pub(crate) fn end_application_sessions(&mut self) {
+    /// Ends a user's sessions at applications. For a group, ends all, because routers do not know its members.
+    pub(crate) fn end_application_sessions(&mut self, of: &Grantee) {
         if self.state.protocol < ProtocolVersion::THIRD {
             return;
         }
         self.state.people.revocations = self.state.people.revocations.saturating_add(1);
+        let is_supported = self.state.protocol >= ProtocolVersion::FOURTH;
+        let revoked = &mut self.state.people.revoked_users;
+        match of {
+            Grantee::Person(name) if is_supported => revoked.push(name.to_string()),
+            Grantee::Person(_) | Grantee::Group(_) => revoked.clear(),
+        }
+        revoked.drain(..revoked.len().saturating_sub(REVOKED_USERS_MAX));
         let ruled = self
             .state
             .table

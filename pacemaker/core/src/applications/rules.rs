@@ -5,6 +5,7 @@ use common::digest::Digest;
 use common::id::ApplicationId;
 use common::rules::{Maintenance, NETWORKS_MAX, PAGE_MAX_BYTES, PAGE_STATUSES};
 use common::time::Span;
+use common::url_path::is_unambiguous;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAINTENANCE_HOLD_MAX, NAME_MAX_CHARACTERS, PASSWORDS_MAX};
@@ -19,6 +20,10 @@ use crate::transition::Transition;
 /// The default of `Retry-After`: about as long as a migration takes.
 const RETRY_AFTER: Span = Span::seconds(300);
 
+/// The most open paths, and the longest. Routers compare each with the path of every request.
+const OPEN_PATHS_MAX: usize = 32;
+const OPEN_PATH_MAX_BYTES: usize = 256;
+
 /// Changes one rule of an application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRule {
@@ -30,6 +35,14 @@ pub struct ChangeRule {
 
 impl LogCommand for ChangeRule {
     fn needs(&self) -> Option<Feature> {
+        if matches!(
+            self.change,
+            RuleChange::Block { .. } | RuleChange::Open { .. } | RuleChange::Preflights { .. }
+        ) {
+            return Some(Feature::fourth(
+                "blocked addresses, open paths and preflights",
+            ));
+        }
         Some(Feature::RULES)
     }
 
@@ -46,6 +59,10 @@ impl LogCommand for ChangeRule {
             }
             RuleChange::Login { is_on: true } => "turned the login on",
             RuleChange::Login { is_on: false } => "turned the login off",
+            RuleChange::Block { .. } => "changed the blocked addresses",
+            RuleChange::Open { .. } => "changed the open paths",
+            RuleChange::Preflights { is_on: true } => "opened CORS preflights",
+            RuleChange::Preflights { is_on: false } => "protected CORS preflights",
             RuleChange::MaintenanceOn { .. } => "turned maintenance on",
             RuleChange::MaintenanceOff {} => "turned maintenance off",
             RuleChange::ErrorPage { .. } => "changed the error pages",
@@ -66,6 +83,34 @@ impl LogCommand for ChangeRule {
     }
 }
 
+fn edit_list<T: PartialEq + std::fmt::Display>(
+    list: &mut Vec<T>,
+    items: Vec<T>,
+    remove: bool,
+) -> Result<(), Rejection> {
+    if let Some(item) = items.iter().find(|item| remove && !list.contains(item)) {
+        let reason = format!("`{item}` is not in the list: see `pm route access show`");
+        return Err(RejectionCode::Invalid.with(reason));
+    }
+    for item in items {
+        if remove {
+            list.retain(|one| *one != item);
+        } else if list.len() <= NETWORKS_MAX && !list.contains(&item) {
+            // One item too many is enough for `check` to refuse the list.
+            list.push(item);
+        }
+    }
+    Ok(())
+}
+
+fn can_be_opened(path: &str) -> bool {
+    path.len() <= OPEN_PATH_MAX_BYTES
+        && path.starts_with('/')
+        && !path.ends_with('/')
+        && !path.contains(['*', '?', '#', ' '])
+        && is_unambiguous(path)
+}
+
 impl ApplicationRules {
     fn change(&mut self, change: RuleChange) -> Result<(), Rejection> {
         match change {
@@ -84,6 +129,13 @@ impl ApplicationRules {
                     .ok_or_else(|| RejectionCode::Invalid.with(reason))?;
             }
             RuleChange::Login { is_on } => self.access.login = is_on,
+            RuleChange::Block { networks, remove } => {
+                edit_list(&mut self.access.blocked, networks, remove)?
+            }
+            RuleChange::Open { paths, remove } => {
+                edit_list(&mut self.access.open_paths, paths, remove)?
+            }
+            RuleChange::Preflights { is_on } => self.access.preflights = is_on,
             RuleChange::MaintenanceOn {
                 allow,
                 hold,
@@ -138,10 +190,17 @@ impl ApplicationRules {
             .access
             .networks
             .len()
+            .max(self.access.blocked.len())
             .max(maintenance.map_or(0, |one| one.allow.len()))
             > NETWORKS_MAX
         {
             format!("a list can have at most {NETWORKS_MAX} address ranges")
+        } else if self.access.open_paths.len() > OPEN_PATHS_MAX {
+            format!("at most {OPEN_PATHS_MAX} paths can be open")
+        } else if !self.access.open_paths.iter().all(|one| can_be_opened(one)) {
+            format!(
+                "an open path looks like `/hooks`: up to {OPEN_PATH_MAX_BYTES} ASCII characters, without wildcards, `..` or a final slash"
+            )
         } else if self.access.passwords.len() > PASSWORDS_MAX {
             format!("at most {PASSWORDS_MAX} visitors can have a password: use the login for more")
         } else if !self.access.passwords.keys().all(is_name) {
@@ -182,6 +241,9 @@ impl State {
             networks: rules.access.networks.clone(),
             users: rules.access.passwords.keys().cloned().collect(),
             login: rules.access.login,
+            blocked: rules.access.blocked.clone(),
+            open_paths: rules.access.open_paths.clone(),
+            preflights: rules.access.preflights,
             restricted_types: restricted.map(|one| one.name.to_string()).collect(),
             maintenance: rules.maintenance.clone(),
             error_pages: rules.error_pages.keys().copied().collect(),

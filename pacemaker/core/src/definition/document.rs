@@ -74,6 +74,9 @@ impl Definition {
             allow: access.networks,
             login: access.login.then_some(true),
             passwords: access.passwords.into_keys().collect(),
+            blocked: access.blocked,
+            open_paths: access.open_paths,
+            preflights: access.preflights.then_some(true),
             error_pages,
             crons: crons
                 .iter()
@@ -139,6 +142,9 @@ impl Definition {
                 networks: union(self.access.networks, document.allow),
                 passwords: self.access.passwords,
                 login: document.login.unwrap_or(self.access.login),
+                blocked: union(self.access.blocked, document.blocked),
+                open_paths: union(self.access.open_paths, document.open_paths),
+                preflights: document.preflights.unwrap_or(self.access.preflights),
             },
             maintenance: self.maintenance,
             error_pages: merge(self.error_pages, document.error_pages),
@@ -179,9 +185,8 @@ impl Definition {
             keep: Vec::new(),
             domains: BTreeMap::new(),
             access: AccessRules {
-                networks: Vec::new(),
                 passwords: self.access.passwords,
-                login: false,
+                ..AccessRules::default()
             },
             maintenance: self.maintenance,
             error_pages: BTreeMap::new(),

@@ -70,7 +70,7 @@ impl Definition {
     /// The definition after `original` was published over it. Its own settings win.
     #[must_use]
     pub fn published(self, original: Self) -> Self {
-        let has_rules = self.code.is_some() || self.access != AccessRules::default();
+        let has_rules = self.code.is_some() || self.access.is_private();
         Self {
             code: original.code,
             overrides: merge(original.overrides, self.overrides),
@@ -131,6 +131,9 @@ impl Definition {
             networks,
             passwords,
             login,
+            blocked,
+            open_paths,
+            preflights,
         } = self.access;
         Self {
             code: self.code,
@@ -141,17 +144,12 @@ impl Definition {
             keep: union(self.keep, new.keep),
             domains: self.domains,
             access: AccessRules {
-                networks: if networks == old.access.networks {
-                    new.access.networks
-                } else {
-                    networks
-                },
+                networks: follow(networks, &old.access.networks, new.access.networks),
                 passwords: follow_each(passwords, &old.access.passwords, new.access.passwords),
-                login: if login == old.access.login {
-                    new.access.login
-                } else {
-                    login
-                },
+                login: follow(login, &old.access.login, new.access.login),
+                blocked: follow(blocked, &old.access.blocked, new.access.blocked),
+                open_paths: follow(open_paths, &old.access.open_paths, new.access.open_paths),
+                preflights: follow(preflights, &old.access.preflights, new.access.preflights),
             },
             maintenance: self.maintenance,
             error_pages: follow_each(self.error_pages, &old.error_pages, new.error_pages),
@@ -222,6 +220,10 @@ fn add_services(own: Vec<ServiceSpec>, mut others: Vec<ServiceSpec>) -> Vec<Serv
         one.plugin.as_str() != ATTACHED && own.iter().all(|known| known.name != one.name)
     });
     union(own, others)
+}
+
+fn follow<T: PartialEq>(own: T, old: &T, new: T) -> T {
+    if own == *old { new } else { own }
 }
 
 fn follow_each<K: Ord, V: PartialEq>(

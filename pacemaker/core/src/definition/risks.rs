@@ -9,6 +9,7 @@ use common::application::keep::SQLITE_EXTENSIONS;
 use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::network::Network;
+use common::routing_table::is_below;
 
 use super::compare::Effect;
 use super::{is_secret, variables_of};
@@ -31,6 +32,8 @@ pub(super) fn opened_access(running: &Definition, wanted: &Definition) -> Vec<Ef
     let has_guard = |access: &AccessRules, spec: &InstanceTypeSpec| {
         access.login || spec.rules.login || !access.passwords.is_empty()
     };
+    let is_still_blocked =
+        |one: &Network| wanted.access.blocked.iter().any(|range| range.covers(one));
     let opened = wanted
         .types()
         .filter(|one| one.is_public())
@@ -54,8 +57,13 @@ pub(super) fn opened_access(running: &Definition, wanted: &Definition) -> Vec<Ef
                 "gets a public address"
             } else if has_guard(&running.access, old) && !has_guard(&wanted.access, new) {
                 "becomes public: visitors need no login and no password"
+            } else if has_guard(&running.access, old)
+                && exempts_more(&running.access, &wanted.access)
+            {
+                "accepts more requests without a login or a password"
             } else if !is_still_limited(&running.access.networks)
                 || !is_still_limited(&old.rules.networks)
+                || !running.access.blocked.iter().all(is_still_blocked)
             {
                 "accepts addresses that are refused now"
             } else if new
@@ -76,6 +84,11 @@ pub(super) fn opened_access(running: &Definition, wanted: &Definition) -> Vec<Ef
             ))
         });
     opened.collect()
+}
+
+fn exempts_more(running: &AccessRules, wanted: &AccessRules) -> bool {
+    let is_open = |path: &String| running.open_paths.iter().any(|open| is_below(path, open));
+    wanted.preflights && !running.preflights || !wanted.open_paths.iter().all(is_open)
 }
 
 /// The secrets of `next` that differ from those of `current`, but that an earlier release had.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::digest::Digest;
 use common::id::{HostPattern, VersionNumber};
 use common::network::Network;
-use common::rules::Maintenance;
+use common::rules::{Maintenance, is_default};
 use common::secret::Secret;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,22 @@ pub struct AccessRules {
     pub passwords: BTreeMap<String, Secret>,
     /// True if the cluster's users can sign in.
     pub login: bool,
+    /// The addresses that are refused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked: Vec<Network>,
+    /// The paths that need no password or login, with everything below them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub open_paths: Vec<String>,
+    /// True if CORS preflights need no password or login.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub preflights: bool,
+}
+
+impl AccessRules {
+    /// True if only chosen visitors are accepted.
+    pub(crate) fn is_private(&self) -> bool {
+        self.login || !self.passwords.is_empty() || !self.networks.is_empty()
+    }
 }
 
 /// A release with a weight.

@@ -52,9 +52,12 @@ pub struct Users {
     /// The SSH keys of users, by the SHA-256 of the token that their sessions get.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ssh_keys: BTreeMap<String, SshKey>,
-    /// The number of times that a user or a role was removed. Each ends all sessions at applications.
+    /// The number of times that a user or a role was removed. Each ends sessions at applications.
     #[serde(default, skip_serializing_if = "common::rules::is_default")]
     pub revocations: u64,
+    /// The user behind each of the latest revocations, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_users: Vec<String>,
 }
 
 /// A user.

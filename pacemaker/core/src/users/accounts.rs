@@ -130,7 +130,7 @@ impl LogCommand for RemoveUser {
                 token.owner = None;
             }
         }
-        change.end_application_sessions();
+        change.end_application_sessions(&Grantee::Person(name.clone()));
         Ok(Outcome::Done)
     }
 }
@@ -230,7 +230,7 @@ impl LogCommand for SetRole {
             }
         }
         if self.role.is_none() {
-            change.end_application_sessions();
+            change.end_application_sessions(&self.of);
         }
         Ok(Outcome::Done)
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use common::rules::redirect::with_query;
 use common::rules::{Guard, TICKET_PATH};
 use http::header::{AUTHORIZATION, LOCATION, REFRESH, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, Response, StatusCode};
@@ -170,14 +171,39 @@ fn check(
     if !rules.spec.restrictions.guards.is_empty() {
         authenticate(worker, rules, prepared, visit)?;
     }
-    if let Some((status, target)) = redirects::find(&host_rules.redirects, &uri) {
+    if let Some((status, target)) = redirects::find(&host_rules.redirects, &uri, "") {
         return Err(Diversion::to(status, target));
     }
-    if rules.spec.strip.is_some() && paths::has_traversal(uri.path()) {
-        return Err(Refusal::BadPath.into());
+    if let Some(prefix) = &rules.spec.strip {
+        check_mounted(rules, prefix, prepared, visit)?;
     }
     if let Some(limit) = rules.spec.forwarding.limits.body {
         prepared.outgoing.limit_body(limit)?;
+    }
+    Ok(())
+}
+
+/// The rules for a path that leads to another type, which gets it without `prefix`.
+fn check_mounted(
+    rules: &CompiledRules,
+    prefix: &str,
+    prepared: &PreparedRequest,
+    visit: &Visit,
+) -> Result<(), Diversion> {
+    let uri = &prepared.outgoing.uri;
+    if paths::has_traversal(uri.path()) {
+        return Err(Refusal::BadPath.into());
+    }
+    // A line that sends visitors from the type's own hostname to this one would be endless here.
+    if let Some((status, target)) = redirects::find(&rules.redirects, uri, prefix)
+        && !target.contains(&format!("//{}{prefix}", prepared.name.as_str()))
+    {
+        return Err(Diversion::to(status, target));
+    }
+    // Relative links need the slash. Clients of an API may not follow redirects.
+    if uri.path() == prefix && visit.visitor.wants_html && prepared.outgoing.method == Method::GET {
+        let target = with_query(&format!("{prefix}/"), uri.query());
+        return Err(Diversion::to(StatusCode::FOUND, target));
     }
     Ok(())
 }
@@ -188,30 +214,34 @@ fn authenticate(
     prepared: &mut PreparedRequest,
     visit: &mut Visit,
 ) -> Result<(), Diversion> {
-    let (guards, visitor) = (&rules.spec.restrictions.guards, &visit.visitor);
+    let (guards, visitor) = (&rules.spec.restrictions.guards, &mut visit.visitor);
     visitor.arrival.key.as_ref().ok_or(Refusal::NoTable)?;
     let (address, now) = (prepared.address, Instant::now());
-    let has_password = password::credentials(visitor).is_some();
-    if has_password && !rules.limiter.guesses().wait(address, now).is_zero() {
-        return Err(Refusal::RateLimited.into());
-    }
-    match access::identify(guards, visitor) {
-        Ok(user) => {
-            if guards
-                .iter()
-                .any(|guard| password::user(guard, visitor).is_some())
-            {
+    let name = password::claimed_name(visitor);
+    let is_limited = name
+        .as_ref()
+        .is_some_and(|name| !rules.limiter.guess_wait(address, name, now).is_zero());
+    if is_limited {
+        // The password is not checked, but a session or an open path still admits the visitor.
+        visitor.authorization = None;
+        visit.limited_name = name;
+    } else if let Some(name) = name {
+        for guard in guards.iter().filter(|guard| !guard.passwords.is_empty()) {
+            if password::user(guard, visitor).is_some() {
                 prepared.outgoing.headers.remove(AUTHORIZATION);
+                password::begin_session(guard, visitor, &name);
+            } else {
+                rules.limiter.count_guess(address, &name, now);
             }
+        }
+    }
+    match access::identify(guards, visitor, &visit.request) {
+        Ok(user) => {
             headers::name_user(&mut prepared.outgoing.headers, &user.unwrap_or_default());
             Ok(())
         }
-        Err(guard) => {
-            if has_password {
-                rules.limiter.guesses().take(address, now);
-            }
-            Err(challenge(worker, guard, prepared, visit))
-        }
+        Err(_) if is_limited => Err(Refusal::RateLimited.into()),
+        Err(guard) => Err(challenge(worker, guard, prepared, visit)),
     }
 }
 

@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use common::rules::BackendProtocol;
-use http::{Request, Version};
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
+use http::{Method, Request, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 
@@ -17,6 +18,7 @@ use crate::http::host::HostName;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
 use crate::http::target;
+use crate::rules::access::AccessRequest;
 use crate::worker::Worker;
 
 /// A request that may be forwarded, with the name of its route.
@@ -90,6 +92,20 @@ impl PreparedRequest {
             address,
             visit: None,
         })
+    }
+
+    pub(super) fn access_request(&self) -> AccessRequest {
+        let outgoing = &self.outgoing;
+        let original = outgoing.target.as_deref().map(String::from_utf8_lossy);
+        let target = original.unwrap_or_else(|| outgoing.uri.path().into());
+        AccessRequest {
+            path: target.split('?').next().unwrap_or_default().to_owned(),
+            is_preflight: outgoing.method == Method::OPTIONS
+                && outgoing.headers.contains_key(ORIGIN)
+                && outgoing.headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD)
+                && outgoing.upload.is_none()
+                && self.upgrade.is_none(),
+        }
     }
 
     /// Adapts the request to the chosen backend, and returns the kind of connection that it needs.

@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::rules::is_default;
-use http::header::{CONTENT_TYPE, RETRY_AFTER, SET_COOKIE, STRICT_TRANSPORT_SECURITY};
+use http::header::{
+    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, SET_COOKIE,
+    STRICT_TRANSPORT_SECURITY,
+};
 use http::{HeaderMap, HeaderValue, Method, Response, Version};
 use pacemaker_client::tls::wall_clock;
 
@@ -21,6 +24,9 @@ use crate::worker::Worker;
 /// The state of a request between its admission and its response.
 pub(super) struct Visit {
     pub(super) visitor: Visitor,
+    pub(super) request: access::AccessRequest,
+    /// The name for which the address has sent too many wrong passwords.
+    pub(super) limited_name: Option<String>,
     /// The route whose rules were applied.
     pub(super) route: Option<Arc<CompiledRoute>>,
     /// The visitor's number for weights; above all of them until it is drawn.
@@ -39,8 +45,11 @@ impl Visit {
             time: wall_clock(),
             key: worker.shared.tls.current().rule_key.clone(),
         };
+        let request = prepared.access_request();
         let outgoing = &mut prepared.outgoing;
         Self {
+            request,
+            limited_name: None,
             // A client of HTTP/1.0 could not tell whether a response without a length is complete.
             wants_gzip: outgoing.method != Method::HEAD
                 && outgoing.version >= Version::HTTP_11
@@ -93,6 +102,13 @@ impl Visit {
                 }
             }
         }
+        // Many applications answer `OPTIONS` like `GET`, which would show a protected page.
+        let guards = &rules.spec.restrictions.guards;
+        if self.request.is_preflight && guards.iter().any(|guard| guard.preflights) {
+            *response.body_mut() = ResponseBody::text(bytes::Bytes::new());
+            response.headers_mut().remove(CONTENT_LENGTH);
+            response.headers_mut().remove(CONTENT_ENCODING);
+        }
         let headers = response.headers_mut();
         headers.extend(self.headers);
         if let Some(hsts) = route
@@ -124,7 +140,8 @@ impl Visit {
             .filter(|_| refusal == Refusal::Maintenance);
         let wait = match refusal {
             Refusal::RateLimited => {
-                Some(rules.limiter.wait(address, Instant::now()) + Duration::from_secs(1))
+                let name = self.limited_name.as_deref().unwrap_or_default();
+                Some(rules.limiter.wait(address, name, Instant::now()) + Duration::from_secs(1))
             }
             Refusal::QueueFull => Some(Duration::from_secs(1)),
             _ => maintenance.map(|one| one.retry_after.duration()),
@@ -162,20 +179,24 @@ pub(super) fn recheck(
     let restrictions = &rules.spec.restrictions;
     let Some(Visit {
         visitor,
+        request,
         route: admitted,
         ..
     }) = visit
     else {
-        return (restrictions.networks.is_empty() && restrictions.guards.is_empty())
-            .then_some(None)
-            .ok_or(Refusal::NoBackend);
+        return (restrictions.networks.is_empty()
+            && restrictions.blocked.is_empty()
+            && restrictions.guards.is_empty())
+        .then_some(None)
+        .ok_or(Refusal::NoBackend);
     };
     if !admitted
         .as_ref()
         .is_some_and(|admitted| Arc::ptr_eq(admitted, route))
     {
         access::check_address(restrictions, visitor.arrival.address)?;
-        access::identify(&restrictions.guards, visitor).map_err(|_| Refusal::LoginRequired)?;
+        access::identify(&restrictions.guards, visitor, request)
+            .map_err(|_| Refusal::LoginRequired)?;
     }
     let instance = rules
         .sticky_cookie

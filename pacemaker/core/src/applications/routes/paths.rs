@@ -4,6 +4,7 @@
 //! So the stored routes of an application depend on nothing but itself.
 
 use common::application::InstanceTypeSpec;
+use common::protocol::ProtocolVersion;
 use common::routing_table::{Route, is_below};
 use common::rules::PathRoute;
 
@@ -29,7 +30,13 @@ impl State {
                 .instance_type(&path.to)
                 .filter(|_| path.application.is_none())
             {
-                Some(target) => self.route_with_files(application, version, target),
+                Some(target) => {
+                    let mut mounted = self.route_with_files(application, version, target);
+                    if self.protocol >= ProtocolVersion::FOURTH {
+                        mounted.rules.redirects.clone_from(&target.rules.redirects);
+                    }
+                    mounted
+                }
                 None => {
                     let mut link = self.route(application, version, instance_type);
                     (link.backends, link.hold) = (Vec::new(), false);
@@ -137,9 +144,15 @@ impl State {
 /// Makes `prefix` lead to `target`, and to the target's own paths, behind the restrictions of the hostname.
 fn mount(host: &mut Route, prefix: &str, strip: &str, mut target: Route) {
     target.weighted = None;
-    target.rules.redirects.clear();
     target.change_all(&|route| {
         route.https = host.https;
+        // Another application has opened its own paths, not those of this hostname.
+        if route.application != host.application {
+            let guards = route.rules.restrictions.guards.iter_mut();
+            for path in guards.flat_map(|guard| &mut guard.open_paths) {
+                path.insert_str(0, strip);
+            }
+        }
         route.rules.restrictions.add(&host.rules.restrictions);
         route
             .rules

@@ -55,9 +55,17 @@ impl State {
             application: application.id,
             passwords: access.passwords.clone(),
             login: has_login.then_some(self.people.revocations),
+            revoked_users: if has_login {
+                self.people.revoked_users.clone()
+            } else {
+                Vec::new()
+            },
+            open_paths: access.open_paths.clone(),
+            preflights: access.preflights,
         });
         Restrictions {
             networks,
+            blocked: access.blocked.clone(),
             guards: Vec::from_iter(guard),
             maintenance: Vec::from_iter(application.rules.maintenance.clone()),
         }

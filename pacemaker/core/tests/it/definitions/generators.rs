@@ -132,6 +132,7 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
                 (format!("guest{number}"), Secret::new(sealed(variant).0))
             }),
             login: random.one_in(2),
+            ..AccessRules::default()
         },
         maintenance: random
             .one_in(3)

@@ -197,3 +197,21 @@ fn a_second_instance_endangers_a_volume() {
         [(Risk::LosesData, Part::Quantity, "web")]
     );
 }
+
+#[test]
+fn open_paths_preflights_and_unblocking_open_access() {
+    let mut world = world_with(&manifest("", LOGIN, ""));
+    let address = "192.0.2.1".parse().unwrap();
+
+    let blocked = edit(&mut world, |wanted| wanted.access.blocked.push(address));
+    let path = edit(&mut world, |wanted| {
+        wanted.access.open_paths.push("/hooks".to_owned())
+    });
+    let preflights = edit(&mut world, |wanted| wanted.access.preflights = true);
+    let unblocked = edit(&mut world, |wanted| wanted.access.blocked.clear());
+
+    assert_eq!(risks(&blocked), []);
+    for opened in [path, preflights, unblocked] {
+        assert_eq!(risks(&opened), [(Risk::OpensAccess, Part::Access, "web")]);
+    }
+}
