@@ -117,6 +117,8 @@ mod typing;
 #[cfg(test)]
 mod upgrade;
 #[cfg(test)]
+mod visitor_health;
+#[cfg(test)]
 mod visitors;
 #[cfg(test)]
 mod workspaces;

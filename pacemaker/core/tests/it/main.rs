@@ -9,6 +9,8 @@ mod generators;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]
+mod health;
+#[cfg(test)]
 mod machine;
 #[cfg(test)]
 mod properties;

@@ -23,7 +23,7 @@ use common::time::{Span, Timestamp};
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{
     Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome,
-    RegisterNode, Rejection,
+    RecordPages, RegisterNode, Rejection,
 };
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::{Planner, State, plan};
@@ -263,6 +263,7 @@ impl World {
             if !self.proposals.is_empty() {
                 return;
             }
+            self.pass_page_checks();
             self.reports.remember_unreachable(&self.state, self.now);
             let actions = self.planner.plan(&self.state, &self.reports, self.now);
             let fresh_plan = plan(&self.state, &self.reports, self.now);
@@ -306,6 +307,19 @@ impl World {
             "the plan never ends: {:#?}",
             plan(&self.state, &self.reports, self.now)
         );
+    }
+
+    /// Records that the front page of every new release works.
+    fn pass_page_checks(&mut self) {
+        for due in self.state.due_pages() {
+            self.apply(&Command::RecordPages(RecordPages {
+                job: due.job,
+                stage: due.stage,
+                working: BTreeSet::new(),
+                broken: None,
+            }))
+            .unwrap();
+        }
     }
 
     /// A new leader knows nothing of what was heard.
