@@ -148,6 +148,19 @@ pub struct JobFailure {
 }
 
 impl Job {
+    /// Removes the steps that succeed without a process if a release only starts during `promote`.
+    pub fn hide_empty_start(&mut self) {
+        if matches!(
+            self.kind,
+            JobKind::Deploy | JobKind::Promote | JobKind::Rollback
+        ) {
+            self.steps.retain(|step| {
+                !matches!(step.name, StepName::Start | StepName::Healthy)
+                    || matches!(step.state, JobState::Running | JobState::Failed)
+            });
+        }
+    }
+
     /// True for a deletion that begins with backups. Its step `package` makes them.
     #[must_use]
     pub fn has_final_backups(&self) -> bool {

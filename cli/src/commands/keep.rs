@@ -68,7 +68,9 @@ async fn change(
     let action = format!("change the kept paths of `{}`", view.name);
     let send = async || connection.change(&CHANGE, view.id, &request, &action).await;
     let changed = when_idle(connection, name, send).await?;
-    if view.keep.is_empty() && !request.remove {
+    if let Some(started) = changed.job.as_ref().filter(|one| !one.notices.is_empty()) {
+        print_suggestions(connection, &started.notices);
+    } else if view.keep.is_empty() && !request.remove {
         let line = format!("notice: from now on, {COST_NOTICE}");
         connection.inform(&line);
     }
@@ -85,7 +87,7 @@ fn instances(version: &VersionView) -> impl Iterator<Item = &InstanceView> {
     version.instance_types.iter().flat_map(|one| &one.instances)
 }
 
-/// Prints what the cluster has decided about the paths that a project without a manifest should keep.
+/// Prints the cluster's notices about kept paths.
 pub(crate) fn print_suggestions(connection: &Connection, notices: &[Notice]) {
     for notice in notices.iter().filter(|one| one.path == keep::KEY) {
         let line = format!("notice: {}", notice.message);

@@ -149,7 +149,7 @@ fn describe_change(version: &VersionView) -> String {
     };
     let outcome = match (version.is_untried, &version.retreat) {
         (true, _) => " (never current)",
-        (false, Some(_)) => " (kept crashing)",
+        (false, Some(_)) => " (rolled back automatically)",
         (false, None) => "",
     };
     format!("{change}{outcome}")

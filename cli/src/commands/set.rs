@@ -27,7 +27,7 @@ The values override the manifest's in later deployments too. `off` removes a key
 pub(crate) struct SetArguments {
     /// The application.
     application: ApplicationName,
-    /// Values for command, port, image, sleep, health, and the keys below health, limits and scale [default: list them].
+    /// Values for command, port, image, sleep, exclusive, health, and the keys below health, limits and scale [default: list them].
     #[arg(value_name = "KEY=VALUE", value_parser = assignment)]
     values: Vec<(String, String)>,
     /// Go back to the manifest's value for these keys.

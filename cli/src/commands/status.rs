@@ -2,6 +2,7 @@
 
 use agent::now;
 use clap::Args;
+use common::api::conditions::Condition;
 use common::api::definitions::Stopped;
 use common::api::services::OrderView;
 use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, VersionView};
@@ -53,7 +54,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
         let rows = views.iter().map(overview);
         let mut text = table(&["APPLICATION", "CURRENT", "RUNNING", "JOB", "URL"], rows);
         for view in views {
-            text.extend(maintenance(view));
+            text.extend(maintenance(view).or_else(|| unusual_state(view)));
             text.push_str(&missing_data(view));
             text.push_str(&restarted_instances(view));
             text.push_str(&unreachable_instances(view));
@@ -72,6 +73,23 @@ fn maintenance(view: &ApplicationView) -> Option<String> {
         .iter()
         .find(|line| line.starts_with("maintenance is on"))?;
     Some(format!("{}: {}\n", view.name, printable(line)))
+}
+
+/// The line for an application that is not simply running. It is not a column, because scripts read the table.
+fn unusual_state(view: &ApplicationView) -> Option<String> {
+    let condition = view.condition.as_ref()?;
+    let line = format!("{}: {}\n", view.name, state(view)?);
+    (condition.state != Condition::Running).then_some(line)
+}
+
+/// The state with its reason. Older pacemakers only say what is stopped.
+fn state(view: &ApplicationView) -> Option<String> {
+    match (&view.condition, stopped(view)) {
+        (Some(one), stopped) if stopped.is_none() || one.state != Condition::Stopped => {
+            Some(printable(&one.to_string()))
+        }
+        (_, stopped) => stopped.map(str::to_owned),
+    }
 }
 
 /// What is stopped on purpose.
@@ -152,7 +170,7 @@ fn auto_rollbacks(view: &ApplicationView) -> String {
         let reason = printable(version.retreat.as_ref()?);
         let number = version.number;
         Some(format!(
-            "release {number} kept crashing, so the previous release became current again: {reason}\n"
+            "release {number} was rolled back automatically: {reason}\n"
         ))
     });
     lines.collect()
@@ -281,7 +299,7 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
         optional(view.current.as_ref()),
         optional(view.previous.as_ref()),
     );
-    text.extend(stopped(view).map(|state| format!("state        {state}\n")));
+    text.extend(state(view).map(|state| format!("state        {state}\n")));
     if let Some(job) = view.job {
         text.push_str(&format!("job          {job} is in progress\n"));
     }
@@ -420,6 +438,7 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use common::api::conditions::ConditionView;
     use common::id::{ApplicationId, WorkspaceStub};
 
     use super::*;
@@ -448,6 +467,7 @@ mod tests {
             routing: Vec::new(),
             weight: None,
             stopped: None,
+            condition: None,
         }
     }
 
@@ -459,6 +479,21 @@ mod tests {
 
         let expected = "cron web/clean of chores failed 4 times in a row: answered 500 \u{fffd}[2J; `pm cron history chores web/clean` shows details\n";
         assert!(text.ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn failing_requests_are_shown_without_changing_the_columns() {
+        let mut view = chores();
+        view.condition = Some(ConditionView {
+            state: Condition::FailingRequests,
+            reason: "all time out".to_owned(),
+        });
+
+        let line = unusual_state(&view).unwrap();
+
+        assert_eq!(line, "chores: failing requests: all time out\n");
+        assert!(detail(&view, &[]).contains("state        failing requests: all time out\n"));
+        assert_eq!(overview(&view), overview(&chores()));
     }
 
     #[test]

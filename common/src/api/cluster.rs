@@ -134,6 +134,9 @@ pub struct ClusterStatus {
     pub members: Vec<MemberView>,
     /// The problems, one sentence each; empty if there are none.
     pub problems: Vec<String>,
+    /// The applications that are down, slow or failing requests, in words. Upgrades do not wait for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub application_problems: Vec<String>,
 }
 
 /// A pacemaker of the Raft group.

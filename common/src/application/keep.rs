@@ -41,7 +41,7 @@ pub const PATHS_MAX: usize = 64;
 const PATH_MAX_BYTES: usize = 255;
 
 /// The cost of keeping files, for notices.
-pub const COST_NOTICE: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts";
+pub const COST_NOTICE: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts, unless `exclusive` is false";
 
 /// A path below the application's directory, without `.`, `..` or a leading slash; or an absolute one in an image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -245,7 +245,7 @@ impl VersionSpec {
     }
 
     /// Keeps more paths, and adds the service that stores them. If it is the first directory, all types become
-    /// exclusive. `keep` takes over from a `filesystemlinker` for the same path.
+    /// exclusive unless they may overlap. `keep` takes over from a `filesystemlinker` for the same path.
     ///
     /// # Errors
     /// If the paths conflict with the rest of the version, which may have been changed by then.
@@ -263,6 +263,7 @@ impl VersionSpec {
         if self.keep.len() > PATHS_MAX {
             return Err(KeepError::TooMany);
         }
+        self.end_unsafe_overlap();
         if self.keep.iter().all(KeptPath::is_in_image) || self.add_directory(SERVICE) {
             Ok(())
         } else {
@@ -271,14 +272,14 @@ impl VersionSpec {
     }
 
     /// Adds a directory service of the platform, unless it exists. If it is the first directory, all types become
-    /// exclusive. Returns false if another kind of service has the name.
+    /// exclusive unless they may overlap. Returns false if another kind of service has the name.
     pub(crate) fn add_directory(&mut self, name: &'static str) -> bool {
         if let Some(service) = self.services.iter().find(|one| one.name.as_str() == name) {
             return service.is_directory();
         }
         if !self.services.iter().any(ServiceSpec::is_directory) {
             for instance_type in &mut self.instance_types {
-                instance_type.exclusive = true;
+                instance_type.exclusive |= instance_type.overlap.is_none();
             }
         }
         self.services.push(service(name));

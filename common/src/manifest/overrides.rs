@@ -18,7 +18,7 @@ const OFF: &str = "off";
 const VALUE_MAX_BYTES: usize = 4096;
 
 /// The keys that can be overridden, for messages.
-pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, and the manifest's keys below health, limits and scale, such as scale.max";
+pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, exclusive, and the manifest's keys below health, limits and scale, such as scale.max";
 
 /// The spelling under which a key is stored.
 ///
@@ -33,7 +33,10 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["health", "path"] => Ok("health".to_owned()),
         ["launch_command"] => Ok("command".to_owned()),
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
-        ["command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update"]
+        [
+            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update"
+            | "exclusive",
+        ]
         | ["health" | "limits" | "scale", _] => Ok(key),
         _ => Err(format!(
             "`{key:.40}` cannot be set. The keys are {KEYS}. For variables, use `pm env set`"

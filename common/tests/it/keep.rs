@@ -1,7 +1,10 @@
 //! Kept paths in manifests.
 
 use common::application::VersionSpec;
+use common::job::Job;
 use common::manifest::{self, Fault};
+use common::time::Timestamp;
+use serde_json::json;
 
 /// Reads a manifest with these kept paths, and more keys for its only type.
 fn read(keep: &str, extra: &str) -> Result<VersionSpec, Vec<Fault>> {
@@ -62,4 +65,47 @@ services: [{name: files, plugin: paasmaker.service.filesystem}]";
     let commands = &spec.instance_types[0].startup[0].commands;
     assert!(matches!(&commands[..], [only] if only.contains("/data/files/data/uploads")));
     assert!(read("[data]", linker).is_err());
+}
+
+fn keep_later(spec: &mut VersionSpec, path: &str) {
+    let path = path.to_owned().try_into().unwrap();
+    spec.add_kept_paths(&[path]).unwrap();
+}
+
+#[test]
+fn exclusive_false_applies_to_paths_that_are_kept_later() {
+    let mut spec = read("[]", "exclusive: false").unwrap();
+
+    keep_later(&mut spec, "data");
+
+    assert!(!spec.instance_types[0].exclusive);
+    assert!(!spec.cost_notice().contains("requests wait"));
+}
+
+#[test]
+fn overlap_on_uploads_ends_when_a_path_may_be_a_database() {
+    for (path, overlaps) in [("media", true), ("data", false), ("db.sqlite3", false)] {
+        let mut spec = read("[wp-content/uploads]", "").unwrap();
+        spec.allow_overlap_on_uploads();
+
+        keep_later(&mut spec, path);
+
+        assert_eq!(spec.overlaps_on_uploads(), overlaps, "{path}");
+        assert_eq!(spec.starts_at_handover(), !overlaps, "{path}");
+    }
+}
+
+#[test]
+fn start_is_not_shown_as_done_before_the_handover() {
+    let steps =
+        ["register", "start", "healthy"].map(|name| json!({"name": name, "state": "succeeded"}));
+    let job = json!({
+        "id": 1, "kind": "deploy", "application": 1, "version": 2, "version_number": 2,
+        "state": "running", "steps": steps, "created": Timestamp(0),
+    });
+    let mut job: Job = serde_json::from_value(job).unwrap();
+
+    job.hide_empty_start();
+
+    assert_eq!(job.steps.len(), 1);
 }

@@ -161,7 +161,7 @@ async fn release_that_crashes_after_deployment_is_rolled_back() -> Result<()> {
 
     assert_eq!(body(&dev, "victim").await?, "good");
     let status = dev.pm(&["status", "victim"]).await?.success()?.stdout;
-    let cause = "release 2 kept crashing, so the previous release became current again";
+    let cause = "release 2 was rolled back automatically";
     assert!(status.contains(cause), "{status}");
     assert!(status.contains("exited with code 7"), "{status}");
     assert!(status.contains("out of ideas"), "{status}");

@@ -1,5 +1,6 @@
 //! Labels and figures that all pages share: the state of an application, times, sizes.
 
+use common::api::conditions::Condition;
 use common::api::{ApplicationView, InstanceTypeView, InstanceView, VersionView};
 use common::id::NodeId;
 use common::instance::InstanceState;
@@ -48,76 +49,40 @@ pub(crate) fn capitalized(text: &str) -> String {
 
 /// The state of an application: its tone and its label.
 pub(crate) fn app_status(view: &ApplicationView) -> (Tone, String) {
-    if view.job.is_some() {
-        // While an application is being deleted, no version is current. The same is true of a first deployment, whose
-        // version is untried.
-        let has_untried = view.versions.iter().any(|version| version.is_untried);
-        let label = if view.current.is_some() || has_untried {
-            "Deploying…"
-        } else {
-            "Deleting…"
-        };
-        return (Tone::Busy, label.to_owned());
-    }
-    let Some(current) = current(view) else {
-        let label = if view.versions.is_empty() {
-            "Not deployed"
-        } else {
-            "No current release"
-        };
-        return (Tone::Off, label.to_owned());
-    };
-    let (running, wanted) = count(current);
-    let instances = current.instance_types.iter().flat_map(|one| &one.instances);
-    let is_degraded = instances.into_iter().any(|one| {
-        one.unready.is_some()
-            || one.is_overloaded
-            || !one.unreachable_from.is_empty()
-            || one.restarts > 1
-    });
-    if view
-        .services
-        .iter()
-        .any(|one| one.missing.is_some() && one.is_used)
-    {
-        (Tone::Bad, "Data missing".to_owned())
-    } else if wanted == 0 {
-        (Tone::Off, "Scaled to 0".to_owned())
-    } else if running < wanted && is_starting(current) {
-        (
-            Tone::Busy,
-            format!("Starting {} of {wanted}", wanted - running),
-        )
-    } else if running == 0 {
-        (Tone::Bad, "Down".to_owned())
-    } else if running < wanted {
-        (Tone::Bad, format!("{running} of {wanted} running"))
-    } else if is_degraded {
-        (Tone::Odd, "Running, with problems".to_owned())
-    } else if !view.failing_crons.is_empty() {
-        (Tone::Odd, "Running, cron failing".to_owned())
-    } else if !view.failing_backups.is_empty() {
-        (Tone::Odd, "Running, backup failing".to_owned())
-    } else {
-        (Tone::Good, "Running".to_owned())
+    match view.condition.as_ref().map(|condition| condition.state) {
+        // An older pacemaker has answered.
+        None => (Tone::Off, "Unknown".to_owned()),
+        Some(state @ (Condition::Running | Condition::Asleep)) if has_warnings(view) => {
+            (Tone::Odd, capitalized(&format!("{state}, with problems")))
+        }
+        Some(state) => (condition_tone(state), capitalized(&state.to_string())),
     }
 }
 
-/// True if every instance that a version needs is running, or on its first start.
-fn is_starting(version: &VersionView) -> bool {
-    version.instance_types.iter().all(|one| {
-        let starting = one.instances.iter().filter(|it| match it.state {
-            InstanceState::Running => true,
-            InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => {
-                it.restarts == 0
-            }
-            InstanceState::Stopping
-            | InstanceState::Stopped
-            | InstanceState::Failed
-            | InstanceState::Lost => false,
-        });
-        u32::try_from(starting.count()).unwrap_or(u32::MAX) >= one.quantity
-    })
+const fn condition_tone(state: Condition) -> Tone {
+    match state {
+        Condition::Running => Tone::Good,
+        Condition::Deploying => Tone::Busy,
+        Condition::Slow => Tone::Odd,
+        Condition::FailingRequests | Condition::Down => Tone::Bad,
+        Condition::InMaintenance | Condition::Asleep | Condition::Stopped => Tone::Off,
+    }
+}
+
+/// True if an instance, a cron or a backup needs attention, even if visitors do not notice.
+fn has_warnings(view: &ApplicationView) -> bool {
+    let is_degraded = |one: &InstanceView| {
+        one.unready.is_some() || !one.unreachable_from.is_empty() || one.restarts > 1
+    };
+    let types = current(view).map_or(&[][..], |version| &version.instance_types);
+    types.iter().any(|one| {
+        let alive = one
+            .instances
+            .iter()
+            .filter(|it| !matches!(it.state, InstanceState::Failed | InstanceState::Lost));
+        (alive.count() as u64) < u64::from(one.quantity) || one.instances.iter().any(is_degraded)
+    }) || !view.failing_crons.is_empty()
+        || !view.failing_backups.is_empty()
 }
 
 /// True if the process has exited or could not start, and has not run well since.
@@ -146,14 +111,6 @@ pub(crate) fn author(by: &str) -> &str {
 /// The version that receives the requests.
 pub(crate) fn current(view: &ApplicationView) -> Option<&VersionView> {
     view.versions.iter().find(|version| version.is_current)
-}
-
-/// The number of running instances of a version, and how many there should be.
-pub(crate) fn count(version: &VersionView) -> (u32, u32) {
-    let types = version.instance_types.iter();
-    types.fold((0, 0), |(running, wanted), one| {
-        (running + count_running(one), wanted + one.quantity)
-    })
 }
 
 /// The number of running instances of a type.
@@ -215,6 +172,13 @@ pub(crate) fn non_empty(text: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_problems_get_a_warning_color() {
+        for state in Condition::ALL {
+            assert_eq!(condition_tone(state) <= Tone::Odd, state.is_problem());
+        }
+    }
 
     #[test]
     fn numbers_are_formatted_compactly() {

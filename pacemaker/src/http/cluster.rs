@@ -90,6 +90,13 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         None => NodeReports::default(),
     };
     api.read(|state| {
+        for application in state.applications().values() {
+            let condition = state.condition(application);
+            if condition.state.is_problem() {
+                let line = format!("`{}` is {condition}", state.typed(application.id));
+                status.application_problems.push(line);
+            }
+        }
         let problems = &mut status.problems;
         problems.extend(state.problems_of_data());
         // `pm dev` has no authority, and nobody expects it to survive its machine.

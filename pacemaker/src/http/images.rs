@@ -72,7 +72,7 @@ pub(super) async fn apply_pinned(
     if spec.images().any(|image| !image.volumes.is_empty()) {
         messages.push(format!(
             "volumes are in the service `{VOLUMES}`: {}",
-            common::application::keep::COST_NOTICE
+            spec.cost_notice()
         ));
     }
     let wants_network = spec

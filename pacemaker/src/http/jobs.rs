@@ -80,7 +80,13 @@ async fn view(
                 return Ok(None);
             }
             let view = state.job_view(job, api.routers);
-            view.map(Some).ok_or_else(|| missing(job))
+            let mut view = view.ok_or_else(|| missing(job))?;
+            let application = state.applications().get(&view.job.application);
+            let version = application.and_then(|one| one.versions.get(&view.job.version_number));
+            if version.is_some_and(|one| one.spec.starts_at_handover()) {
+                view.job.hide_empty_start();
+            }
+            Ok(Some(view))
         })
     })
     .await

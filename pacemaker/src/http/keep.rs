@@ -77,10 +77,37 @@ async fn change(
         check_space(&api, Some(call.path)).await?;
     }
     let outcome = api.propose(call.key.once(command)).await?;
-    let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, Vec::new()));
+    let notices = Vec::from_iter(api.read(|state| cost_notice(state, call.path)));
+    let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, notices));
     Ok(KeepChanged {
         job: job.transpose()?,
     })
+}
+
+/// The cost of the newest release's kept paths, with the command that changes it.
+fn cost_notice(state: &State, id: ApplicationId) -> Option<Notice> {
+    let versions = &state.applications().get(&id)?.versions;
+    let spec = &versions.values().next_back()?.spec;
+    let typed = state.typed(id);
+    let offer = if state.protocol() < ProtocolVersion::FOURTH || spec.overlaps_on_uploads() {
+        String::new()
+    } else if spec.starts_at_handover() {
+        format!(
+            "; if the files contain no database, `pm set {typed} exclusive=false` avoids the wait"
+        )
+    } else {
+        format!("; `pm set {typed} exclusive=off` stops the old release first")
+    };
+    let cost = spec.cost_notice();
+    Some(notice(format!("from now on, {cost}{offer}")))
+}
+
+fn notice(message: String) -> Notice {
+    Notice {
+        line: 1,
+        path: keep::KEY.to_owned(),
+        message,
+    }
 }
 
 /// The node with the most bytes at these paths, if there is a choice. Those of running instances come first, because
@@ -264,43 +291,46 @@ pub(super) async fn add_kept_paths(
         check_hearts(api).await?;
     }
     new.retain(|path| !path.is_in(&spec.keep));
-    let mut messages = Vec::new();
-    if !new.is_empty() {
-        messages.push(suggest(api, spec, &new, obstacle).await?);
+    let overlapped = api.read(|state| {
+        let before = state.applications().get(&id?)?.current_or_newest()?;
+        Some(before.spec.overlaps_on_uploads())
+    });
+    if !new.is_empty() && obstacle.is_none() {
+        obstacle = keep_suggested(api, spec, &new).await?;
+    }
+    let is_recognized = is_new && !new.is_empty() && obstacle.is_none();
+    if overlapped == Some(true)
+        || is_recognized && api.read(State::protocol) >= ProtocolVersion::FOURTH
+    {
+        spec.allow_overlap_on_uploads();
     }
     if spec.keep.iter().any(|path| !path.is_in(&current)) {
         check_space(api, id).await?;
     }
-    let notice = |message| Notice {
-        line: 1,
-        path: keep::KEY.to_owned(),
-        message,
-    };
-    Ok(messages.into_iter().map(notice).collect())
+    let decision = (!new.is_empty()).then(|| describe_decision(spec, &new, obstacle));
+    Ok(decision.into_iter().map(notice).collect())
 }
 
-/// Keeps suggested paths unless there is an obstacle, and says what was decided.
-async fn suggest(
+/// Keeps suggested paths, or returns the obstacle.
+async fn keep_suggested(
     api: &Api,
     spec: &mut VersionSpec,
     new: &[KeptPath],
-    blocker: Option<&'static str>,
-) -> ApiResult<String> {
-    let blocker = match blocker {
-        None if !older_hearts(api, ProtocolVersion::THIRD).await?.is_empty() => Some(NOT_UPGRADED),
-        blocker => blocker,
-    };
-    let paths = keep::describe(new);
-    Ok(if let Some(blocker) = blocker {
-        format!("not keeping {paths}, because {blocker}; `pm keep` overrides this")
-    } else {
-        let result = spec.add_kept_paths(new);
-        result.map_err(|error| refusal(&error.to_string()))?;
-        format!(
-            "keeping {paths} from now on, so later releases do not replace the files there: {}",
-            keep::COST_NOTICE
-        )
-    })
+) -> ApiResult<Option<&'static str>> {
+    if !older_hearts(api, ProtocolVersion::THIRD).await?.is_empty() {
+        return Ok(Some(NOT_UPGRADED));
+    }
+    let result = spec.add_kept_paths(new);
+    result.map_err(|error| refusal(&error.to_string()))?;
+    Ok(None)
+}
+
+fn describe_decision(spec: &VersionSpec, new: &[KeptPath], obstacle: Option<&str>) -> String {
+    let (paths, cost) = (keep::describe(new), spec.cost_notice());
+    if let Some(obstacle) = obstacle {
+        return format!("not keeping {paths}, because {obstacle}; `pm keep` overrides this");
+    }
+    format!("keeping {paths} from now on, so later releases do not replace the files there: {cost}")
 }
 
 const NOT_UPGRADED: &str = "some nodes run an older `pm`";

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use common::api::conditions::Condition;
 use common::id::InstanceTypeName;
 use common::instance::InstanceState;
 use common::metrics::Names;
@@ -110,6 +111,15 @@ impl Collector for Cluster {
             .replica
             .read(|state| (count_nodes(state), count_instances(state, self.names)));
         gauge(&mut encoder, "nodes", "Nodes by state", &nodes)?;
+        let states = self
+            .replica
+            .read(|state| count_applications(state, self.names));
+        gauge(
+            &mut encoder,
+            "applications",
+            "Applications by state",
+            &states,
+        )?;
         let wanted = instances
             .iter()
             .map(|(labels, count)| (labels.clone(), count.wanted));
@@ -157,6 +167,27 @@ fn count_nodes(state: &State) -> BTreeMap<Labels, u64> {
         .collect()
 }
 
+fn count_applications(state: &State, names: Names) -> BTreeMap<Labels, u64> {
+    let label = |condition: Condition| vec![("state", condition.to_string().replace(' ', "_"))];
+    let mut counts = BTreeMap::new();
+    if names == Names::Hidden {
+        counts.extend(Condition::ALL.map(|condition| (label(condition), 0_u64)));
+    }
+    let workspaces = state.workspaces();
+    for application in state.applications().values() {
+        let mut labels = label(state.condition(application).state);
+        if names == Names::Shown {
+            let workspace = workspaces
+                .iter()
+                .find(|one| one.id == application.workspace);
+            labels.extend(workspace.map(|one| ("workspace", one.stub.to_string())));
+            labels.push(("application", application.name.to_string()));
+        }
+        *counts.entry(labels).or_default() += 1;
+    }
+    counts
+}
+
 fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
     let mut counts = BTreeMap::new();
     if names == Names::Hidden {
@@ -185,7 +216,11 @@ fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
                     ("instance_type", name.to_string()),
                 ],
             };
-            let wanted = u64::from(version.quantity(name));
+            let wanted = if application.has_stopped(instance_type) {
+                0
+            } else {
+                u64::from(version.quantity(name))
+            };
             let count = counts.entry(labels).or_default();
             count.wanted += wanted;
             // There may be more for a moment, but they do not make up for missing instances of other types.
@@ -204,4 +239,17 @@ fn running(state: &State, version: &Version, instance_type: &InstanceTypeName) -
         instance.instance_type == *instance_type && instance.seen.state == InstanceState::Running
     });
     running.count() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_state_is_reported_without_names() {
+        let counts = count_applications(&State::default(), Names::Hidden);
+
+        assert_eq!(counts.len(), Condition::ALL.len());
+        assert_eq!(counts[&vec![("state", "failing_requests".to_owned())]], 0);
+    }
 }

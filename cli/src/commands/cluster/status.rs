@@ -52,7 +52,10 @@ fn human(status: &ClusterStatus) -> String {
         status.members.iter().map(row),
     ));
     text.push('\n');
-    if status.problems.is_empty() {
+    for problem in &status.application_problems {
+        text.push_str(&format!("application: {}\n", host::printable(problem)));
+    }
+    if status.problems.is_empty() && status.application_problems.is_empty() {
         text.push_str("All is well.\n");
     }
     for problem in &status.problems {
@@ -163,6 +166,7 @@ mod tests {
                 cannot_reach: Some(vec![NodeId(4), NodeId(5)]),
             }],
             problems: Vec::new(),
+            application_problems: Vec::new(),
         };
         let text = human(&status);
         assert!(text.contains("leader     node 1, term 3"), "{text}");
@@ -182,6 +186,9 @@ mod tests {
         let text = human(&status);
         let waits = "protocol   1, until every pacemaker supports 2: waiting for node 1\n";
         assert!(text.contains(waits), "{text}");
+
+        status.application_problems.push("shop is down".to_owned());
+        assert!(human(&status).ends_with("\n\napplication: shop is down\n"));
 
         status.problems.push("node 2 is silent".to_owned());
         assert!(human(&status).ends_with("problem: node 2 is silent\n"));

@@ -82,6 +82,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         routing: Vec::new(),
         weight: None,
         stopped: None,
+        condition: None,
     }
 }
 

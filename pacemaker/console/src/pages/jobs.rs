@@ -141,7 +141,12 @@ const fn phase(kind: JobKind, step: StepName) -> &'static str {
 }
 
 fn phases(job: &Job) -> Markup {
-    let name = |step: &Step| phase(job.kind, step.name);
+    // Without this step, the instances only start during the switch.
+    let has_start = job.steps.iter().any(|step| step.name == StepName::Start);
+    let name = |step: &Step| match phase(job.kind, step.name) {
+        "Start" if !has_start && job.kind != JobKind::Run => "Install",
+        name => name,
+    };
     html! {
         ol .steps { @for steps in job.steps.chunk_by(|a, b| name(a) == name(b)) {
             @let unfinished = steps.iter().find(|step| step.state != JobState::Succeeded);

@@ -146,6 +146,10 @@ impl Version {
         if spec.add_kept_paths(paths).is_err() {
             return false;
         }
+        // Its instances stop for the carry-over, and routers hold requests only for exclusive types.
+        for one in &mut spec.instance_types {
+            one.exclusive |= one.overlap.is_some();
+        }
         // Otherwise, its services are created before it starts.
         let has_services = self.credentials.is_some() || !self.instances.is_empty();
         let added = spec.services.iter().skip(self.spec.services.len());

@@ -80,6 +80,9 @@ impl State {
         self.drop_hostnames(workspace, &mut spec);
         spec.add_kept_paths(&[&code.spec.keep, kept, &definition.keep].concat())
             .map_err(invalid)?;
+        if code.spec.overlaps_on_uploads() {
+            spec.allow_overlap_on_uploads();
+        }
         *code.spec = spec;
         Ok(())
     }

@@ -186,7 +186,8 @@ impl State {
     }
 
     /// An application as an argument of `pm`: with its workspace, unless that is the default.
-    pub(crate) fn typed(&self, application: ApplicationId) -> String {
+    #[must_use]
+    pub fn typed(&self, application: ApplicationId) -> String {
         let Some(application) = self.applications.get(&application) else {
             return String::new();
         };

@@ -186,6 +186,7 @@ mod tests {
             protocol: ProtocolVersion::CURRENT,
             members: (1..).zip(ahead).map(member).collect(),
             problems: Vec::new(),
+            application_problems: Vec::new(),
         }
     }
 

@@ -102,6 +102,7 @@ impl Members {
             protocol: self.replica.read(State::protocol),
             members,
             problems: Vec::new(),
+            application_problems: Vec::new(),
         };
         let findings = Findings {
             status: &status,

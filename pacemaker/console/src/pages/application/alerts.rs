@@ -150,7 +150,7 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
 async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     let view = &app.view;
     let (tone, label) = app_status(view);
-    if !matches!(tone, Tone::Bad | Tone::Odd) {
+    if view.current.is_none() || !matches!(tone, Tone::Bad | Tone::Odd) {
         return EMPTY;
     }
     let query = ReasonQuery {
@@ -180,6 +180,7 @@ async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     html! {
         section .trouble {
             h2 { (view.name) ": " (label) }
+            @if let Some(condition) = view.condition.as_ref().filter(|one| !one.reason.is_empty()) { p { (sentence(&condition.reason)) } }
             ul { @for cause in &causes { li { (cause) } } }
             @if let Some(failure) = failure { (last_lines(&failure.output_tail)) }
             div .actions {

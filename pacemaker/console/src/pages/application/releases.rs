@@ -82,7 +82,7 @@ fn row(app: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
             td {
                 (state(tone, &label))
                 @if let Some(job) = failed { small { a href={ "/jobs/" (job.id) } { "Deployment failed" } } }
-                @if let Some(reason) = &version.retreat { small { "Rolled back because it kept crashing: " (reason) } }
+                @if let Some(reason) = &version.retreat { small { "Release " (version.number) " was rolled back automatically: " (reason) } }
             }
             td .wide { (description(version)) }
             td .wide { (time(version.created)) @if let Some(by) = &version.by { small { (author(by)) } } }

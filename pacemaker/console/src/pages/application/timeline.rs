@@ -106,7 +106,7 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
         @if let Some(version) = created {
             @if version.repeats.is_some() { small { "Release " (version.number) } }
             @else if let Some(revision) = &version.revision { small { (revision) " (" (revision.author) ")" } }
-            @if let Some(reason) = &version.retreat { small { "Rolled back because it kept crashing: " (reason) } }
+            @if let Some(reason) = &version.retreat { small { "Release " (version.number) " was rolled back automatically: " (reason) } }
         }
         @if let Some(failure) = &job.failure { small { (sentence(&failure.message)) } }
     };

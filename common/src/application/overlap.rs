@@ -1,0 +1,71 @@
+//! Decides whether two releases may use the same kept files at once, so that no request waits during a switch.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::VersionSpec;
+use super::keep::{COST_NOTICE, KeptPath, SERVICE};
+
+/// The usual names of directories in which each file is written once.
+const UPLOADS: [&str; 3] = ["uploads", "media", "images"];
+
+/// The reason why kept paths do not make an instance type exclusive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Overlap {
+    /// The manifest or `pm set` says `exclusive: false`.
+    Allowed,
+    /// The application was recognized with only directories of uploads, and has kept nothing else since.
+    OnUploads,
+}
+
+impl VersionSpec {
+    /// True if its releases overlap only because it keeps nothing but uploads.
+    #[must_use]
+    pub fn overlaps_on_uploads(&self) -> bool {
+        self.instance_types
+            .iter()
+            .any(|one| one.overlap == Some(Overlap::OnUploads))
+    }
+
+    /// Lets the types without an `exclusive` key overlap, if only uploads are kept.
+    pub fn allow_overlap_on_uploads(&mut self) {
+        for one in &mut self.instance_types {
+            if !self.keep.is_empty() && !one.leased && one.overlap.is_none() {
+                (one.exclusive, one.overlap) = (false, Some(Overlap::OnUploads));
+            }
+        }
+        self.end_unsafe_overlap();
+    }
+
+    /// Ends [`Overlap::OnUploads`] if a path or a directory service may contain a database.
+    pub(super) fn end_unsafe_overlap(&mut self) {
+        let is_uploads = |kept: &KeptPath| UPLOADS.iter().any(|name| kept.path().ends_with(name));
+        let mut directories = self.services.iter().filter(|one| one.is_directory());
+        if self.keep.iter().all(is_uploads) && directories.all(|one| one.name.as_str() == SERVICE) {
+            return;
+        }
+        for one in &mut self.instance_types {
+            if one.overlap == Some(Overlap::OnUploads) {
+                (one.exclusive, one.overlap) = (true, None);
+            }
+        }
+    }
+
+    /// True if visitors get nothing from it until the old release has stopped.
+    #[must_use]
+    pub fn starts_at_handover(&self) -> bool {
+        let types = || self.instance_types.iter();
+        types().all(|one| one.exclusive) || types().any(|one| one.exclusive && one.is_public())
+    }
+
+    /// The cost of its kept files, for notices.
+    #[must_use]
+    pub fn cost_notice(&self) -> &'static str {
+        if self.starts_at_handover() {
+            COST_NOTICE
+        } else {
+            "all instances run on one machine, and two releases use the files at once during a deployment, which is safe for uploads but not for databases"
+        }
+    }
+}
