@@ -12,6 +12,7 @@ mod clocks;
 pub mod cluster;
 pub mod cluster_backups;
 pub mod comparison;
+pub mod conditions;
 pub mod crons;
 pub mod data_copies;
 pub mod definitions;

@@ -7,6 +7,7 @@ mod cron;
 mod demand;
 pub mod image;
 pub mod keep;
+pub mod overlap;
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,9 @@ pub struct VersionSpec {
     /// The services, in the order of the manifest. Their names are unique.
     #[serde(default)]
     pub services: Vec<ServiceSpec>,
+    /// True if its pages and its error rate are not compared with those of the release before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_comparison: bool,
 }
 
 impl VersionSpec {
@@ -196,6 +200,9 @@ pub struct InstanceTypeSpec {
     /// lease, because no other node has its files.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
+    /// Set if kept paths do not make it exclusive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overlap: Option<overlap::Overlap>,
     /// `application.env`, overridden by the type's own `env`.
     #[serde(default)]
     pub env: BTreeMap<String, String>,

@@ -568,4 +568,7 @@ pub struct RouterReport {
         skip_serializing_if = "ProtocolVersion::is_first"
     )]
     pub protocol: ProtocolVersion,
+    /// The instances whose requests have recently failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub troubles: Vec<crate::api::conditions::InstanceTrouble>,
 }

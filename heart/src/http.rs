@@ -2,6 +2,7 @@
 //! pacemakers that present their certificate, and for bearers of a token whose hash is configured.
 
 mod instance_logs;
+mod pages;
 mod software;
 mod wake;
 mod written_files;
@@ -57,6 +58,7 @@ pub(crate) fn routes(
         .with_state(Arc::new(runs))
         .merge(instance_logs::routes(executor.directories.clone()))
         .merge(software::routes())
+        .merge(pages::routes(executor.clone()))
         .merge(written_files::routes(executor.directories.clone()))
         .route_layer(from_fn_with_state(gate, authorize));
     (routes.merge(wake_routes), requests)

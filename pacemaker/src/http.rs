@@ -231,6 +231,18 @@ impl Api {
         }
     }
 
+    /// Examines instances and releases.
+    pub(crate) fn examiner(&self) -> Examiner {
+        Examiner {
+            proposer: self.proposer.clone(),
+            replica: Arc::clone(&self.replica),
+            leader: self.leader.clone(),
+            statistics: Arc::clone(&self.statistics),
+            nodes: self.nodes.clone(),
+            waker: self.one_offs.waker(),
+        }
+    }
+
     /// Sends notifications.
     pub(crate) fn sender(&self) -> Sender {
         Sender {

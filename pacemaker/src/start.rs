@@ -237,6 +237,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         replica: Arc::clone(&api.replica),
         shutdown: stop.clone(),
     };
+    crate::duties::health::start(tasks, &duties, api.examiner());
     let logs = api.instance_logs.clone();
     tasks.spawn(logs.copy(proposer.clone(), stop.clone()));
     let repositories = Repositories::new(proposer, context, &api.one_offs);

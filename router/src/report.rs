@@ -92,7 +92,17 @@ fn build_report(
     // Read the table first: by then, every request that chose its backend from an older one has been counted.
     let routes = tables.applied();
     let newest = tables.current.load();
+    let now = Instant::now();
     RouterReport {
+        troubles: newest
+            .backends
+            .iter()
+            .filter_map(|backend| {
+                backend
+                    .trouble
+                    .report(backend.instance, backend.in_flight(), now)
+            })
+            .collect(),
         incarnation,
         sequence,
         routes,

@@ -9,3 +9,4 @@ pub(crate) mod pool;
 pub(crate) mod reach;
 pub(crate) mod select;
 pub(crate) mod sleep;
+pub(crate) mod trouble;

@@ -315,6 +315,9 @@ pub struct ApplicationView {
     /// Set while it is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<super::definitions::Stopped>,
+    /// Its state, as visitors experience it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<super::conditions::ConditionView>,
 }
 
 /// A service of an application.

@@ -95,6 +95,11 @@ static APPLICATION: Table = Table {
         Key::optional("tags", "Free-form.", Shape::Free)
             .without_effect("application tags are checked, but not used"),
         Key::optional(
+            "compare_releases",
+            "False to deploy a release even if its requests fail where those of the current one worked.",
+            Shape::Boolean,
+        ),
+        Key::optional(
             "env",
             "Environment variables for every instance type.",
             Shape::Variables,

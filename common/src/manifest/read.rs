@@ -21,6 +21,7 @@ use super::quantity;
 use super::rule::routed_hostname;
 use super::tree::{Content, Node, Position, Scalar};
 use crate::application::keep::KeptPath;
+use crate::application::overlap::Overlap;
 use crate::application::{
     HOME, HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, LogRetention, PlacementSpec,
     PrepareSpec, ReleaseSpec, ServiceSpec, ShellScript, StopSignal, StopSpec, TimeoutsSpec,
@@ -57,6 +58,8 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         application: name(require(application, "name")?, ApplicationName::parse)?,
         home: application.get("home").map(home).transpose()?,
         keep: Vec::new(),
+        skips_comparison: application.get("compare_releases").is_some()
+            && !boolean(application, "compare_releases")?,
         logs: application.get("logs").map(logs).transpose()?,
         prepare: prepare(application, &env)?,
         release: application
@@ -76,6 +79,7 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
     for (instance_type, node) in spec.instance_types.iter_mut().zip(items(root, "instances")) {
         if node.get("exclusive").is_some() {
             instance_type.exclusive = boolean(node, "exclusive")?;
+            instance_type.overlap = (!instance_type.exclusive).then_some(Overlap::Allowed);
         }
         file_servers.extend(
             node.get("static")
@@ -228,6 +232,7 @@ fn instance_type(
         // By default, two versions must not write the same files at the same time.
         exclusive: directory.is_some(),
         leased: boolean(node, "exclusive")?,
+        overlap: None,
         env: merged,
         health: node.get("health").map(health).transpose()?,
         stop: stop(node.get("stop"), grace)?,

@@ -37,6 +37,7 @@ use crate::builds::queue::BuildQueue;
 use crate::config::Config;
 use crate::crash_point::Crash;
 use crate::firewall::Firewall;
+use crate::instances::health::page::Servers;
 use crate::machine::directories::Directories;
 use crate::metrics::Metrics;
 use crate::packages::fetch::Packages;
@@ -81,6 +82,7 @@ pub(crate) struct Shared {
     pub(crate) shutdown: CancellationToken,
     pub(crate) attended: AttendedCommands,
     pub(crate) keep_locks: KeepLocks,
+    pub(crate) servers: Servers,
     /// The first and the last port of instances.
     pub(crate) instance_ports: (u16, u16),
     pub(crate) firewall: Arc<Firewall>,
@@ -132,6 +134,7 @@ impl Executor {
             shutdown,
             attended: AttendedCommands::default(),
             keep_locks: KeepLocks::default(),
+            servers: Servers::default(),
             instance_ports: (*config.ports.start(), *config.ports.end()),
             firewall: Arc::new(Firewall::new(config)),
             events,

@@ -9,6 +9,7 @@
 mod bind_option;
 mod check;
 mod command;
+pub(crate) mod page;
 mod probe;
 mod state;
 
@@ -70,6 +71,8 @@ pub(crate) enum StartCheck {
         own_port: Option<u16>,
         /// A file that the process removes when it is ready.
         starting_file: Option<PathBuf>,
+        /// The secrets to mask in its pages.
+        secrets: Arc<Secrets>,
     },
 }
 
@@ -84,6 +87,7 @@ impl StartCheck {
                 bind_option: bind_option::of(&assigned.runtime.program),
                 own_port: None,
                 starting_file: None,
+                secrets: Arc::new(crate::process::environment::secrets_of(assigned)),
             },
             Some(_) | None => Self::Lives(assigned.standalone_wait),
         }
@@ -127,6 +131,7 @@ impl StartCheck {
                 bind_option,
                 own_port,
                 starting_file,
+                secrets: _,
             } => {
                 let limit = Limit::of(*timeout);
                 let local_ip = wait_for_listener(

@@ -406,6 +406,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
         BTreeMap::new()
     };
     VersionSpec {
+        skips_comparison: false,
         application: ApplicationName::parse(&format!("application-{number}")).unwrap(),
         home: None,
         logs: None,
@@ -434,6 +435,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
             standalone: false,
             exclusive: false,
             leased: false,
+            overlap: None,
             env: BTreeMap::new(),
             health: None,
             stop: StopSpec::default(),

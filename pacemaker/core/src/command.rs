@@ -77,6 +77,9 @@ commands! {
     crons::reports { ReportCronRuns, AbandonCronRuns }
     definition::define { Define }
     definition::stopping { SetStopped }
+    health::condition { RecordTrouble }
+    health::pages { RecordPages }
+    health::watch { FailRelease }
     instances::moving { MoveInstance }
     jobs::abort { AbortJob }
     jobs::run { StartRun }

@@ -18,6 +18,7 @@ pub(crate) mod run;
 mod steps;
 
 pub(crate) use self::build::plan_build;
+pub(crate) use self::failure::job_failure;
 pub(crate) use self::lifecycle::waiting_step;
 pub(crate) use self::run::plan_runs;
 pub(crate) use self::steps::{

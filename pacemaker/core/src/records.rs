@@ -8,6 +8,7 @@ pub mod certificates;
 pub mod cluster;
 pub mod crons;
 pub mod definitions;
+pub mod health;
 pub mod instances;
 pub mod jobs;
 pub mod log_drains;

@@ -293,8 +293,8 @@ async fn deploy(
         prepare.is_clean = options.clean;
     }
     notices.extend(api.read(|state| state.drop_hostnames(workspace, &mut spec)));
-    notices.extend(keep::add_kept_paths(api, workspace, &mut spec, suggested_paths).await?);
     drop_unsupported(&mut spec, release);
+    notices.extend(keep::add_kept_paths(api, workspace, &mut spec, suggested_paths).await?);
     let command = key.once(Command::Deploy(Deploy {
         workspace: deployment.workspace,
         spec: Box::new(spec),
@@ -411,6 +411,12 @@ fn keep_quantities(
 
 /// Removes what some pacemakers do not support yet.
 fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
+    spec.skips_comparison &= protocol >= ProtocolVersion::FOURTH;
+    if protocol < ProtocolVersion::FOURTH {
+        for instance_type in &mut spec.instance_types {
+            instance_type.overlap = None;
+        }
+    }
     if protocol < ProtocolVersion::THIRD {
         // Before that, every exclusive type has a lease.
         for instance_type in &mut spec.instance_types {

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use crate::statistics::tally::Tallies;
 use crate::upstream::reach::Reachability;
 use crate::upstream::sleep::AwakeLease;
+use crate::upstream::trouble::Trouble;
 
 /// One instance at one address.
 #[derive(Debug)]
@@ -28,6 +29,8 @@ pub(crate) struct Backend {
     pub(crate) address: SocketAddr,
     /// Whether the backend accepts connections.
     pub(crate) reach: Reachability,
+    /// Its recent failures.
+    pub(crate) trouble: Trouble,
     /// Request counts for the node's statistics.
     pub(crate) tallies: Tallies,
     /// Set if it sleeps while it gets no requests.
@@ -73,6 +76,7 @@ impl Backend {
             version: source.version,
             address: source.address,
             reach: Reachability::default(),
+            trouble: Trouble::default(),
             tallies,
             lease: None,
             in_flight: AtomicU64::new(0),

@@ -9,6 +9,7 @@ use common::instance::{Failure, FailureCode};
 use super::Executor;
 use crate::cluster::follow::Assignments;
 use crate::failure::failure;
+use crate::instances::health::page::Server;
 use crate::instances::health::{
     HealthState, LISTEN_INTERVAL, StartCheck, Verdict, detect_stale_bind, stops_listening,
 };
@@ -65,6 +66,29 @@ impl Executor {
         );
         check
     }
+    /// The last output of an instance's present run.
+    pub(crate) async fn final_output(&self, instance: InstanceId) -> String {
+        let run_directory = self.directories.instance(instance).run();
+        tokio::task::spawn_blocking(move || final_output(&run_directory))
+            .await
+            .unwrap_or_default()
+    }
+
+    /// Kills a run at once, because a hung process would use up its grace period. Returns false if that fails.
+    pub(crate) async fn kill_hung(&self, instance: InstanceId, run: u64, reason: String) -> bool {
+        let failure = Failure {
+            output_tail: self.final_output(instance).await,
+            ..failure(FailureCode::Unhealthy, reason)
+        };
+        self.send_event(Event::CheckFailed {
+            instance,
+            run,
+            failure,
+        })
+        .await;
+        runs::ensure_killed(&self.directories.instance(instance).run(), instance, 1).await
+    }
+
     /// Supervises a process that an earlier heart started.
     pub(crate) fn supervise(&self, supervision: Supervision) {
         let executor = self.clone();
@@ -116,6 +140,14 @@ async fn check_of(
 impl Supervision {
     /// Reports the start check, the health and the end of the process. Stops when the heart shuts down.
     pub(crate) async fn watch(&self, executor: &Executor) {
+        let server = self
+            .check
+            .as_ref()
+            .and_then(|check| Server::of(check, &self.process.shim, self.run));
+        executor
+            .servers
+            .lock()
+            .extend(server.map(|server| (self.instance, server)));
         tokio::select! {
             () = self.watch_until_exit(executor) => {}
             () = executor.shutdown.cancelled() => {}
@@ -173,7 +205,7 @@ impl Supervision {
             && must_serve
         {
             fault = Some(failure.clone());
-            failure.output_tail = self.final_output(executor).await;
+            failure.output_tail = executor.final_output(instance).await;
             let failed = Event::CheckFailed {
                 instance,
                 run,
@@ -232,6 +264,7 @@ impl Supervision {
 
     /// Adds the end to the instance's log, then reports it. `fault` is an earlier failure, or the cause of the end.
     async fn report_exit(&self, executor: &Executor, end: Option<End>, fault: Option<Failure>) {
+        executor.servers.lock().remove(&self.instance);
         let Some(end) = end else { return };
         let ended = format!("the process {}", end.description);
         tracing::info!(instance = %self.instance, pid = self.process.application.pid, %ended, "process ended");
@@ -257,12 +290,6 @@ impl Supervision {
                 was_cut_off,
             })
             .await;
-    }
-
-    async fn final_output(&self, executor: &Executor) -> String {
-        let run_directory = executor.directories.instance(self.instance).run();
-        let output = tokio::task::spawn_blocking(move || final_output(&run_directory));
-        output.await.unwrap_or_default()
     }
 }
 
@@ -302,6 +329,7 @@ mod tests {
                 bind_option: None,
                 own_port: None,
                 starting_file: None,
+                secrets: Arc::default(),
             }),
             stage: Stage::Starting { has_served: false },
         };

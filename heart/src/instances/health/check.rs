@@ -111,21 +111,25 @@ impl HealthCheck {
 
     /// The beginning of a response in one line, without secrets.
     fn summarize(&self, prefix: &[u8]) -> String {
-        let mut bytes = Vec::new();
         let masks = self
             .masks
             .get_or_init(|| Masks::of(self.secrets.masked()).map(Arc::new));
-        match masks.clone().map(Masker::new) {
-            Some(mut masker) => {
-                masker.push(prefix, &mut bytes);
-                masker.finish(&mut bytes);
-            }
-            None => bytes.extend_from_slice(prefix),
-        }
-        let text = String::from_utf8_lossy(&bytes).replace(char::is_control, " ");
-        let parts: Vec<&str> = text.split_whitespace().collect();
-        parts.join(" ").chars().take(SHOWN_MAX).collect()
+        excerpt(masks.clone(), prefix)
     }
+}
+
+pub(super) fn excerpt(masks: Option<Arc<Masks>>, prefix: &[u8]) -> String {
+    let mut bytes = Vec::new();
+    match masks.map(Masker::new) {
+        Some(mut masker) => {
+            masker.push(prefix, &mut bytes);
+            masker.finish(&mut bytes);
+        }
+        None => bytes.extend_from_slice(prefix),
+    }
+    let text = String::from_utf8_lossy(&bytes).replace(char::is_control, " ");
+    let parts: Vec<&str> = text.split_whitespace().collect();
+    parts.join(" ").chars().take(SHOWN_MAX).collect()
 }
 
 #[cfg(test)]

@@ -38,7 +38,12 @@ impl State {
             && has_reached(self, application, before, Level::Healthy)
             && self.has_stayed_up(application, before);
         let reason = self.crash_reason(current).filter(|_| is_possible)?;
-        // The earlier release would reopen a type or a TCP port that the current one has closed.
+        (!self.would_reopen(current, application.versions.get(&before)?))
+            .then_some((before, reason))
+    }
+
+    /// True if an earlier release would reopen a type or a TCP port that the current one has closed.
+    pub(crate) fn would_reopen(&self, current: &Version, earlier: &Version) -> bool {
         let is_closed = |one: &InstanceTypeSpec| {
             current.instance_type(&one.name).is_some_and(|now| {
                 !now.is_public()
@@ -49,14 +54,12 @@ impl State {
                         .any(|port| !now.rules.tcp.contains(port))
             })
         };
-        let opens = application
-            .versions
-            .get(&before)?
-            .spec
-            .instance_types
-            .iter()
-            .any(|one| one.is_public() && is_closed(one));
-        (self.protocol < ProtocolVersion::FOURTH || !opens).then_some((before, reason))
+        self.protocol >= ProtocolVersion::FOURTH
+            && earlier
+                .spec
+                .instance_types
+                .iter()
+                .any(|one| one.is_public() && is_closed(one))
     }
 
     /// True if no instance of a version was restarted recently.
@@ -151,6 +154,16 @@ impl Transition<'_> {
             application: id,
             version,
         };
+        self.retreat(from, target, reason)
+    }
+
+    /// Makes an earlier version current, because of a fault of the current one.
+    pub(crate) fn retreat(
+        &mut self,
+        from: VersionNumber,
+        target: VersionTarget,
+        reason: String,
+    ) -> Result<(), Rejection> {
         let by = self.by.replace(PLATFORM.to_owned());
         let started = self.make_current(JobKind::Rollback, target);
         self.by = by;
@@ -158,7 +171,7 @@ impl Transition<'_> {
         if self.state.protocol >= ProtocolVersion::FOURTH {
             self.keep_restrictions(from, target);
         }
-        if let Some(version) = self.version(id, from) {
+        if let Some(version) = self.version(target.application, from) {
             version.retreat = Some(reason);
         }
         Ok(())

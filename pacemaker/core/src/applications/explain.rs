@@ -32,7 +32,8 @@ impl State {
                 service.name
             ))
         });
-        let mut lines: Vec<String> = lost.collect();
+        let mut lines = vec![format!("state: {}", self.condition(application))];
+        lines.extend(lost);
         lines.extend(self.describe_expiry(application));
         lines.extend(self.describe_routing(application));
         lines.extend(self.describe_closed_ports(application, reports));
@@ -52,7 +53,7 @@ impl State {
             {
                 let number = version.number;
                 lines.push(format!(
-                    "release {number} kept crashing, so the previous release became current again: {reason}"
+                    "release {number} was rolled back automatically: {reason}"
                 ));
             }
             if version.goal != VersionGoal::Absent || !version.instances.is_empty() {

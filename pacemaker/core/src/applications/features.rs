@@ -21,6 +21,7 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         release,
         instance_types,
         services,
+        skips_comparison,
     } = spec;
     // Parameters exist since the first protocol version.
     let has_directory = services.iter().any(ServiceSpec::is_directory);
@@ -56,6 +57,7 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         type_needs.chain(service_needs).chain(version_needs).chain([
             keep_needs,
             log_needs,
+            skips_comparison.then_some(Feature::fourth("`compare_releases`")),
             keep.iter()
                 .any(KeptPath::is_in_image)
                 .then_some(Feature::fourth("kept paths of images")),
@@ -81,6 +83,7 @@ fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
         standalone: _,
         exclusive: _,
         leased,
+        overlap,
         env: _,
         health: _,
         stop: _,
@@ -106,6 +109,7 @@ fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
             sandbox.has_own_network || !sandbox.allow_from.is_empty(),
             Feature::fourth("`own_network` and `allow_from`"),
         ),
+        (overlap.is_some(), Feature::fourth("overlap on kept paths")),
         (!is_default(rules), Feature::RULES),
         (*leased, Feature::third("leases for `exclusive: true`")),
         (!timeouts.is_usual(), Feature::second("`timeouts`")),

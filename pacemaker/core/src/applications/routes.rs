@@ -166,7 +166,13 @@ impl State {
         version: &Version,
         instance_type: &InstanceTypeSpec,
     ) -> Route {
-        let backends = self.backends(version, instance_type);
+        let mut backends = self.backends(version, instance_type);
+        if instance_type.exclusive
+            && application.awaits_pages()
+            && application.exclusive_owner == Some(version.number)
+        {
+            backends.clear();
+        }
         Route {
             paths: BTreeMap::new(),
             rules: Box::new(self.route_rules(application, instance_type)),
@@ -253,7 +259,11 @@ impl State {
             && self.sleep_of(instance.id).is_some()
     }
 
-    fn backend(&self, instance: &Instance, instance_type: &InstanceTypeSpec) -> Option<Backend> {
+    pub(crate) fn backend(
+        &self,
+        instance: &Instance,
+        instance_type: &InstanceTypeSpec,
+    ) -> Option<Backend> {
         let address = self.node_summary(instance.node)?.address;
         Some(Backend {
             instance: instance.id,

@@ -52,11 +52,13 @@ impl Transition<'_> {
             return;
         };
         if switch.phase != SwitchPhase::Handover
+            || application.awaits_pages()
             || !has_reached(self.state, application, switch.to, Level::Healthy)
         {
             return;
         }
         let is_restart = application.is_restart(switch);
+        let since = self.now();
         self.enter_phase(id, SwitchPhase::OnlyNew);
         if let Some(application) = self.application(id) {
             // A rollback after a restart should not return to the processes from before it.
@@ -64,6 +66,12 @@ impl Transition<'_> {
                 application.previous = switch.from.or(application.previous);
             }
             application.current = Some(switch.to);
+            let baseline = application.page_check.take().and(switch.from);
+            application.watch = baseline.map(|baseline| ReleaseWatch {
+                version: switch.to,
+                baseline,
+                since,
+            });
             if let Some(version) = application.versions.get_mut(&switch.to) {
                 version.is_untried = false;
             }
@@ -83,7 +91,10 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        if !application.handover || !application.carry_over.stopping.is_empty() {
+        if !application.handover
+            || application.awaits_pages()
+            || !application.carry_over.stopping.is_empty()
+        {
             return;
         }
         let owner = application

@@ -92,6 +92,7 @@ impl State {
             origins: application.origins.clone(),
             expires: application.expires,
             stopped: application.stopped,
+            condition: Some(self.condition(application)),
             keep: current
                 .map_or(&application.keep, |one| &one.spec.keep)
                 .clone(),

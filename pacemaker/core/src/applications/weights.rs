@@ -22,7 +22,7 @@ use crate::records::rules::{Canary, FailedCanary};
 use crate::state::State;
 use crate::transition::Transition;
 
-pub use self::verdict::{WINDOW, regression};
+pub use self::verdict::{WINDOW, more_errors, regression};
 
 /// Starts a release, after its release commands, and gives it a share of the visitors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

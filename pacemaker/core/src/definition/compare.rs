@@ -155,6 +155,9 @@ impl Facts {
             networks,
             passwords,
             login,
+            blocked,
+            open_paths,
+            preflights,
         }: &AccessRules,
     ) {
         self.add_all(
@@ -168,6 +171,10 @@ impl Facts {
                 .map(|(user, signature)| (format!("password of {user}"), signature)),
         );
         self.add_all(Part::Access, login.then_some(("login", ())));
+        let blocked = blocked.iter().map(|one| (format!("block {one}"), ()));
+        let open = open_paths.iter().map(|one| (format!("open {one}"), ()));
+        self.add_all(Part::Access, blocked.chain(open));
+        self.add_all(Part::Access, preflights.then_some(("preflights", ())));
     }
 
     fn add_code(&mut self, code: &Code, other: &Definition) {
@@ -186,6 +193,7 @@ impl Facts {
             keep: _,
             logs,
             prepare: _,
+            skips_comparison: _,
             release: _,
             instance_types,
             services: _,

@@ -219,6 +219,9 @@ impl Define {
                 // As in a rollback, older migrations must not run on newer data.
                 version.is_released = has_run;
             }
+            if has_run && let Some(record) = application.job.and_then(|job| change.job(job)) {
+                record.job.kind = JobKind::Rollback;
+            }
         }
         Ok(outcome)
     }

@@ -127,6 +127,7 @@ impl Transition<'_> {
             application.job = None;
             application.switch = None;
             application.exclusive_owner = application.current;
+            application.page_check = None;
             if let Some(undo) = undo.filter(|_| application.current != Some(number)) {
                 application.undo_definition(*undo);
             }

@@ -308,6 +308,7 @@ mod tests {
     #[test]
     fn deployment_has_only_the_steps_that_it_needs() {
         let mut spec = VersionSpec {
+            skips_comparison: false,
             application: ApplicationName::parse("shop").unwrap(),
             home: None,
             logs: None,

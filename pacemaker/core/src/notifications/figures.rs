@@ -34,33 +34,70 @@ pub struct Traffic {
     pub median_us: u64,
 }
 
+impl Traffic {
+    /// The state of an application with these requests, if they fail or are slow.
+    #[must_use]
+    pub fn trouble(self) -> Option<ConditionView> {
+        let Self {
+            requests,
+            errors,
+            median_us,
+        } = self;
+        let (state, reason) =
+            if errors >= REQUESTS_THRESHOLD && errors.saturating_mul(ERROR_RATIO) > requests {
+                (
+                    Condition::FailingRequests,
+                    format!("{errors} of {requests} requests failed in the last minute"),
+                )
+            } else if requests >= REQUESTS_THRESHOLD && median_us >= SLOW_US {
+                (
+                    Condition::Slow,
+                    format!(
+                        "{} of {requests} requests took more than {}s in the last minute",
+                        requests / 2,
+                        median_us / 1_000_000
+                    ),
+                )
+            } else {
+                return None;
+            };
+        Some(ConditionView { state, reason })
+    }
+
+    /// True for enough requests that went well to show that a trouble is over.
+    #[must_use]
+    pub const fn is_good(self) -> bool {
+        self.requests >= REQUESTS_THRESHOLD && self.errors == 0 && self.median_us < SLOW_US
+    }
+}
+
 impl State {
     /// The alert about an application's requests, if they fail or are slow.
     #[must_use]
     pub fn traffic_alert(&self, id: ApplicationId, traffic: Traffic) -> Option<Alert> {
-        let Traffic {
-            requests,
-            errors,
-            median_us,
-        } = traffic;
-        let typed = self.typed(id);
-        if errors >= REQUESTS_THRESHOLD && errors.saturating_mul(ERROR_RATIO) > requests {
-            let text = format!(
-                "{errors} of {requests} requests failed in the last minute.\n`pm logs {typed}` shows its output."
-            );
-            return Some(
-                self.alert(id, "requests", "requests fail", &text)?
-                    .outage_if(true),
-            );
-        }
-        if requests < REQUESTS_THRESHOLD || median_us < SLOW_US {
-            return None;
-        }
-        let seconds = median_us / 1_000_000;
-        let text = format!(
-            "Half of the {requests} requests in the last minute took more than {seconds}s.\n`pm top {typed}` shows its instances."
-        );
-        self.alert(id, "requests", "requests are slow", &text)
+        let (ConditionView { state, reason }, typed) = (traffic.trouble()?, self.typed(id));
+        let (summary, advice) = if state == Condition::Slow {
+            (
+                "requests are slow",
+                format!("`pm top {typed}` shows its instances."),
+            )
+        } else {
+            (
+                "requests fail",
+                format!("`pm logs {typed}` shows its output."),
+            )
+        };
+        let recent = self.watch_of(id).map(|watch| {
+            format!(
+                " Release {} has just become current: `pm rollback {typed}` goes back.",
+                watch.version
+            )
+        });
+        let text = format!("{reason}.\n{advice}{}", recent.unwrap_or_default());
+        Some(
+            self.alert(id, "requests", summary, &text)?
+                .outage_if(state != Condition::Slow),
+        )
     }
 
     /// The alerts about log drains that keep failing.

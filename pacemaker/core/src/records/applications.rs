@@ -192,6 +192,15 @@ pub struct Application {
     /// The definition that a preview last got from its original. Differences from it are its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub followed: Option<Box<Definition>>,
+    /// The comparison of pages that its job includes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page_check: Option<PageCheck>,
+    /// Set if the current release is rolled back for failing requests while the previous one is warm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watch: Option<ReleaseWatch>,
+    /// Set while its requests fail or are slow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<ConditionView>,
 }
 
 /// An automatic change of a type's quantity.
@@ -383,6 +392,9 @@ impl Application {
             stopped: None,
             previews: Previews::default(),
             followed: None,
+            page_check: None,
+            watch: None,
+            trouble: None,
         }
     }
 

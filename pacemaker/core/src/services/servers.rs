@@ -391,6 +391,7 @@ impl Application {
 /// The version of the application that represents a server.
 fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError> {
     Ok(VersionSpec {
+        skips_comparison: false,
         application: name,
         home: None,
         logs: None,
@@ -413,6 +414,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             standalone: true,
             exclusive: true,
             leased: false,
+            overlap: None,
             env: std::collections::BTreeMap::new(),
             health: None,
             stop: StopSpec {

@@ -48,6 +48,7 @@ pub(crate) fn instance_type(name: &str, quantity: u32) -> InstanceTypeSpec {
         standalone: false,
         exclusive: false,
         leased: false,
+        overlap: None,
         env: BTreeMap::new(),
         health: None,
         stop: StopSpec {
@@ -94,6 +95,7 @@ pub(crate) fn version_spec(
     instance_types: Vec<InstanceTypeSpec>,
 ) -> VersionSpec {
     VersionSpec {
+        skips_comparison: false,
         application: ApplicationName::parse(application).unwrap(),
         home: None,
         logs: None,

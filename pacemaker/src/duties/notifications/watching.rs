@@ -30,8 +30,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two forecasts, which read a week of statistics on every node, in steps of six hours.
 const FORECAST_INTERVAL: Duration = Duration::from_secs(3_600);
 const FORECAST_SECONDS: (u64, u64) = (7 * 24 * 3_600, 6 * 3_600);
-/// The period and the step of the figures about requests, in seconds.
-const TRAFFIC_SECONDS: (u64, u64) = (60, 10);
 /// For how many TTLs a condition must hold before it is reported, and be gone before it is over. The cluster replaces
 /// the instances of a lost machine in less, and an agent restarts in less.
 pub(super) const SETTLED_TTLS: u32 = 5;
@@ -211,23 +209,13 @@ impl Sources {
 
     /// The alerts about requests, and the applications that had any.
     async fn traffic_alerts(&self) -> (Vec<Alert>, BTreeSet<ApplicationId>) {
-        let (answers, _) = self
-            .query_stats(TRAFFIC_SECONDS, Some(SeriesGrouping::Application))
-            .await;
-        let mut served = BTreeSet::new();
-        let alerts = answers.applications.iter().filter_map(|(subject, steps)| {
-            let mut all = PeriodMetrics::default();
-            steps.values().for_each(|step| all.add_period(step));
-            let traffic = Traffic {
-                requests: all.latency.requests(),
-                errors: all.errors,
-                median_us: all.latency.percentile(50)?,
-            };
-            served.insert(subject.application);
-            self.replica
-                .read(|state| state.traffic_alert(subject.application, traffic))
+        let all = crate::duties::health::recent_traffic(&self.statistics, &self.replica).await;
+        let alerts = self.replica.read(|state| {
+            all.iter()
+                .filter_map(|(id, traffic)| state.traffic_alert(*id, *traffic))
+                .collect()
         });
-        (alerts.collect(), served)
+        (alerts, all.into_keys().collect())
     }
 
     async fn query_stats(

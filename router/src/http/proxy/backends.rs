@@ -204,7 +204,10 @@ fn find(
         let backend = &route.backends[index];
         if failed.excludes(backend) {
             Candidate::Excluded
-        } else if failed.suspects(backend) || is_suspect(worker, backend) {
+        } else if failed.suspects(backend)
+            || backend.trouble.is_avoided()
+            || is_suspect(worker, backend)
+        {
             Candidate::Ejected
         } else {
             Candidate::Usable(backend.in_flight())

@@ -22,6 +22,22 @@ const LATENCY_MARGIN_MS: u64 = 100;
 /// The figures that show that `new` is worse than `current`; none if it is not.
 #[must_use]
 pub fn regression(new: &Point, current: &Point) -> Option<String> {
+    let p95_ms = |point: &Point| point.p95_us.unwrap_or(0) / 1000;
+    if more_errors(new, current) {
+        return Some(format!(
+            "{} of its {} requests failed, compared with {} of {} for the current release",
+            new.errors, new.requests, current.errors, current.requests
+        ));
+    }
+    (new.requests >= LATENCY_REQUESTS_MIN && is_worse(new, current, p95_ms, LATENCY_MARGIN_MS)).then(|| format!(
+        "the 95th percentile of its {} requests took {}ms, compared with {}ms for the current release",
+        new.requests, p95_ms(new), p95_ms(current)
+    ))
+}
+
+/// True if clearly more requests fail in `new`.
+#[must_use]
+pub fn more_errors(new: &Point, current: &Point) -> bool {
     let per_mille = |point: &Point| {
         point
             .errors
@@ -29,21 +45,12 @@ pub fn regression(new: &Point, current: &Point) -> Option<String> {
             .checked_div(point.requests)
             .unwrap_or(0)
     };
-    let p95_ms = |point: &Point| point.p95_us.unwrap_or(0) / 1000;
-    let is_worse = |metric: fn(&Point) -> u64, margin| {
-        current.requests >= BASELINE_MIN
-            && metric(new) > metric(current).saturating_mul(2).saturating_add(margin)
-    };
-    if new.errors >= ERRORS_MIN && is_worse(per_mille, ERROR_MARGIN_PER_MILLE) {
-        return Some(format!(
-            "{} of its {} requests failed, compared with {} of {} for the current release",
-            new.errors, new.requests, current.errors, current.requests
-        ));
-    }
-    (new.requests >= LATENCY_REQUESTS_MIN && is_worse(p95_ms, LATENCY_MARGIN_MS)).then(|| format!(
-        "the 95th percentile of its {} requests took {}ms, compared with {}ms for the current release",
-        new.requests, p95_ms(new), p95_ms(current)
-    ))
+    new.errors >= ERRORS_MIN && is_worse(new, current, per_mille, ERROR_MARGIN_PER_MILLE)
+}
+
+fn is_worse(new: &Point, current: &Point, metric: fn(&Point) -> u64, margin: u64) -> bool {
+    current.requests >= BASELINE_MIN
+        && metric(new) > metric(current).saturating_mul(2).saturating_add(margin)
 }
 
 #[cfg(test)]

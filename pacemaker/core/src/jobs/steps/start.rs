@@ -83,6 +83,7 @@ impl StepLogic for PlaceInstances {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.set_version_goal(target.application, target.version, VersionGoal::Running);
         change.mark_untouched(target);
+        change.begin_page_check(target);
         // Exclusive types only start at the handover.
         let version = change.version(target.application, target.version);
         if version.is_some_and(|one| one.spec.instance_types.iter().any(|spec| !spec.exclusive)) {
@@ -161,7 +162,7 @@ impl StepLogic for Healthy {
             context.application,
             context.version.number,
             Level::Healthy,
-        )
+        ) && context.application.page_check != Some(PageCheck::BeforeSwitch)
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
@@ -169,6 +170,14 @@ impl StepLogic for Healthy {
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        context.state.waits_for_instances(context.version, reports)
+        let mut lines = context.state.waits_for_instances(context.version, reports);
+        lines.extend(
+            context
+                .application
+                .page_check
+                .iter()
+                .map(|_| "`GET /` must work if it does in the current release".to_owned()),
+        );
+        lines
     }
 }

@@ -1,0 +1,82 @@
+//! Requests for pages, with which the leader compares releases and confirms that an instance hangs.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use common::api::conditions::{PageRequest, PageResponse};
+use parking_lot::Mutex;
+
+use super::StartCheck;
+use super::check::excerpt;
+use super::probe::Probe;
+
+/// The processes that have a port, until they end.
+pub(crate) type Servers = Mutex<BTreeMap<InstanceId, Server>>;
+
+/// A process that has a port.
+#[derive(Clone)]
+pub(crate) struct Server {
+    /// The number of its run.
+    pub(crate) run: u64,
+    at: SocketAddr,
+    shim: ProcessIdentity,
+    secrets: Arc<Secrets>,
+}
+
+impl Server {
+    pub(crate) fn of(check: &StartCheck, shim: &ProcessIdentity, run: u64) -> Option<Self> {
+        let StartCheck::Listens { at, secrets, .. } = check else {
+            return None;
+        };
+        Some(Self {
+            run,
+            at: *at,
+            shim: shim.clone(),
+            secrets: Arc::clone(secrets),
+        })
+    }
+
+    /// Sends one request.
+    pub(crate) async fn get(self, request: &PageRequest) -> PageResponse {
+        let address = match listener(self.at.port(), self.at.ip(), &self.shim) {
+            Ok(Listener::Instance { local_ip }) => SocketAddr::new(local_ip, self.at.port()),
+            _ => self.at,
+        };
+        let probe = Probe {
+            address,
+            hostname: Some(&request.host),
+            path: &request.path,
+        };
+        let result = tokio::time::timeout(request.timeout.duration(), probe.send()).await;
+        let has_timed_out = result.is_err();
+        let (status, description) = match result {
+            Ok(Ok(answer)) if answer.prefix.is_empty() => {
+                (Some(answer.status), format!("status {}", answer.status))
+            }
+            Ok(Ok(answer)) => {
+                let summarize = move || {
+                    excerpt(
+                        Masks::of(self.secrets.masked()).map(Arc::new),
+                        &answer.prefix,
+                    )
+                };
+                let text = tokio::task::spawn_blocking(summarize)
+                    .await
+                    .unwrap_or_default();
+                (
+                    Some(answer.status),
+                    format!("status {} ({text})", answer.status),
+                )
+            }
+            Ok(Err(error)) => (None, format!("no response ({error})")),
+            Err(_) => (None, format!("no response within {}", request.timeout)),
+        };
+        PageResponse {
+            status,
+            has_timed_out,
+            description,
+            output_tail: String::new(),
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Health as visitors experience it, without any configuration.
+//!
+//! - `pages`: a release whose front page has broken does not become current.
+//! - `watch`: one whose requests fail afterwards is rolled back.
+//! - `hung`: an instance that has stopped answering is restarted.
+//! - `condition`: the state that all views show.
+//!
+//! The rules are here. The leader's duties send the requests, through the hearts, and record the results.
+
+pub(crate) mod condition;
+mod hung;
+pub(crate) mod pages;
+pub(crate) mod watch;
+
+use common::node::Node;
+use common::routing_table::Backend;
+
+pub use self::hung::restart_delay;
+pub use self::pages::{DuePages, PagePair, patience};
+
+const FEATURE: Feature = Feature::fourth("comparing releases, and the state of requests");
+
+/// An instance from which the leader can request pages.
+#[derive(Clone, Debug)]
+pub struct PageSource {
+    /// The instance.
+    pub backend: Backend,
+    /// Its type.
+    pub instance_type: InstanceTypeName,
+    /// Its node.
+    pub node: Node,
+    /// The hostname that visitors use.
+    pub host: String,
+}
+
+/// True for a type from which visitors get pages. Hearts only speak HTTP/1.1.
+fn has_pages(spec: &InstanceTypeSpec) -> bool {
+    spec.is_public() && spec.rules.forwarding.protocol == BackendProtocol::Http1
+}
+
+impl State {
+    fn page_source(&self, instance: &Instance) -> Option<PageSource> {
+        let application = self.applications.get(&instance.application)?;
+        let (version, spec) = self.type_of(instance).filter(|(_, spec)| has_pages(spec))?;
+        // A framework may accept the real domain, and refuse the generated one.
+        let mut domains = application
+            .domains
+            .iter()
+            .filter(|(_, of)| **of == spec.name)
+            .map(|(name, _)| name);
+        let domain = domains
+            .find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
+        Some(PageSource {
+            backend: self.backend(instance, spec)?,
+            instance_type: spec.name.clone(),
+            node: self.node(instance.node)?.clone(),
+            host: domain
+                .map(ToString::to_string)
+                .or_else(|| self.internal_host(application, version, spec))?,
+        })
+    }
+
+    /// An instance that serves a type in a release.
+    fn source_in(&self, version: &Version, name: &InstanceTypeName) -> Option<PageSource> {
+        self.page_source(
+            self.serving_instances(version, version.instance_type(name)?)
+                .first()?,
+        )
+    }
+}
+
+fn troubles(reports: &NodeReports) -> impl Iterator<Item = &InstanceTrouble> {
+    // The last report of a dead router stays.
+    let fresh = reports
+        .routers
+        .values()
+        .filter(|one| reports.now.since(one.at) < Span::seconds(5));
+    fresh.flat_map(|one| &one.report.troubles)
+}

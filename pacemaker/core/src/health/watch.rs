@@ -1,0 +1,121 @@
+//! The rollback of a release whose requests fail after the switch.
+//!
+//! Only a switch that compared pages begins a watch, and a rollback is no such switch. So releases never alternate.
+
+use serde::{Deserialize, Serialize};
+
+use super::{PageSource, troubles};
+
+/// The most failed requests that are repeated at the baseline.
+const CHECKS_MAX: usize = 5;
+
+/// Rolls back a release that is worse than the one before it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailRelease {
+    /// The application.
+    pub application: ApplicationId,
+    /// Fence: the releases that were compared.
+    pub watch: ReleaseWatch,
+    /// The evidence, in words.
+    pub reason: String,
+}
+
+impl LogCommand for FailRelease {
+    fn needs(&self) -> Option<Feature> {
+        Some(super::FEATURE)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
+            self.application,
+            format!("rolled back release {}", self.watch.version),
+        ))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if change.state.watch_of(self.application) != Some(self.watch) {
+            return Err(stale("the release has changed since it was measured"));
+        }
+        let target = VersionTarget {
+            application: self.application,
+            version: self.watch.baseline,
+        };
+        change.retreat(
+            self.watch.version,
+            target,
+            truncate(&self.reason, MESSAGE_MAX_BYTES),
+        )?;
+        if let Some(application) = change.application(self.application) {
+            application.watch = None;
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The watch of an application, while it could go back.
+    #[must_use]
+    pub fn watch_of(&self, id: ApplicationId) -> Option<ReleaseWatch> {
+        let application = self.applications.get(&id)?;
+        let watch = application.watch?;
+        let (current, baseline) = (
+            application.current_version()?,
+            application.versions.get(&watch.baseline)?,
+        );
+        (application.job.is_none()
+            && application.warm?.version == watch.baseline
+            && !self.would_reopen(current, baseline))
+        .then_some(watch)
+    }
+
+    /// An instance of the watched baseline that still runs a type.
+    #[must_use]
+    pub fn baseline_source(
+        &self,
+        id: ApplicationId,
+        name: &InstanceTypeName,
+    ) -> Option<PageSource> {
+        self.source_in(
+            self.applications
+                .get(&id)?
+                .versions
+                .get(&self.watch_of(id)?.baseline)?,
+            name,
+        )
+    }
+
+    /// The requests that show whether the baseline would do better: those that have just failed in the current release,
+    /// or else its front pages. Empty if the baseline does not run.
+    #[must_use]
+    pub fn counter_checks(
+        &self,
+        id: ApplicationId,
+        reports: &NodeReports,
+    ) -> Vec<(PageSource, String)> {
+        let Some(current) = self
+            .applications
+            .get(&id)
+            .and_then(Application::current_version)
+        else {
+            return Vec::new();
+        };
+        let failing = troubles(reports).filter(|one| current.instances.contains(&one.instance));
+        let failing = failing.filter_map(|one| {
+            Some((
+                &self.instances.get(&one.instance)?.instance_type,
+                &one.failed_paths,
+            ))
+        });
+        let mut pages: Vec<_> = failing
+            .flat_map(|(of, paths)| paths.iter().map(move |path| (of, path.as_str())))
+            .take(CHECKS_MAX)
+            .collect();
+        if pages.is_empty() {
+            pages.extend(current.quantities.keys().map(|of| (of, "/")));
+        }
+        pages
+            .into_iter()
+            .filter_map(|(of, path)| Some((self.baseline_source(id, of)?, path.to_owned())))
+            .collect()
+    }
+}

@@ -1,0 +1,29 @@
+//! The comparison of a new release with the one before it.
+
+use std::collections::BTreeSet;
+
+use common::id::{InstanceTypeName, VersionNumber};
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The progress of comparing the front pages of a new release with those of the current one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PageCheck {
+    /// The types that overlap are compared, and the current pages of the others are requested.
+    BeforeSwitch,
+    /// The pages of these exclusive types worked. Their new instances get no visitors until theirs do.
+    AfterHandover(BTreeSet<InstanceTypeName>),
+    /// No page has broken.
+    Passed,
+}
+
+/// A release whose error rate is compared with that of the one that it has replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseWatch {
+    /// The new release.
+    pub version: VersionNumber,
+    /// The release before it.
+    pub baseline: VersionNumber,
+    /// The time of the switch.
+    pub since: Timestamp,
+}

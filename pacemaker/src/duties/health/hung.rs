@@ -1,0 +1,135 @@
+//! The duties that restart hung instances, and keep them from delaying a rollback.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pacemaker_core::health::{PageSource, restart_delay};
+use tokio::time::Instant;
+
+use super::{Examiner, PAGE_TIMEOUT};
+
+/// The time between two looks at the reports of routers.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time without a restart after which the next one counts as the first.
+const MEMORY: Duration = Duration::from_secs(1800);
+
+/// The time in which an instance must respond, or a rollback does not wait for it.
+const BLOCKER_TIMEOUT: Span = Span::seconds(2);
+
+#[derive(Clone)]
+pub(super) struct HungInstances(pub(super) Examiner);
+
+impl Duty for HungInstances {
+    type Key = ();
+    /// The number of recent restarts of each application, and the time of the last.
+    type Task = BTreeMap<ApplicationId, (u32, Instant)>;
+    const POLL_DELAY: Duration = INTERVAL;
+
+    fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
+        Vec::from_iter((!state.instances().is_empty()).then(Default::default))
+    }
+
+    async fn attempt(&self, restarts: &mut Self::Task) -> AttemptOutcome {
+        // This fails only if the leadership is lost, which also ends this duty.
+        let reports = self.0.leader.local_reports().await.unwrap_or_default();
+        let mut suspects = self.0.replica.read(|state| state.hang_suspects(&reports));
+        restarts.retain(|_, (_, at)| at.elapsed() < MEMORY);
+        suspects.retain(|id, _| {
+            restarts
+                .get(id)
+                .is_none_or(|(count, at)| at.elapsed() >= restart_delay(*count).duration())
+        });
+        let attempts: Vec<_> = suspects
+            .iter()
+            .map(|(id, suspects)| self.restart_one(*id, suspects))
+            .collect();
+        for id in join_all(attempts).await.into_iter().flatten() {
+            restarts.insert(
+                id,
+                (
+                    restarts.get(&id).map_or(1, |(count, _)| count + 1),
+                    Instant::now(),
+                ),
+            );
+        }
+        AttemptOutcome::RetryAfter(INTERVAL)
+    }
+}
+
+impl HungInstances {
+    /// Restarts the first suspect that does not respond to the leader either. Long polls leave other pages working.
+    async fn restart_one(
+        &self,
+        id: ApplicationId,
+        suspects: &[(PageSource, Span)],
+    ) -> Option<ApplicationId> {
+        for (source, silence) in suspects {
+            if self
+                .0
+                .get_within(source, "/", PAGE_TIMEOUT)
+                .await
+                .is_some_and(|response| response.has_timed_out)
+            {
+                let reason = format!(
+                    "it hung: it answered no request for {silence}, nor `GET /` afterwards"
+                );
+                self.roll_back_if_new(id, source, &reason).await;
+                self.0.kill(source, &reason).await;
+                return Some(id);
+            }
+        }
+        None
+    }
+
+    async fn roll_back_if_new(&self, id: ApplicationId, hung: &PageSource, reason: &str) {
+        let found = self.0.replica.read(|state| {
+            state
+                .watch_of(id)
+                .zip(state.baseline_source(id, &hung.instance_type))
+        });
+        if let Some((watch, old)) = found.filter(|(watch, _)| watch.version == hung.backend.version)
+            && self
+                .0
+                .get(&old, "/")
+                .await
+                .is_some_and(|response| !response.is_error())
+        {
+            self.0.roll_back(id, watch, reason.to_owned()).await;
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct RollbackBlockers(pub(super) Examiner);
+
+impl Duty for RollbackBlockers {
+    type Key = InstanceId;
+    /// None once it was asked.
+    type Task = Option<PageSource>;
+    const POLL_DELAY: Duration = Duration::from_millis(500);
+
+    fn due(&mut self, state: &State) -> Vec<(InstanceId, Self::Task)> {
+        state
+            .rollback_blockers()
+            .into_iter()
+            .map(|source| (source.backend.instance, Some(source)))
+            .collect()
+    }
+
+    async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
+        let Some(source) = task.take() else {
+            return AttemptOutcome::Done;
+        };
+        if self
+            .0
+            .get_within(&source, "/", BLOCKER_TIMEOUT)
+            .await
+            .is_some_and(|response| response.has_timed_out)
+        {
+            self.0.kill(&source, "it hung during a rollback").await;
+        }
+        AttemptOutcome::RetryAfter(INTERVAL)
+    }
+}
