@@ -107,6 +107,7 @@ use crate::consensus::peer::Peers;
 use crate::consensus::peer_requests::Pacemakers;
 use crate::consensus::replica::Replica;
 use crate::context::ClusterContext;
+use crate::duties::health::Examiner;
 use crate::duties::notifications::Sender;
 use crate::http::authentication::{Gate, LoginThrottle};
 use crate::storage::backups::BackupRunner;

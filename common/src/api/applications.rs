@@ -428,7 +428,7 @@ pub struct VersionView {
     /// The commit that it was built from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
-    /// Why the cluster went back to the previous version automatically: this one kept crashing.
+    /// Why the cluster went back to the previous version automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retreat: Option<String>,
     /// True if the version has never been current: it failed, was aborted, or was deployed without being promoted.

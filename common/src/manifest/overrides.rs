@@ -14,11 +14,13 @@ pub type Overrides = BTreeMap<InstanceTypeName, BTreeMap<String, String>>;
 /// The value that removes a key of the manifest.
 const OFF: &str = "off";
 
+const COMPARE: &str = "compare_releases";
+
 /// The longest value: more than any command line that people type.
 const VALUE_MAX_BYTES: usize = 4096;
 
 /// The keys that can be overridden, for messages.
-pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, exclusive, and the manifest's keys below health, limits and scale, such as scale.max";
+pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, compare_releases, exclusive, and the manifest's keys below health, limits and scale, such as scale.max";
 
 /// The spelling under which a key is stored.
 ///
@@ -35,7 +37,7 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
         [
             "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update"
-            | "exclusive",
+            | COMPARE | "exclusive",
         ]
         | ["health" | "limits" | "scale", _] => Ok(key),
         _ => Err(format!(
@@ -46,6 +48,15 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
 
 /// The tree with the overrides of the types that it has.
 pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
+    // This key belongs to the application, whichever type it was set for.
+    let shared = overrides.values().filter_map(|values| values.get(COMPARE));
+    let root = shared.fold(root, |root, value| {
+        with_override(
+            &root,
+            &format!("application.{COMPARE}"),
+            &value.replace(OFF, "false"),
+        )
+    });
     let Some(types) = root
         .get("instances")
         .filter(|types| !overrides.is_empty() && !types.items().is_empty())
@@ -60,9 +71,11 @@ pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
             .and_then(|name| overrides.get(&name))
             .into_iter()
             .flatten();
-        values.fold(Rc::clone(node), |node, (key, value)| {
-            with_override(&node, key, value)
-        })
+        values
+            .filter(|(key, _)| *key != COMPARE)
+            .fold(Rc::clone(node), |node, (key, value)| {
+                with_override(&node, key, value)
+            })
     });
     with_value(
         &root,

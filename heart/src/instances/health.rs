@@ -15,6 +15,7 @@ mod state;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::application::HealthSpec;
@@ -33,6 +34,7 @@ use crate::machine::listening::{
 };
 use crate::machine::processes::ProcessIdentity;
 use crate::process::runs::Runs;
+use crate::process::shim::Secrets;
 use check::HealthCheck;
 
 pub(crate) use state::{HealthState, Verdict};

@@ -12,8 +12,19 @@ mod hung;
 pub(crate) mod pages;
 pub(crate) mod watch;
 
+use common::api::conditions::InstanceTrouble;
+use common::application::InstanceTypeSpec;
+use common::id::InstanceTypeName;
 use common::node::Node;
 use common::routing_table::Backend;
+use common::rules::BackendProtocol;
+use common::time::Span;
+
+use crate::log_command::Feature;
+use crate::node_reports::NodeReports;
+use crate::records::applications::Version;
+use crate::records::instances::Instance;
+use crate::state::State;
 
 pub use self::hung::restart_delay;
 pub use self::pages::{DuePages, PagePair, patience};

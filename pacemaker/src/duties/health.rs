@@ -8,10 +8,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::conditions::{KILL_HUNG, PageRequest, PageResponse, REQUEST_PAGE};
+use common::id::ApplicationId;
+use common::time::Span;
+use futures_util::future::join_all;
+use pacemaker_client::Waker;
 use pacemaker_core::command::{Command, FailRelease};
 use pacemaker_core::health::PageSource;
+use pacemaker_core::records::health::ReleaseWatch;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
+
+use super::runner::{DutyLoop, propose_as_platform};
+use crate::consensus::replica::Replica;
+use crate::leader::Leader;
+use crate::monitoring::statistics::Rounds;
+use crate::nodes::requests::NodeRequests;
+use crate::raft::Proposer;
 
 pub(crate) use self::traffic::recent_traffic;
 
@@ -54,22 +67,17 @@ impl Examiner {
                 .wake(backend.instance, backend.address, sleep)
                 .await;
         }
-        self.get_within(source, path, PAGE_TIMEOUT).await
+        self.get_if_awake(source, path).await
     }
 
-    async fn get_within(
-        &self,
-        source: &PageSource,
-        path: &str,
-        timeout: Span,
-    ) -> Option<PageResponse> {
+    async fn get_if_awake(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
         self.post(
             source,
             REQUEST_PAGE,
             &PageRequest {
                 host: source.host.clone(),
                 path: path.to_owned(),
-                timeout,
+                timeout: PAGE_TIMEOUT,
             },
         )
         .await
@@ -99,9 +107,29 @@ impl Examiner {
         exchange
             .await
             .inspect_err(|error: &String| {
-                tracing::debug!(path, error, "could not ask a heart about an instance")
+                tracing::debug!(path, error, "could not ask a heart about an instance");
             })
             .ok()
+    }
+
+    /// True if the old release answers most of what fails in the new one. Scanners and dead databases break both.
+    async fn is_baseline_better(&self, id: ApplicationId) -> bool {
+        let reports = self.leader.local_reports().await.unwrap_or_default();
+        let checks = self
+            .replica
+            .read(|state| state.counter_checks(id, &reports));
+        let requests: Vec<_> = checks
+            .iter()
+            .map(|(source, path)| self.get(source, path))
+            .collect();
+        join_all(requests)
+            .await
+            .iter()
+            .flatten()
+            .filter(|response| !response.is_error())
+            .count()
+            * 2
+            > checks.len()
     }
 
     /// Goes back to the previous release.

@@ -21,6 +21,7 @@ use crate::statistics::tally::FinishedRequest;
 use crate::upstream::backend::Backend;
 use crate::upstream::exchange::BackendConnection;
 use crate::upstream::in_flight::InFlight;
+use crate::upstream::trouble::GIVEN_UP_AFTER;
 use crate::worker::Worker;
 
 /// The status that is logged if the client disconnects before the response, as in nginx.
@@ -224,6 +225,9 @@ impl Record {
         self.status = Some(response.status());
         self.ends_with_connection &= response.body().size_hint().exact().is_none();
         self.upstream = Some(upstream);
+        if let Some(in_flight) = &self.in_flight {
+            in_flight.backend().trouble.record_answer();
+        }
         // Like a WebSocket, an event stream is idle for most of its life.
         self.permit.take_if(|_| {
             let content_type = response.headers().get(header::CONTENT_TYPE);
@@ -306,6 +310,9 @@ impl Record {
             Some(in_flight) => Some(in_flight.backend()),
             None => self.failed.as_ref(),
         };
+        if let Some(backend) = backend {
+            self.record_trouble(backend, status, duration);
+        }
         let tallies = backend.map_or(&statistics.no_backend, |backend| &backend.tallies);
         let ended = FinishedRequest {
             duration: match status {
@@ -320,6 +327,21 @@ impl Record {
             bytes_out: self.bytes_out,
         };
         tallies.count(self.worker.index, ended);
+    }
+
+    fn record_trouble(&self, backend: &Backend, status: StatusCode, duration: Duration) {
+        let has_timed_out = status == StatusCode::GATEWAY_TIMEOUT
+            || self.status.is_none() && duration >= GIVEN_UP_AFTER;
+        if has_timed_out && self.upstream.is_none() && !self.is_uploading() {
+            backend.trouble.record_timeout(self.started + duration);
+        }
+        if (has_timed_out || status.is_server_error())
+            && let Some(head) = self.head.as_ref().filter(|head| head.method == Method::GET)
+        {
+            backend
+                .trouble
+                .record_error(head.uri.path(), self.started + duration);
+        }
     }
 
     fn line(&self, status: StatusCode, duration: Duration, bytes_in: u64) -> Option<Line<'_>> {

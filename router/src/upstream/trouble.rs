@@ -60,6 +60,7 @@ impl Trouble {
         let mut history = self.history.lock();
         history.last_failure = Some(now);
         if path.len() <= PATH_MAX_BYTES {
+            history.paths.retain(|known| known != path);
             history.paths.truncate(PATHS_MAX - 1);
             history.paths.push_front(path.to_owned());
         }

@@ -5,11 +5,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use common::api::conditions::{PageRequest, PageResponse};
+use common::id::InstanceId;
 use parking_lot::Mutex;
 
 use super::StartCheck;
 use super::check::excerpt;
 use super::probe::Probe;
+use crate::machine::listening::{Listener, listener};
+use crate::machine::processes::ProcessIdentity;
+use crate::process::shim::Secrets;
+use crate::process::shim::log::Masks;
 
 /// The processes that have a port, until they end.
 pub(crate) type Servers = Mutex<BTreeMap<InstanceId, Server>>;
@@ -23,6 +28,8 @@ pub(crate) struct Server {
     shim: ProcessIdentity,
     secrets: Arc<Secrets>,
 }
+
+common::debug_fields!(Server, run, at);
 
 impl Server {
     pub(crate) fn of(check: &StartCheck, shim: &ProcessIdentity, run: u64) -> Option<Self> {

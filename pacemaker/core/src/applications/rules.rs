@@ -130,10 +130,10 @@ impl ApplicationRules {
             }
             RuleChange::Login { is_on } => self.access.login = is_on,
             RuleChange::Block { networks, remove } => {
-                edit_list(&mut self.access.blocked, networks, remove)?
+                edit_list(&mut self.access.blocked, networks, remove)?;
             }
             RuleChange::Open { paths, remove } => {
-                edit_list(&mut self.access.open_paths, paths, remove)?
+                edit_list(&mut self.access.open_paths, paths, remove)?;
             }
             RuleChange::Preflights { is_on } => self.access.preflights = is_on,
             RuleChange::MaintenanceOn {

@@ -4,6 +4,7 @@ use common::id::{ApplicationId, VersionNumber};
 
 use crate::instances::{Level, has_reached, is_type_settled};
 use crate::records::applications::{Switch, SwitchPhase};
+use crate::records::health::ReleaseWatch;
 use crate::transition::Transition;
 
 impl Transition<'_> {
@@ -66,7 +67,11 @@ impl Transition<'_> {
                 application.previous = switch.from.or(application.previous);
             }
             application.current = Some(switch.to);
-            let baseline = application.page_check.take().and(switch.from);
+            let earlier = application
+                .watch
+                .filter(|_| is_restart)
+                .map(|watch| watch.baseline);
+            let baseline = application.page_check.take().and(switch.from).or(earlier);
             application.watch = baseline.map(|baseline| ReleaseWatch {
                 version: switch.to,
                 baseline,

@@ -2,6 +2,7 @@
 
 use common::api::VersionState;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
+use common::job::JobKind;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 

@@ -48,7 +48,7 @@ impl ReleaseChange<'_> {
             .iter()
             .map(|name| format!("`{name}` keeps running"))
             .collect();
-        if next.is_untried && next.repeats.is_some() && next.change.is_none() {
+        if next.is_restart() {
             notes.push("all instances are replaced".to_owned());
         }
         if next.change.is_none()

@@ -1,7 +1,18 @@
 //! The one state of an application, for all views.
 
 use common::api::conditions::{Condition, ConditionView};
+use common::api::definitions::Stopped;
+use common::application::InstanceTypeSpec;
+use common::id::ApplicationId;
+use common::instance::InstanceState;
+use common::job::JobKind;
 use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::records::applications::{Application, Version};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::transition::Transition;
 
 /// Records that the requests to an application have begun or ceased to fail or to be slow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,21 +45,9 @@ impl State {
     /// The state of an application. What visitors notice comes before what its developers are doing.
     #[must_use]
     pub fn condition(&self, application: &Application) -> ConditionView {
-        let view = |state, reason: &str| ConditionView {
-            state,
-            reason: reason.to_owned(),
-        };
         let is_switching = application.handover || application.is_held || application.is_resuming;
         let Some(version) = application.current_version() else {
-            return match (
-                self.running_job(application).map(|record| record.job.kind),
-                application.versions.is_empty(),
-            ) {
-                (Some(JobKind::Delete), _) => view(Condition::Stopped, "it is being deleted"),
-                (Some(_), _) => view(Condition::Deploying, ""),
-                (None, true) => view(Condition::Stopped, "it was never deployed"),
-                (None, false) => view(Condition::Down, "no release is current"),
-            };
+            return self.condition_without_release(application);
         };
         let types = version.spec.instance_types.iter();
         let mut wanted =
@@ -112,6 +111,18 @@ impl State {
         }
     }
 
+    fn condition_without_release(&self, application: &Application) -> ConditionView {
+        match (
+            self.running_job(application).map(|record| record.job.kind),
+            application.versions.is_empty(),
+        ) {
+            (Some(JobKind::Delete), _) => view(Condition::Stopped, "it is being deleted"),
+            (Some(_), _) => view(Condition::Deploying, ""),
+            (None, true) => view(Condition::Stopped, "it was never deployed"),
+            (None, false) => view(Condition::Down, "no release is current"),
+        }
+    }
+
     /// True if no instance of a type runs.
     pub(crate) fn is_down(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
         !self.instances_of(version).any(|one| {
@@ -119,5 +130,12 @@ impl State {
                 && one.instance_type == spec.name
                 && one.seen.state == InstanceState::Running
         })
+    }
+}
+
+fn view(state: Condition, reason: &str) -> ConditionView {
+    ConditionView {
+        state,
+        reason: reason.to_owned(),
     }
 }

@@ -2,10 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use common::id::{ApplicationId, InstanceId};
+use common::instance::InstanceState;
+use common::job::JobKind;
+use common::time::Span;
+
 use super::{PageSource, troubles};
+use crate::node_reports::NodeReports;
+use crate::records::applications::Application;
+use crate::records::instances::Exposure;
+use crate::state::State;
 
 /// The silence after which an instance is suspected, unless its manifest has `timeouts.answer`.
-const SILENCE: Span = Span::seconds(15);
+const SILENCE: Span = Span::seconds(30);
+/// The same for a release that has just become current, where a hang is more likely than a long export.
+const NEW_SILENCE: Span = Span::seconds(15);
 const SILENCE_MIN: Span = Span::seconds(5);
 
 /// Fewer requests can be one visitor's slow report.
@@ -42,7 +53,7 @@ impl State {
                 // Its health check says when it is restarted.
                 && spec.health.is_none()
                 && count >= UNANSWERED_MIN
-                && silence >= spec.timeouts.answer.unwrap_or(SILENCE).max(SILENCE_MIN)
+                && silence >= spec.timeouts.answer.unwrap_or_else(|| self.watch_of(instance.application).map_or(SILENCE, |_| NEW_SILENCE)).max(SILENCE_MIN)
             {
                 suspects
                     .entry(instance.application)

@@ -2,10 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use common::api::conditions::PageResponse;
+use common::id::{InstanceId, InstanceTypeName, JobId};
+use common::instance::{Failure, FailureCode};
+use common::job::{JobKind, StepName};
+use common::protocol::ProtocolVersion;
+use common::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{PageSource, has_pages};
-use crate::instances::progress::{Level, has_reached};
+use crate::instances::{Level, has_reached};
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::records::applications::{Application, VersionTarget};
+use crate::records::health::PageCheck;
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::transition::Transition;
 
 /// The time in which an error page must turn into a working one. Until `start_timeout`, a release may say that it is
 /// warming up, with 502 to 504 or by not responding.
@@ -41,7 +53,7 @@ pub struct PagePair {
 pub fn patience(response: &PageResponse, warm_up: Span) -> Option<Span> {
     match response.status {
         // A release may begin to ask for a password, or to limit requests.
-        Some(..400 | 401 | 429) => None,
+        Some(..=399 | 401 | 429) => None,
         Some(502..=504) | None => Some(warm_up),
         Some(_) => Some(ERROR_PATIENCE),
     }
@@ -185,6 +197,7 @@ impl Transition<'_> {
                 Some(
                     switches
                         && version.is_untried
+                        && !version.is_restart()
                         && !version.spec.skips_comparison
                         && application.current_types().any(has_pages),
                 )

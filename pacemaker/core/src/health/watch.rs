@@ -2,9 +2,19 @@
 //!
 //! Only a switch that compared pages begins a watch, and a rollback is no such switch. So releases never alternate.
 
+use common::id::{ApplicationId, InstanceTypeName};
 use serde::{Deserialize, Serialize};
 
 use super::{PageSource, troubles};
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::node_reports::NodeReports;
+use crate::records::applications::{Application, VersionTarget};
+use crate::records::health::ReleaseWatch;
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
 
 /// The most failed requests that are repeated at the baseline.
 const CHECKS_MAX: usize = 5;
@@ -69,12 +79,7 @@ impl State {
     }
 
     /// An instance of the watched baseline that still runs a type.
-    #[must_use]
-    pub fn baseline_source(
-        &self,
-        id: ApplicationId,
-        name: &InstanceTypeName,
-    ) -> Option<PageSource> {
+    fn baseline_source(&self, id: ApplicationId, name: &InstanceTypeName) -> Option<PageSource> {
         self.source_in(
             self.applications
                 .get(&id)?

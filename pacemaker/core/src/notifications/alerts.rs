@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use common::api::notifications::Notification;
 use common::id::{ApplicationId, NodeId};
-use common::instance::InstanceState;
 use common::job::{Job, JobKind, JobState};
 use common::node::NodeState;
 use common::time::Timestamp;
@@ -13,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::applications::Application;
 use crate::records::crons::RunPhase;
-use crate::records::instances::Instance;
 use crate::records::repositories::{BRANCH, FetchRecord};
 use crate::records::users::{PLATFORM, Scope};
 use crate::state::State;
@@ -310,13 +308,13 @@ impl State {
                 self.instances_of(version)
                     .filter(|one| one.assigned && one.instance_type == spec.name)
             };
-            let runs = |one: &Instance| one.seen.state == InstanceState::Running;
+
             let kind = if spec.standalone { "worker" } else { "type" };
             let cause = format!("{kind}/{}", spec.name);
             let incidents = &self.notifications.incidents;
             let is_reported = incidents.contains_key(&cause_of(application.id, &cause));
             let is_paused = (application.is_held || application.handover) && !is_reported;
-            let is_down = !instances().any(runs) && !is_paused;
+            let is_down = self.is_down(version, spec) && !is_paused;
             let failure = instances().find_map(|one| one.seen.failure.as_ref());
             let crashed = failure.map(|failure| failure.message.clone());
             let (summary, reason) =

@@ -1,6 +1,7 @@
 //! The problems that statistics and reports show: errors, slow responses, failing log drains, and disks that are
 //! filling up.
 
+use common::api::conditions::{Condition, ConditionView};
 use common::api::statistics::NodeSeries;
 use common::id::{ApplicationId, NodeId};
 use common::size::ByteSize;

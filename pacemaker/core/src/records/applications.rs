@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
+use common::api::conditions::ConditionView;
 use common::api::definitions::Stopped;
 use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::{BackupOrder, LastSet};
 use super::definitions::{Definition, Previews};
+use super::health::{PageCheck, ReleaseWatch};
 use super::settings::Sealed;
 use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
@@ -462,6 +464,11 @@ impl Version {
             .instance_types
             .iter()
             .find(|instance_type| instance_type.name == *name)
+    }
+
+    /// True for a new release that only replaces the processes.
+    pub(crate) fn is_restart(&self) -> bool {
+        self.is_untried && self.repeats.is_some() && self.change.is_none()
     }
 
     /// Its source and its built package, which may be the same.

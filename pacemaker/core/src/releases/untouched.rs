@@ -20,7 +20,7 @@ impl State {
         current: &Version,
         next: &Version,
     ) -> BTreeSet<InstanceTypeName> {
-        let is_restart = next.is_untried && next.repeats.is_some() && next.change.is_none();
+        let is_restart = next.is_restart();
         if self.protocol < ProtocolVersion::FOURTH
             || is_restart
             || !next.has_surroundings_of(current)

@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::id::{ApplicationId, InstanceId};
+use common::time::Span;
 use futures_util::future::join_all;
+use pacemaker_core::State;
 use pacemaker_core::health::{PageSource, restart_delay};
 use tokio::time::Instant;
 
-use super::{Examiner, PAGE_TIMEOUT};
+use super::Examiner;
+use crate::duties::runner::{AttemptOutcome, Duty};
 
 /// The time between two looks at the reports of routers.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time without a restart after which the next one counts as the first.
 const MEMORY: Duration = Duration::from_secs(1800);
-
-/// The time in which an instance must respond, or a rollback does not wait for it.
-const BLOCKER_TIMEOUT: Span = Span::seconds(2);
 
 #[derive(Clone)]
 pub(super) struct HungInstances(pub(super) Examiner);
@@ -68,36 +69,24 @@ impl HungInstances {
         for (source, silence) in suspects {
             if self
                 .0
-                .get_within(source, "/", PAGE_TIMEOUT)
+                .get_if_awake(source, "/")
                 .await
                 .is_some_and(|response| response.has_timed_out)
             {
                 let reason = format!(
                     "it hung: it answered no request for {silence}, nor `GET /` afterwards"
                 );
-                self.roll_back_if_new(id, source, &reason).await;
+                let watch = self.0.replica.read(|state| state.watch_of(id));
+                if let Some(watch) = watch.filter(|watch| watch.version == source.backend.version)
+                    && self.0.is_baseline_better(id).await
+                {
+                    self.0.roll_back(id, watch, reason.clone()).await;
+                }
                 self.0.kill(source, &reason).await;
                 return Some(id);
             }
         }
         None
-    }
-
-    async fn roll_back_if_new(&self, id: ApplicationId, hung: &PageSource, reason: &str) {
-        let found = self.0.replica.read(|state| {
-            state
-                .watch_of(id)
-                .zip(state.baseline_source(id, &hung.instance_type))
-        });
-        if let Some((watch, old)) = found.filter(|(watch, _)| watch.version == hung.backend.version)
-            && self
-                .0
-                .get(&old, "/")
-                .await
-                .is_some_and(|response| !response.is_error())
-        {
-            self.0.roll_back(id, watch, reason.to_owned()).await;
-        }
     }
 }
 
@@ -124,7 +113,7 @@ impl Duty for RollbackBlockers {
         };
         if self
             .0
-            .get_within(&source, "/", BLOCKER_TIMEOUT)
+            .get_if_awake(&source, "/")
             .await
             .is_some_and(|response| response.has_timed_out)
         {

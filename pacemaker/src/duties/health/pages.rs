@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use common::api::conditions::PageResponse;
+use common::id::{InstanceTypeName, JobId};
 use futures_util::future::join_all;
+use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordPages};
 use pacemaker_core::health::{DuePages, PagePair, PageSource, patience};
 use tokio::time::Instant;
 
 use super::Examiner;
+use crate::duties::runner::{AttemptOutcome, Duty};
 
 /// The time between two requests for a page that does not work yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,7 +60,7 @@ impl Duty for PageChecks {
             broken,
         ) {
             (Ok(Ok(_)), Some((source, response))) if response.has_timed_out => {
-                self.0.kill(source, "it never answered").await
+                self.0.kill(source, "it never answered").await;
             }
             (Err(error), _) => {
                 tracing::debug!(job = %due.job, %error, "could not record a comparison of pages: trying again");

@@ -3,12 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use common::api::statistics::{SeriesGrouping, StatisticsQuery};
+use common::id::ApplicationId;
+use common::protocol::ProtocolVersion;
+use common::statistics::{PeriodMetrics, Window};
+use common::time::Span;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::State;
 use pacemaker_core::applications::weights::{WINDOW, more_errors};
 use pacemaker_core::command::{Command, RecordTrouble};
 use pacemaker_core::notifications::Traffic;
+use pacemaker_core::records::health::ReleaseWatch;
 
 use super::Examiner;
+use crate::consensus::replica::Replica;
+use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::monitoring::statistics::{Rounds, Subjects, point};
 
 /// The time between two looks at all applications, and at a new release.
@@ -134,15 +143,17 @@ impl Duty for ReleaseWatches {
     }
 
     async fn attempt(&self, &mut (id, watch): &mut Self::Task) -> AttemptOutcome {
-        // The second look sees whether the errors went on while the old release worked.
-        if self.compare(id, watch).await.is_some() && self.is_baseline_better(id).await {
-            tokio::time::sleep_until(tokio::time::Instant::now() + Duration::from_secs(STEP + 2))
-                .await;
-            if let Some(reason) = self.compare(id, watch).await
-                && self.is_baseline_better(id).await
-            {
-                self.0.roll_back(id, watch, reason).await;
-            }
+        if self.compare(id, watch).await.is_none() {
+            return AttemptOutcome::Done;
+        }
+        let was_better = self.0.is_baseline_better(id).await;
+        // The second look sees whether the errors go on while the old release works. The pause also spares the old release.
+        tokio::time::sleep_until(tokio::time::Instant::now() + Duration::from_secs(STEP + 2)).await;
+        if was_better
+            && let Some(reason) = self.compare(id, watch).await
+            && self.0.is_baseline_better(id).await
+        {
+            self.0.roll_back(id, watch, reason).await;
         }
         AttemptOutcome::Done
     }
@@ -175,26 +186,5 @@ impl ReleaseWatches {
                 new.errors, new.requests, old.errors, old.requests, watch.baseline
             )
         })
-    }
-
-    /// True if the old release answers most of what fails in the new one. Scanners and dead databases break both.
-    async fn is_baseline_better(&self, id: ApplicationId) -> bool {
-        let reports = self.0.leader.local_reports().await.unwrap_or_default();
-        let checks = self
-            .0
-            .replica
-            .read(|state| state.counter_checks(id, &reports));
-        let requests: Vec<_> = checks
-            .iter()
-            .map(|(source, path)| self.0.get(source, path))
-            .collect();
-        join_all(requests)
-            .await
-            .iter()
-            .flatten()
-            .filter(|response| !response.is_error())
-            .count()
-            * 2
-            > checks.len()
     }
 }

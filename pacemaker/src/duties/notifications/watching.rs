@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use common::api::statistics::{SeriesGrouping, StatisticsQuery};
 use common::id::ApplicationId;
-use common::statistics::{PeriodMetrics, Window};
+use common::statistics::Window;
 use common::time::Span;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordIncidents};
-use pacemaker_core::notifications::{Alert, Traffic, disk_forecast, forecast_cause};
+use pacemaker_core::notifications::{Alert, disk_forecast, forecast_cause};
 use pacemaker_core::records::users::Scope;
 use tokio::time::Instant;
 

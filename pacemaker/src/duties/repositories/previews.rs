@@ -16,7 +16,6 @@ use pacemaker_core::command::{
     DeleteWorkspace, Rejection, SettingChanges,
 };
 use pacemaker_core::definition::Operation;
-use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::users::Scope;
 
 use super::{Repositories, RetryReason};

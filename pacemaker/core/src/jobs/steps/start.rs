@@ -9,6 +9,7 @@ use crate::instances::{Level, has_reached};
 use crate::jobs::build::builds_ahead;
 use crate::node_reports::NodeReports;
 use crate::records::applications::{VersionGoal, VersionTarget};
+use crate::records::health::PageCheck;
 use crate::transition::Transition;
 
 /// Runs the prepare commands on a builder.

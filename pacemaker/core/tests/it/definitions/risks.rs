@@ -205,7 +205,7 @@ fn open_paths_preflights_and_unblocking_open_access() {
 
     let blocked = edit(&mut world, |wanted| wanted.access.blocked.push(address));
     let path = edit(&mut world, |wanted| {
-        wanted.access.open_paths.push("/hooks".to_owned())
+        wanted.access.open_paths.push("/hooks".to_owned());
     });
     let preflights = edit(&mut world, |wanted| wanted.access.preflights = true);
     let unblocked = edit(&mut world, |wanted| wanted.access.blocked.clear());
