@@ -4,14 +4,17 @@
 //! does, and this file plays the leader's part in their jobs.
 
 mod differences;
+mod documents;
 mod generators;
 mod overrides;
 mod previews;
 mod properties;
 mod requests;
+mod retries;
 mod risks;
 mod stopping;
 mod untouched;
+mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
 

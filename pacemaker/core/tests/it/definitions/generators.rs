@@ -188,7 +188,7 @@ pub(super) fn domain(name: &str) -> (HostPattern, DomainDocument) {
     )
 }
 
-fn outside_service(variant: u64) -> ServiceSpec {
+pub(super) fn outside_service(variant: u64) -> ServiceSpec {
     ServiceSpec {
         name: ServiceName::parse("mail").unwrap(),
         plugin: PluginName::parse(PARAMETERS).unwrap(),

@@ -164,3 +164,26 @@ fn workspace_variable_with_a_password_in_a_url_is_refused() {
         ))
         .unwrap();
 }
+
+#[test]
+fn workspace_variable_may_refer_to_a_password() {
+    let mut world = World::new(66, 1);
+    let command = workspace_variable("DB_PASSWORD", "${{services.db.password}}");
+
+    let result = world.apply(&command);
+
+    assert!(result.is_ok(), "{result:?}");
+}
+
+#[test]
+fn unscrubbed_preview_refuses_one_off_commands_of_users() {
+    let (mut world, _) = scrub(Behaviour::FailsToBuild);
+    let command = requests::by_user(&world, requests::one_off(&world, PREVIEW));
+
+    let refusal = world.apply(&command).unwrap_err();
+
+    assert!(
+        refusal.message.contains("until its data is scrubbed"),
+        "{refusal}"
+    );
+}

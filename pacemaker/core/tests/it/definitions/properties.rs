@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use common::api::documents::ApplicationDocument;
 use pacemaker_core::command::{Command, DeleteApplication, Outcome, Rejection};
 use pacemaker_core::definition::{Operation, Unmentioned};
-use pacemaker_core::records::definitions::{DataSource, Definition};
-use pacemaker_core::records::users::Author;
+use pacemaker_core::records::definitions::Definition;
 
 use super::differences::differences;
 use super::generators::{SECRET, choose, random_definition, random_manifest, random_value};
 use super::{
-    DEFAULT, LIVE, PREVIEW, add_workspaces, application, definition, hello, requests, stub, submit,
+    DEFAULT, LIVE, PREVIEW, add_workspaces, application, definition, requests, stub, submit,
     try_run, type_name,
 };
 use crate::world::World;
@@ -213,13 +212,7 @@ fn delete_and_undelete(world: &mut World, at: &str) -> Result<(), Rejection> {
     let delete = Command::DeleteApplication(DeleteApplication {
         application: application(world, at).id,
     });
-    let author = Author {
-        name: "laura".to_owned(),
-        address: None,
-    };
-    let delete = delete
-        .with_key(world.state.applied().to_string())
-        .with_author(Some(author));
+    let delete = requests::by_user(world, delete);
     try_run(world, &delete)?;
     assert_eq!(definition(world, at), Definition::default());
 
@@ -235,13 +228,7 @@ fn delete_and_undelete(world: &mut World, at: &str) -> Result<(), Rejection> {
 }
 
 fn undelete(world: &mut World, at: &str) {
-    let wanted = world.state.undeleted(&stub(at), &hello()).unwrap();
-    let command = requests::define(
-        world,
-        at,
-        wanted,
-        Operation::Transfer(DataSource::FinalBackups),
-    );
+    let command = requests::undelete(world, at);
     check(world, &command.unwrap()).unwrap();
 }
 

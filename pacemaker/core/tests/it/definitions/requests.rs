@@ -2,12 +2,13 @@
 
 use common::digest::Digest;
 use pacemaker_core::command::{
-    ChangeSettings, Command, Deploy, Rejection, Rollback, Scale, SetStopped,
+    ChangeSettings, Command, Deploy, Rejection, Rollback, Scale, SetStopped, StartRun,
 };
 use pacemaker_core::definition::{Operation, read_manifest};
-use pacemaker_core::records::applications::Version;
+use pacemaker_core::records::applications::{Version, VersionTarget};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::settings::Value;
+use pacemaker_core::records::users::Author;
 
 use super::{DEFAULT, PREVIEW, application, definition, hello, stub, type_name};
 use crate::world::World;
@@ -120,4 +121,40 @@ pub(super) fn preview(world: &World) -> Request {
         .state
         .define_preview(application(world, DEFAULT).id, &stub(PREVIEW))
         .map(Command::Define)
+}
+
+pub(super) fn undelete(world: &World, workspace: &str) -> Request {
+    let wanted = world.state.undeleted(&stub(workspace), &hello())?;
+    define(
+        world,
+        workspace,
+        wanted,
+        Operation::Transfer(DataSource::FinalBackups),
+    )
+}
+
+/// A one-off command on the first node.
+pub(super) fn one_off(world: &World, workspace: &str) -> Command {
+    let application = application(world, workspace);
+    Command::StartRun(StartRun {
+        target: VersionTarget {
+            application: application.id,
+            version: application.current.unwrap(),
+        },
+        instance_type: type_name("web"),
+        node: *world.hearts.keys().next().unwrap(),
+        program: "sh".to_owned(),
+        command: None,
+    })
+}
+
+/// Adds an author. A command without one counts as the platform's own.
+pub(super) fn by_user(world: &World, command: Command) -> Command {
+    let author = Author {
+        name: "laura".to_owned(),
+        address: None,
+    };
+    command
+        .with_key(world.state.applied().to_string())
+        .with_author(Some(author))
 }

@@ -19,7 +19,7 @@ use crate::world::World;
 
 const LOGIN: &str = "access: {login: people}";
 
-fn risks(comparison: &[Difference]) -> Vec<(Risk, Part, &str)> {
+pub(super) fn risks(comparison: &[Difference]) -> Vec<(Risk, Part, &str)> {
     let risky = comparison.iter().filter(|one| one.needs_consent());
     risky
         .map(|one| (one.risk.unwrap(), one.part, one.name.as_str()))
@@ -77,18 +77,40 @@ fn only_removing_the_last_login_opens_access() {
     assert_eq!(risks(&last), [(Risk::OpensAccess, Part::Access, "web")]);
 }
 
-#[test]
-fn automatic_rollback_keeps_the_login() {
-    let mut world = world_with(&manifest("", "", ""));
-    let first = application(&world, DEFAULT).current;
-    deploy(&mut world, DEFAULT, &manifest("", LOGIN, ""));
-    let (instance, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
-
+fn crash_repeatedly(world: &mut World) {
+    let (instance, _) = processes(world, DEFAULT, "web").pop_first().unwrap();
     let heart = world.hearts.values_mut().next().unwrap();
     heart.crash(instance, world.now, 60_000);
     let process = heart.processes.get_mut(&instance).unwrap();
     assert_eq!(process.state, InstanceState::Failed);
     process.restarts = 2;
+}
+
+#[test]
+fn automatic_rollback_does_not_reopen_a_tcp_port() {
+    let port = "tcp: [1883]";
+    for (next, is_rolled_back) in [(port, true), ("", false)] {
+        let mut world = world_with(&manifest("", port, ""));
+        let first = application(&world, DEFAULT).current;
+        deploy(&mut world, DEFAULT, &manifest("", next, ""));
+
+        crash_repeatedly(&mut world);
+        world.run_for(10_000);
+
+        assert_eq!(
+            application(&world, DEFAULT).current == first,
+            is_rolled_back
+        );
+    }
+}
+
+#[test]
+fn automatic_rollback_keeps_the_login() {
+    let mut world = world_with(&manifest("", "", ""));
+    let first = application(&world, DEFAULT).current;
+    deploy(&mut world, DEFAULT, &manifest("", LOGIN, ""));
+
+    crash_repeatedly(&mut world);
     world.eventually("it is rolled back", 10_000, |world| {
         application(world, DEFAULT).current == first
     });

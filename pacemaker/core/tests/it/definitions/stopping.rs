@@ -1,15 +1,17 @@
 //! Applications that stop, on request or for a publication.
 
 use common::api::definitions::Stopped;
+use common::assignment::BuildState;
 use common::id::JobId;
 use common::job::JobState;
+use common::time::Span;
 use pacemaker_core::command::{AbortJob, Command};
 use pacemaker_core::records::definitions::Definition;
 
 use super::generators::domain;
 use super::{
-    DEFAULT, LIVE, begin, definition, edit, end_order, finish, manifest, processes, requests, run,
-    serve_until, world_with,
+    DEFAULT, LIVE, begin, definition, deploy, edit, end_order, finish, manifest, processes,
+    requests, run, serve_until, submit, world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -99,5 +101,66 @@ fn original_resumes_with_its_domains_if_the_publication_is_aborted() {
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
     assert_eq!(finish(&mut world, job), JobState::Aborted);
+    assert_resumed(&mut world, &original);
+}
+
+#[test]
+fn only_the_platform_runs_one_off_commands_during_a_publication() {
+    let (mut world, _, _) = publishing();
+    let by_platform = requests::one_off(&world, DEFAULT);
+    let by_user = requests::by_user(&world, by_platform.clone());
+
+    let refusal = world.apply(&by_user).unwrap_err();
+
+    assert!(
+        refusal.message.contains("while it is published"),
+        "{refusal}"
+    );
+    submit(&mut world, &by_platform).unwrap();
+}
+
+#[test]
+fn publication_does_not_stop_the_original_while_a_one_off_command_runs() {
+    let mut world = world_with(&manifest("keep: [data]", "", ""));
+    let command = requests::one_off(&world, DEFAULT);
+    let shell = begin(&mut world, &command, Behaviour::Good);
+    let end = world.now.after(Span::seconds(3600));
+    let heart = world.hearts.values_mut().next().unwrap();
+    heart
+        .builds
+        .insert((shell, false), (end, BuildState::Running));
+
+    let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
+    let job = begin(&mut world, &publish, Behaviour::Good);
+    serve_until(&mut world, |world| {
+        world.job(job).steps.last().unwrap().started.is_some()
+    });
+    world.run_for(1_000);
+
+    assert_eq!(definition(&world, DEFAULT).stopped, None);
+    assert_eq!(running(&world, DEFAULT), [1, 1]);
+    world
+        .apply(&Command::AbortJob(AbortJob { job: shell }))
+        .unwrap();
+    assert_eq!(finish(&mut world, job), JobState::Succeeded);
+}
+
+#[test]
+fn aborting_a_publication_cancels_its_restore_and_keeps_the_targets_workers_stopped() {
+    let with_data = manifest("keep: [data]", "", "");
+    let mut world = world_with(&with_data);
+    deploy(&mut world, LIVE, &with_data);
+    let original = definition(&world, DEFAULT);
+    let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
+    let job = begin(&mut world, &publish, Behaviour::Good);
+    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
+    let backup = world.state.wanted_backups().remove(0);
+    end_order(&mut world, backup, None);
+    assert!(world.state.wanted_backups()[0].order.restore.is_some());
+
+    world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+
+    assert!(world.state.wanted_backups().is_empty());
+    assert_eq!(definition(&world, LIVE).stopped, Some(Stopped::Background));
     assert_resumed(&mut world, &original);
 }

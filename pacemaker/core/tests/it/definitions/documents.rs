@@ -1,0 +1,72 @@
+//! Secrets and passwords in the documents of `pm app export` and `pm app apply`.
+
+use common::api::comparison::{Part, Risk};
+use common::api::documents::ApplicationDocument;
+use common::secret::Secret;
+use pacemaker_core::definition::{Operation, Unmentioned};
+use pacemaker_core::records::definitions::Definition;
+use pacemaker_core::records::settings::Value;
+
+use super::generators::{SECRET, sealed};
+use super::risks::risks;
+use super::{DEFAULT, definition, edit, manifest, requests, run, world_with};
+
+fn with_variable(name: &str, value: Value) -> Definition {
+    Definition {
+        variables: [(name.to_owned(), value)].into(),
+        ..Definition::default()
+    }
+}
+
+#[test]
+fn literal_password_next_to_a_reference_is_exported_by_name_only() {
+    let url = ["postgres://app:", SECRET, "@${{app.hostname}}/app"].concat();
+
+    let document = with_variable("STORE", Value::Plain(url)).export();
+
+    assert!(document.variables.is_empty());
+    assert!(document.secrets.contains("STORE"));
+}
+
+#[test]
+fn name_of_a_secret_is_refused_under_variables() {
+    for unmentioned in [Unmentioned::Keep, Unmentioned::Prune] {
+        let known = with_variable("TOKEN", Value::Secret(sealed(1)));
+        let document = ApplicationDocument {
+            variables: [("TOKEN".to_owned(), "plain".to_owned())].into(),
+            ..ApplicationDocument::default()
+        };
+
+        let refusal = known.applied(document, unmentioned).unwrap_err();
+
+        assert!(refusal.message.contains("`TOKEN` is a secret"), "{refusal}");
+    }
+}
+
+/// The passwords are removed immediately, but the login only applies if the release succeeds.
+#[test]
+fn pruning_passwords_opens_access_even_if_the_new_release_has_a_login() {
+    let mut world = world_with(&manifest("", "", ""));
+    edit(&mut world, |wanted| {
+        wanted.access.passwords = [("guest".to_owned(), Secret::new(sealed(1).0))].into();
+    });
+    let mut known = definition(&world, DEFAULT);
+    known.code.as_mut().unwrap().manifest = manifest("", "access: {login: people}", "");
+
+    let wanted = known
+        .applied(ApplicationDocument::default(), Unmentioned::Prune)
+        .unwrap();
+    let comparison = run(&mut world, |world| {
+        requests::define(world, DEFAULT, wanted, Operation::Edit)
+    });
+
+    assert_eq!(
+        risks(&comparison),
+        [(Risk::OpensAccess, Part::Access, "web")]
+    );
+    assert!(
+        definition(&world, DEFAULT)
+            .types()
+            .any(|one| one.rules.login)
+    );
+}

@@ -1,0 +1,97 @@
+//! Repeating a change that has failed, and undeleting without a backup.
+
+use common::api::comparison::Difference;
+use common::job::JobState;
+use pacemaker_core::command::{Command, DeleteApplication, DeleteWithoutBackup};
+use pacemaker_core::records::definitions::Definition;
+use pacemaker_core::records::settings::Value;
+
+use super::generators::outside_service;
+use super::{
+    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, end_order, finish, manifest,
+    requests, run, serve_until, world_with,
+};
+use crate::world::{Behaviour, World};
+
+/// A cluster in which a user has deleted an application with data.
+fn world_after(deletion: fn(DeleteApplication) -> Command) -> World {
+    let mut world = world_with(&manifest("keep: [data]", "", ""));
+    let command = deletion(DeleteApplication {
+        application: application(&world, DEFAULT).id,
+    });
+    run(&mut world, |world| Ok(requests::by_user(world, command)));
+    world
+}
+
+#[test]
+fn service_of_a_failed_release_can_be_added_again() {
+    let mut world = world_with(&manifest("", "", ""));
+    let add = |wanted: &mut Definition| wanted.services = vec![outside_service(0)];
+    let command = requests::edit(&world, DEFAULT, add).unwrap();
+    let job = begin(&mut world, &command, Behaviour::FailsToStart);
+    assert_eq!(finish(&mut world, job), JobState::Failed);
+    assert!(definition(&world, DEFAULT).services.is_empty());
+
+    edit(&mut world, add);
+
+    assert_eq!(
+        definition(&world, DEFAULT)
+            .code
+            .unwrap()
+            .spec
+            .services
+            .len(),
+        1
+    );
+}
+
+#[test]
+fn preview_follows_its_original_again_after_a_failed_release() {
+    let mut world = world_with(&manifest("", "", ""));
+    run(&mut world, |world| requests::preview(world));
+    deploy(&mut world, PREVIEW, &manifest("", "", ""));
+    let followed = application(&world, PREVIEW).followed.clone();
+    let value = Value::Plain("debug".to_owned());
+    run(&mut world, |_| {
+        Ok(requests::env(DEFAULT, "LEVEL", Some(value.clone())))
+    });
+    let command = requests::preview(&world).unwrap();
+    let job = begin(&mut world, &command, Behaviour::FailsToStart);
+    assert_eq!(finish(&mut world, job), JobState::Failed);
+    assert_eq!(application(&world, PREVIEW).followed, followed);
+
+    run(&mut world, |world| requests::preview(world));
+
+    assert_eq!(definition(&world, PREVIEW).variables["LEVEL"], value);
+}
+
+#[test]
+fn undelete_can_be_repeated_after_a_failed_restore() {
+    let mut world = world_after(Command::DeleteApplication);
+    let command = requests::undelete(&world, DEFAULT).unwrap();
+    let job = begin(&mut world, &command, Behaviour::Good);
+    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
+    let restore = world.state.wanted_backups().remove(0);
+    end_order(&mut world, restore, Some("the disk is full"));
+    assert_eq!(finish(&mut world, job), JobState::Failed);
+
+    run(&mut world, |world| requests::undelete(world, DEFAULT));
+
+    assert_eq!(definition(&world, DEFAULT).stopped, None);
+    assert!(requests::undelete(&world, DEFAULT).is_err());
+}
+
+#[test]
+fn undelete_warns_only_of_a_service_without_a_backup() {
+    let worlds = [
+        world_after(Command::DeleteApplication),
+        world_after(|delete| Command::DeleteWithoutBackup(DeleteWithoutBackup(delete))),
+    ];
+
+    let [with, without] =
+        worlds.map(|mut world| run(&mut world, |world| requests::undelete(world, DEFAULT)));
+
+    let is_warning = |one: &Difference| one.needs_consent() && one.text.contains("has no backup");
+    assert!(!with.iter().any(is_warning), "{with:#?}");
+    assert!(without.iter().any(is_warning), "{without:#?}");
+}
