@@ -94,6 +94,7 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
     .await?;
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
     ensure!(audit.contains("dropped release 1"), "{audit}");
+    ensure!(audit.contains("deleted application `blog`"), "{audit}");
     dev.pm(&["rollback", "shop"]).await?.success()?;
     ensure!(body(&dev, "shop").await? == "three");
     dev.end_by(Signal::SIGINT).await?;

@@ -49,7 +49,7 @@ commands! {
     applications::expiry { Expire }
     applications::keep { KeepPaths }
     applications::lost { StartEmpty }
-    applications::old_packages { DropVersions }
+    applications::old_packages { DropVersions, ForgetDeleted }
     applications::packages { CommitPackage, ForgetPackages }
     applications::repository { ConnectRepository, WantFetch, #[serde(rename = "NoteFetch")] RecordFetch }
     applications::restart { Restart }

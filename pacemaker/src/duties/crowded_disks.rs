@@ -48,10 +48,10 @@ impl Duty for CrowdedDisks {
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         let excess = self.members.disk_excess().await;
         let now = self.replica.now();
-        let old = self
+        let (old, deleted) = self
             .replica
-            .read(|state| state.versions_to_drop(excess, now));
-        let delay = if old.is_empty() {
+            .read(|state| state.packages_to_drop(excess, now));
+        let delay = if old.is_empty() && deleted.is_empty() {
             POLL_INTERVAL
         } else {
             FREED_WITHIN
@@ -63,6 +63,12 @@ impl Duty for CrowdedDisks {
                 propose_as_platform(&self.proposer, Command::DropVersions(versions)).await
             {
                 tracing::warn!(%application, reason, "could not drop old releases");
+            }
+        }
+        for one in deleted {
+            let command = Command::ForgetDeleted(one);
+            if let Err(reason) = propose_as_platform(&self.proposer, command).await {
+                tracing::warn!(reason, "could not forget a deleted application");
             }
         }
         AttemptOutcome::RetryAfter(delay)

@@ -92,6 +92,7 @@ fn is_essential(command: &Command) -> bool {
         | Command::DrainForShutdown(_)
         | Command::RemoveNode(_)
         | Command::DropVersions(_)
+        | Command::ForgetDeleted(_)
         | Command::DeleteService(_)
         | Command::RemoveServer(_)
         | Command::RecordServices(_)

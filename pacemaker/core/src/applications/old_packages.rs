@@ -1,10 +1,12 @@
-//! Makes room on a crowded disk by dropping the versions with the oldest packages.
+//! Makes room on a crowded disk by dropping the versions with the oldest packages, and then deleted
+//! applications.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
+use common::assignment::PackageReference;
 use common::digest::Digest;
-use common::id::{ApplicationId, VersionNumber};
+use common::id::{ApplicationId, ApplicationName, VersionNumber, WorkspaceId};
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,7 @@ use super::deploy::{is_last_user, is_removable};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection};
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -79,6 +82,38 @@ impl LogCommand for DropVersions {
     }
 }
 
+/// Forgets a deleted application before its week is over, so that its package can go. Its final backups stay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetDeleted {
+    /// Its workspace.
+    pub workspace: WorkspaceId,
+    /// Its name.
+    pub name: ApplicationName,
+    /// The end of its week, which distinguishes it from others of the same name.
+    pub expires: Timestamp,
+}
+
+impl LogCommand for ForgetDeleted {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::fourth("forgetting deleted applications"))
+    }
+
+    fn audit(&self, _: &State) -> Option<AuditMessage> {
+        let text = format!(
+            "forgot the deleted application `{}` to free disk space",
+            self.name
+        );
+        Some(AuditMessage::new(Scope::Workspace(self.workspace), text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let key = (self.workspace, &self.name, self.expires);
+        let all = &mut change.state.deleted;
+        all.retain(|one| (one.workspace, &one.name, one.expires) != key);
+        Ok(Outcome::Done)
+    }
+}
+
 /// True for a stopped version that neither a rollback, a job nor a backup needs.
 fn is_dispensable(application: &Application, version: &Version) -> bool {
     let number = Some(version.number);
@@ -92,25 +127,59 @@ fn is_dispensable(application: &Application, version: &Version) -> bool {
 }
 
 impl State {
-    /// The versions whose packages free about `bytes`, the oldest first. Packages that are about to be deleted anyway
-    /// count as freed.
+    /// The versions whose packages free about `bytes`, the oldest first, and deleted applications if that is not
+    /// enough. Packages that are about to be deleted anyway count as freed.
     #[must_use]
-    pub fn versions_to_drop(&self, bytes: u64, now: Timestamp) -> Vec<DropVersions> {
+    pub fn packages_to_drop(
+        &self,
+        bytes: u64,
+        now: Timestamp,
+    ) -> (Vec<DropVersions>, Vec<ForgetDeleted>) {
         if bytes == 0 || self.protocol < ProtocolVersion::THIRD {
-            return Vec::new();
+            return (Vec::new(), Vec::new());
         }
         let unused = self.unused_packages(now);
         let sizes = unused.iter().filter_map(|digest| self.packages.get(digest));
         let mut freed = sizes.fold(0, |sum: u64, record| sum.saturating_add(record.size));
+        let mut is_needed = |size: u64| {
+            let is_needed = freed < bytes;
+            freed = freed.saturating_add(size);
+            is_needed
+        };
         let mut old: Vec<_> = self.applications.values().flat_map(old_packages).collect();
         old.sort_by_key(|(used, _, _)| *used);
-        let needed = old.into_iter().take_while(|(_, size, _)| {
-            let is_needed = freed < bytes;
-            freed = freed.saturating_add(*size);
-            is_needed
+        let old = old.into_iter().take_while(|(_, size, _)| is_needed(*size));
+        let old = old.map(|(_, _, versions)| versions).collect();
+
+        let versions = self
+            .applications
+            .values()
+            .flat_map(|one| one.versions.values());
+        let shared: BTreeSet<_> = versions
+            .flat_map(Version::packages)
+            .map(|one| &one.digest)
+            .collect();
+        let deleted = self.deleted.iter().filter(|deleted| {
+            let size = total_size(
+                deleted
+                    .packages()
+                    .filter(|one| !shared.contains(&one.digest)),
+            );
+            size >= WORTHWHILE_BYTES && is_needed(size)
         });
-        needed.map(|(_, _, versions)| versions).collect()
+        let deleted = deleted.map(|one| ForgetDeleted {
+            workspace: one.workspace,
+            name: one.name.clone(),
+            expires: one.expires,
+        });
+        (old, deleted.collect())
     }
+}
+
+/// The bytes that packages take, each counted once.
+fn total_size<'a>(packages: impl Iterator<Item = &'a PackageReference>) -> u64 {
+    let sizes: BTreeMap<_, _> = packages.map(|one| (&one.digest, one.size)).collect();
+    sizes.into_values().fold(0, u64::saturating_add)
 }
 
 /// The packages that an application can do without: when each was last deployed, its size, and its versions.
@@ -139,11 +208,7 @@ fn old_packages(application: &Application) -> Vec<(Timestamp, u64, DropVersions)
                 .then_some(versions)
         });
     old.filter_map(|versions| {
-        let packages = versions.iter().flat_map(|version| version.packages());
-        let distinct: BTreeSet<_> = packages.map(|one| (&one.digest, one.size)).collect();
-        let size = distinct
-            .iter()
-            .fold(0, |sum: u64, (_, size)| sum.saturating_add(*size));
+        let size = total_size(versions.iter().flat_map(|version| version.packages()));
         let dropped = DropVersions {
             application: application.id,
             versions: versions.iter().map(|version| version.number).collect(),

@@ -37,7 +37,9 @@ impl State {
                     .all(|version| version.change.as_deref() == Some(UNDELETED))
         };
         if existing.is_some_and(|one| one.current.is_some() && !is_attempt(one)) {
-            return Err(RejectionCode::VersionState.with(format!("`{name}` exists. `pm service show` lists the final backups of an earlier application of this name")));
+            return Err(RejectionCode::VersionState.with(format!(
+                "`{name}` exists. `pm service show` lists the final backups of an earlier application of this name"
+            )));
         }
         let all = self.deleted.iter().filter(|one| one.workspace == id);
         let Some(deleted) = all.clone().rfind(|one| one.name.is_same(name.as_str())) else {
@@ -47,7 +49,9 @@ impl State {
             } else {
                 names.join(", ")
             };
-            return Err(RejectionCode::ApplicationNotFound.with(format!("`{name}` was not deleted in the last week; deleted applications in `{workspace}`: {names}")));
+            return Err(RejectionCode::ApplicationNotFound.with(format!(
+                "`{name}` was not deleted in the last week; deleted applications in `{workspace}`: {names}"
+            )));
         };
         let application = existing
             .cloned()
@@ -60,7 +64,14 @@ impl State {
 
     /// The packages that deleted applications need to come back.
     pub(crate) fn deleted_packages(&self) -> impl Iterator<Item = &PackageReference> {
-        let all = self.deleted.iter().flat_map(|one| &one.definition.code);
+        self.deleted.iter().flat_map(DeletedApplication::packages)
+    }
+}
+
+impl DeletedApplication {
+    /// The packages of its last release.
+    pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
+        let all = self.definition.code.iter();
         all.flat_map(|code| code.package.iter().chain([&code.source]))
             .filter(|package| !package.is_empty())
     }
