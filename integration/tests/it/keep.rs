@@ -138,7 +138,7 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     pm("keep notes db.sqlite3 notes.txt uploads").await?;
 
     assert_eq!(counts(&dev, "/").await?, "0 1 1");
-    let swap = "cp /data/kept/.pm-not-carried-*/instances/*/db.sqlite3 /data/kept; rm uploads/1";
+    let swap = "cp /data/kept/.pm-not-carried-*/instances/1/db.sqlite3 /data/kept; rm uploads/1";
     dev.pm(&["run", "notes", "--", "sh", "-ec", swap])
         .await?
         .success()?;

@@ -116,7 +116,13 @@ async fn node_with_files(api: &Api, id: ApplicationId, paths: &[KeptPath]) -> Op
     let (nodes, running) = api.read(|state| {
         let application = state.applications().get(&id)?;
         let mut nodes = state.nodes();
-        let running = state.nodes_of_writers(application);
+        let instances = application
+            .current_version()
+            .into_iter()
+            .flat_map(|one| &one.instances);
+        let running: Vec<_> = instances
+            .filter_map(|id| Some(state.instances().get(id)?.node))
+            .collect();
         nodes.retain(|node| running.contains(&node.id) || !state.is_silent(node.id));
         let has_choice = nodes.len() > 1 && !application.has_files;
         (has_choice && state.protocol() >= ProtocolVersion::FOURTH).then_some((nodes, running))

@@ -11,6 +11,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::{Path, PathBuf};
 
 use common::application::keep::KeptPath;
+use common::assignment::DISK_RESERVE_BYTES;
 use common::id::{ApplicationId, InstanceId, InstanceTypeName};
 use host::{create_private_directory, remove_if_present, set_owner};
 use logs::StoredLog;
@@ -18,9 +19,10 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::record::KeepRecord;
-use super::retained::RetainedInstance;
+use super::retained::{RECOVERIES, RetainedInstance};
 use super::written::{changes, is_one_of, strip_sidecar_suffix};
 use crate::machine::directories::{Directories, WorkDirectory};
+use crate::process::shim::{ExitRecord, ProcessRecord};
 use crate::sandbox::{descriptor_path, open_below};
 
 /// Files that mark the directory of PostgreSQL, MySQL, MongoDB or LevelDB. A mix of two such directories is corrupt.
@@ -72,6 +74,14 @@ impl FileWriter {
         Ok(writers.collect())
     }
 
+    fn may_write(&self) -> bool {
+        let run = self.directory.run();
+        matches!(
+            (ProcessRecord::read(&run), ExitRecord::read(&run)),
+            (Ok(Some(_)), Ok(None))
+        )
+    }
+
     /// Its changes at a path that have not been carried over. Blocks.
     pub(crate) fn changes_at(&self, path: &KeptPath) -> Vec<(PathBuf, Metadata)> {
         if self.directory.has_image() != path.is_in_image() {
@@ -103,6 +113,7 @@ impl Recovery {
     pub(crate) fn begin(store: &Path, user: Option<u32>) -> io::Result<Self> {
         let root = store.with_file_name("@filling");
         remove_if_present(&root)?;
+        *RECOVERIES.lock() += 1;
         Ok(Self {
             root,
             user,
@@ -137,6 +148,8 @@ impl Recovery {
             let times = entries.iter().map(|(_, one)| one.modified().ok());
             Reverse((writer.is_current, times.max()))
         });
+        let entries = all.iter().flat_map(|(_, entries)| entries);
+        self.check_space(entries.fold(0, |sum, (_, one)| one.len().saturating_add(sum)))?;
         let mut taken: BTreeSet<PathBuf> = BTreeSet::new();
         for (writer, entries) in all {
             let markers = entries.iter().filter(|(entry, metadata)| {
@@ -162,10 +175,26 @@ impl Recovery {
                     };
                     self.copy(&source, entry, &target)?;
                 }
-                self.carried.push((writer.directory.clone(), path.clone()));
+                // The files of one that may still write stay, in case this copy is torn.
+                if writer.is_current || !writer.may_write() {
+                    self.carried.push((writer.directory.clone(), path.clone()));
+                }
             }
             let files = entries.iter().filter(|(_, metadata)| !metadata.is_dir());
             taken.extend(files.map(|(entry, _)| unit_of(entry)));
+        }
+        Ok(())
+    }
+
+    /// Sparse files and hard links grow in a copy, and the heart has no quota.
+    fn check_space(&self, needed: u64) -> io::Result<()> {
+        let free = self
+            .root
+            .parent()
+            .and_then(host::free_bytes)
+            .unwrap_or(u64::MAX);
+        if needed > free.saturating_sub(DISK_RESERVE_BYTES) {
+            return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())
     }
@@ -200,6 +229,7 @@ impl Recovery {
 
 impl Drop for Recovery {
     fn drop(&mut self) {
+        *RECOVERIES.lock() -= 1;
         if let Err(error) = remove_if_present(&self.root) {
             tracing::warn!(path = %self.root.display(), %error, "could not remove a copy of written files");
         }

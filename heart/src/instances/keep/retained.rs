@@ -28,6 +28,9 @@ const INSTANCES_MAX: usize = 1000;
 /// The time between two checks of these limits, as for logs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The number of recoveries in progress. Nothing expires meanwhile, because they would commit a part of the files.
+pub(super) static RECOVERIES: Mutex<usize> = Mutex::new(0);
+
 /// The record of a removed instance whose files are retained.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RetainedInstance {
@@ -98,8 +101,7 @@ pub(crate) async fn enforce_limits(directories: Directories, shutdown: Cancellat
 /// Removes the files of `deleted` applications and those beyond the limits, and frees `missing_bytes` if the retained
 /// files are enough for that. Blocks.
 pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missing_bytes: u64) {
-    static LOCK: Mutex<()> = Mutex::new(());
-    let _guard = LOCK.lock();
+    let recoveries = RECOVERIES.lock();
     let remove = |directory: &WorkDirectory| {
         // The record goes first, so that a partly removed directory is never carried over.
         let removed = remove_if_present(&directory.retention_record())
@@ -120,6 +122,9 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
                     .is_some_and(|code| code != libc::ENOENT) => {}
             Ok(_) | Err(_) => remove(&directory),
         }
+    }
+    if *recoveries > 0 {
+        return;
     }
     let retained = all.iter().map(|(_, record)| record.bytes).sum();
     let disk = host::used_bytes(directories.root()).zip(host::free_bytes(directories.root()));

@@ -51,7 +51,7 @@ const DISPOSABLE: [&str; 23] = [
 const DISPOSABLE_FILES: [&str; 6] = ["pyc", "log", "pid", "lock", "tmp", "cache"];
 
 /// Directories that compilers, bundlers and Django's `collectstatic` fill.
-const BUILD_OUTPUT: [&str; 11] = [
+const BUILD_OUTPUT: [&str; 10] = [
     "_build",
     "_site",
     "admin/css",
@@ -59,7 +59,6 @@ const BUILD_OUTPUT: [&str; 11] = [
     "admin/js",
     "build",
     "dist",
-    "public/assets",
     "static/rest_framework",
     "staticfiles",
     ".output",
@@ -298,7 +297,7 @@ fn is_generated(file: &Path) -> bool {
         let is_database = SQLITE_EXTENSIONS
             .iter()
             .any(|one| owner.to_string_lossy().ends_with(one));
-        is_code || !(is_database || is_below(&["data", "upload", "uploads"]))
+        is_code || !(is_database || is_below(&["data", "files", "upload", "uploads"]))
     } else {
         is_code && !is_below(&DATA_DIRECTORIES)
     }
@@ -354,6 +353,7 @@ mod tests {
             "dist/a.db-wal",
             "uploads/a.js",
             "db.json",
+            "public/assets/avatars/1.jpg",
         ] {
             assert!(!is_generated(Path::new(file)), "{file}");
         }
