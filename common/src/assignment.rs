@@ -570,5 +570,18 @@ pub struct RouterReport {
     pub protocol: ProtocolVersion,
     /// The instances whose requests have recently failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub troubles: Vec<crate::api::conditions::InstanceTrouble>,
+    pub troubles: Vec<InstanceTrouble>,
+}
+
+/// A router's report about an instance whose requests have recently failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct InstanceTrouble {
+    /// The instance.
+    pub instance: InstanceId,
+    /// The time for which it has had requests, but answered none.
+    pub silent_for: Span,
+    /// The requests in that time that timed out, were given up, or still wait.
+    pub unanswered: u64,
+    /// The paths of its last `GET` requests that failed, without their queries.
+    pub failed_paths: Vec<String>,
 }

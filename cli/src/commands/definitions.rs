@@ -62,8 +62,10 @@ pub(crate) async fn export(connection: &Connection, arguments: &ExportArguments)
 pub(crate) async fn apply(connection: &Connection, arguments: &ApplyArguments) -> CommandResult {
     let action = format!("apply {}", arguments.file.display());
     let document = serde_saphyr::from_str(&text_file::read_page(&arguments.file)?);
-    let document =
-        document.map_err(|error| CommandError::new(code::FILE, &action, error.to_string()))?;
+    let document = document.map_err(|error| {
+        let reason = error.to_string();
+        CommandError::new(code::FILE, &action, reason.trim_start_matches("error: "))
+    })?;
     let request = ApplyRequest {
         workspace: connection.workspace.clone(),
         document,

@@ -62,7 +62,10 @@ pub(crate) async fn run(connection: &Connection, arguments: &DeleteArguments) ->
         .await?;
     finish(connection, &started, &action, *detach).await?;
     if application.current.is_some() {
-        connection.inform(&format!("`pm app undelete {}` brings it back within a week, with its settings and the data of its last backups.", typed_application(&application)));
+        connection.inform(&format!(
+            "`pm app undelete {}` brings it back within a week, with its settings and the data of its last backups.",
+            typed_application(&application)
+        ));
     }
     Ok(())
 }

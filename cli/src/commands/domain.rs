@@ -134,7 +134,10 @@ async fn add(
         && let Ok(domains) = connection.get(&LIST, view.id, "list the domains").await
         && domains.iter().all(|one| one.name != target.as_str())
     {
-        connection.inform(&format!("warning: `{target}` is not a domain of `{application}`; unless it is served elsewhere, visitors get an error until you run `pm domain add {} {target}`", typed_application(&view)));
+        connection.inform(&format!(
+            "warning: `{target}` is not a domain of `{application}`; unless it is served elsewhere, visitors get an error until you run `pm domain add {} {target}`",
+            typed_application(&view)
+        ));
     }
     // The domain is kept, wherever it leads now.
     let checked = check(connection, application, domain).await;

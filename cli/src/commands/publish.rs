@@ -102,6 +102,10 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
     }
     follow(destination, started.job, &action).await?;
     origin.print(&destination.application(name).await?, |target| {
- let typed = typed_application(&source);
- format!("Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm app delete {typed}`. Its workers and crons are stopped, until `pm start {typed}`.\n{}", target.urls.join("\n")) })
+        let typed = typed_application(&source);
+        format!(
+            "Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm app delete {typed}`. Its workers and crons are stopped, until `pm start {typed}`.\n{}",
+            target.urls.join("\n")
+        )
+    })
 }

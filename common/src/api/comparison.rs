@@ -75,7 +75,7 @@ impl fmt::Display for Part {
             Self::Code => "code",
             Self::Image => "image of",
             Self::Override => "override",
-            Self::Process => "setup",
+            Self::Process => "key",
             Self::Variable => "variable",
             Self::InheritedVariable => "manifest or workspace variable",
             Self::Service => "service",

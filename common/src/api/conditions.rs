@@ -5,7 +5,6 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::id::InstanceId;
 use crate::time::Span;
 
 /// The route of a heart that requests a page from an instance: [`PageRequest`], [`PageResponse`].
@@ -80,19 +79,6 @@ impl fmt::Display for ConditionView {
         let colon = if self.reason.is_empty() { "" } else { ": " };
         write!(f, "{}{colon}{}", self.state, self.reason)
     }
-}
-
-/// A router's report about an instance whose requests have recently failed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct InstanceTrouble {
-    /// The instance.
-    pub instance: InstanceId,
-    /// The time for which it has had requests, but answered none.
-    pub silent_for: Span,
-    /// The requests in that time that timed out, were given up, or still wait.
-    pub unanswered: u64,
-    /// The paths of its last `GET` requests that failed, without their queries.
-    pub failed_paths: Vec<String>,
 }
 
 /// A request for a page of an instance.

@@ -12,8 +12,8 @@ mod hung;
 pub(crate) mod pages;
 pub(crate) mod watch;
 
-use common::api::conditions::InstanceTrouble;
 use common::application::InstanceTypeSpec;
+use common::assignment::InstanceTrouble;
 use common::id::InstanceTypeName;
 use common::node::Node;
 use common::routing_table::Backend;

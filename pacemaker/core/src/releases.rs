@@ -9,4 +9,4 @@ mod settings;
 mod untouched;
 
 pub use self::change::SettingChanges;
-pub(crate) use self::settings::{add_to, check as check_settings};
+pub(crate) use self::settings::add_to;

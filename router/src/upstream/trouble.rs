@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use common::api::conditions::InstanceTrouble;
+use common::assignment::InstanceTrouble;
 use common::id::InstanceId;
 use common::time::Span;
 use parking_lot::Mutex;

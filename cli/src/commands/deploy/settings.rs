@@ -43,7 +43,9 @@ pub(super) async fn import(
         .await
         .join(" ");
     if !differing.is_empty() {
-        connection.inform(&format!("notice: `.env` differs from the settings, which stay as they are: {differing}; `pm env set {typed} NAME` changes one"));
+        connection.inform(&format!(
+            "notice: `.env` differs from the settings, which stay as they are: {differing}; `pm env set {typed} NAME` changes one"
+        ));
     }
     let values = wanted.values.iter().filter(|((_, name), _)| is_new(&name));
     let mut missing: Vec<&str> = wanted

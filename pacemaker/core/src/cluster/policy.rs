@@ -117,7 +117,7 @@ impl ChangeWorkspace {
         all.extend(secrets.iter().filter_map(|(name, value)| {
             Some((name.clone(), Sealed(value.as_ref()?.reveal().to_owned())))
         }));
-        crate::releases::check_settings(&Settings {
+        crate::records::settings::check_settings(&Settings {
             all: all
                 .iter()
                 .map(|(name, sealed)| (name.clone(), Value::Secret(sealed.clone())))

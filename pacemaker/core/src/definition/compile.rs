@@ -109,10 +109,10 @@ impl State {
             })
             .sum();
         (dropped > 0 && found.policy.forbids_domains).then(|| Notice {
-        line: 1,
-        path: HOSTNAMES_KEY.to_owned(),
-        message: format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out"),
-    })
+            line: 1,
+            path: HOSTNAMES_KEY.to_owned(),
+            message: format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out"),
+        })
     }
 }
 

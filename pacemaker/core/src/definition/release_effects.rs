@@ -143,13 +143,21 @@ impl ReleaseChange<'_> {
             }
         }
         writers.retain(|node| Some(*node) != application.data_node);
-        let mut texts: Vec<_> = writers.iter().map(|node| format!("only the files on one node are carried over, not those on node {node}: `pm app exec` can copy them first")).collect();
+        let mut texts: Vec<_> = writers
+            .iter()
+            .map(|node| format!("only the files on one node are carried over, not those on node {node}: `pm app exec` can copy them first"))
+            .collect();
         if !left.is_empty() {
             let (sizes, paths): (Vec<_>, Vec<_>) = left
                 .iter()
                 .map(|(path, bytes)| (format!("{} to `{path}`", ByteSize(*bytes)), argument(path)))
                 .unzip();
-            texts.push(format!("the instances have written {}, which the new ones do not get: `pm keep {} {}` keeps these files, also within a week afterwards", sizes.join(", "), state.typed(application.id), paths.join(" ")));
+            texts.push(format!(
+                "the instances have written {}, which the new ones do not get: `pm keep {} {}` keeps these files, also within a week afterwards",
+                sizes.join(", "),
+                state.typed(application.id),
+                paths.join(" ")
+            ));
         }
         texts
             .into_iter()

@@ -265,7 +265,9 @@ impl Transition<'_> {
                     TransferStage::BackingUp
                 }
                 TransferStage::Deploying | TransferStage::Waiting | TransferStage::BackingUp => {
-                    self.state.check_order_ended(from, &service)?;
+                    if from != id {
+                        self.state.check_order_ended(from, &service)?;
+                    }
                     let backup = self
                         .state
                         .backup_for(from, &service, reason)

@@ -18,8 +18,8 @@ use crate::records::definitions::{Definition, DefinitionUndo, Variables};
 use crate::records::notifications::Subscription;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::Value;
+use crate::records::settings::check_settings;
 use crate::records::users::Scope;
-use crate::releases::check_settings;
 use crate::state::State;
 use crate::transition::Transition;
 

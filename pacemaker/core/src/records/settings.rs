@@ -1,6 +1,9 @@
 //! The values of settings.
 
+use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES};
 use serde::{Deserialize, Serialize};
+
+use super::outcome::{Rejection, RejectionCode};
 
 /// An encrypted secret in the state. Only pacemakers can open it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -25,4 +28,22 @@ pub struct Registry {
     pub username: Option<String>,
     /// A [`RegistryAccess`](common::application::image::RegistryAccess) as JSON, sealed under the name of its variable.
     pub access: Sealed,
+}
+
+/// Refuses more settings than an application may have.
+pub(crate) fn check_settings(settings: &Settings<Value>) -> Result<(), Rejection> {
+    let count = settings.iter().count();
+    let bytes = settings.iter().map(|(_, _, value)| match value {
+        Value::Plain(text) => text.len(),
+        // A sealed text has two digits for each byte, plus a constant.
+        Value::Secret(Sealed(text)) => text.len().div_ceil(2),
+    });
+    let bytes = bytes.fold(0, usize::saturating_add);
+    if count > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
+        return Err(RejectionCode::LimitExceeded.with(format!(
+                "an application can have at most {SETTINGS_MAX} settings, with {VALUES_MAX_BYTES} bytes in total"
+            ),
+        ));
+    }
+    Ok(())
 }

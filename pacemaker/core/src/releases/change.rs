@@ -7,14 +7,13 @@ use common::job::JobKind;
 use common::settings::{Settings, VariableName};
 use serde::{Deserialize, Serialize};
 
-use super::settings::check;
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
 use crate::limits::{APPLICATIONS_MAX, MESSAGE_MAX_BYTES};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
-use crate::records::settings::Value;
+use crate::records::settings::{Value, check_settings};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -52,7 +51,7 @@ impl LogCommand for ChangeSettings {
         let known = state.application_by_name(workspace, &self.application);
         let mut settings = known.map_or_else(Settings::default, |known| known.settings().clone());
         self.apply_to(&mut settings);
-        check(&settings)?;
+        check_settings(&settings)?;
         let Some(application) = known else {
             if state.applications.len() >= APPLICATIONS_MAX {
                 return Err(RejectionCode::LimitExceeded.with(format!(

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::InstanceTypeName;
-use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES};
+use common::settings::Settings;
 
-use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::{Sealed, Value};
 
 impl Value {
@@ -37,22 +36,4 @@ pub(crate) fn add_to(
         environment.insert(name, value.text().to_owned());
     }
     secrets
-}
-
-/// Refuses more settings than an application may have.
-pub(crate) fn check(settings: &Settings<Value>) -> Result<(), Rejection> {
-    let count = settings.iter().count();
-    let bytes = settings.iter().map(|(_, _, value)| match value {
-        Value::Plain(text) => text.len(),
-        // A sealed text has two digits for each byte, plus a constant.
-        Value::Secret(Sealed(text)) => text.len().div_ceil(2),
-    });
-    let bytes = bytes.fold(0, usize::saturating_add);
-    if count > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
-        return Err(RejectionCode::LimitExceeded.with(format!(
-                "an application can have at most {SETTINGS_MAX} settings, with {VALUES_MAX_BYTES} bytes in total"
-            ),
-        ));
-    }
-    Ok(())
 }

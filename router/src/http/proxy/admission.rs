@@ -224,6 +224,7 @@ fn authenticate(
     if is_limited {
         // The password is not checked, but a session or an open path still admits the visitor.
         visitor.authorization = None;
+        prepared.outgoing.headers.remove(AUTHORIZATION);
         visit.limited_name = name;
     } else if let Some(name) = name {
         for guard in guards.iter().filter(|guard| !guard.passwords.is_empty()) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use common::rules::is_default;
+use common::rules::Restrictions;
 use http::header::{
     CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, SET_COOKIE,
     STRICT_TRANSPORT_SECURITY,
@@ -120,7 +120,15 @@ impl Visit {
                 .entry(STRICT_TRANSPORT_SECURITY)
                 .or_insert_with(|| hsts.clone());
         }
-        if !self.visitor.new_cookies.is_empty() || !is_default(&rules.spec.restrictions) {
+        // Blocking an address does not make a site private.
+        let Restrictions {
+            networks,
+            guards,
+            maintenance,
+            ..
+        } = &rules.spec.restrictions;
+        let is_public = networks.is_empty() && guards.is_empty() && maintenance.is_empty();
+        if !self.visitor.new_cookies.is_empty() || !is_public {
             caching::make_private(headers);
         }
         for cookie in self.visitor.new_cookies {

@@ -110,11 +110,15 @@ impl State {
                 .as_ref()
                 .and_then(|link| self.linked_route(link, &stored.application_name))
             {
+                let mut target = target.clone();
+                if self.protocol < ProtocolVersion::FOURTH {
+                    target.rules.redirects.clear();
+                }
                 mount(
                     &mut route,
                     prefix,
                     path.rules.strip.as_deref().unwrap_or_default(),
-                    target.clone(),
+                    target,
                 );
             }
         }

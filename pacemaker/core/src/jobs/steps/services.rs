@@ -108,12 +108,8 @@ impl StepLogic for CopyData {
                 Some((TransferStage::Restoring, service)) => {
                     format!("`{service}` is being restored")
                 }
-                Some(_) => {
-                    "the original is stopping".to_owned()
-                }
-                None => {
-                    "the instances are starting, or the original's jobs, commands and crons must end first".to_owned()
-                }
+                Some(_) => "the original is stopping".to_owned(),
+                None => "the instances are starting, or the original's jobs, commands and crons must end first".to_owned(),
             },
         ]
     }
