@@ -156,3 +156,40 @@ async fn wait_for_failing(dev: &DevProcess, command: &[&str], subject: &str) -> 
     };
     eventually(&format!("{command:?} shows failing requests"), poll).await
 }
+
+#[tokio::test]
+async fn recognized_uploads_overlap_and_can_be_exempted_from_a_password() -> Result<()> {
+    let (dev, project) = (DevProcess::start().await?, tempfile::tempdir()?);
+    let wiki = project.path().join("wiki");
+    for directory in ["includes", "images"] {
+        std::fs::create_dir_all(wiki.join(directory))?;
+    }
+    for (file, text) in [
+        ("Procfile", "web: python3 -m http.server $PORT"),
+        ("includes/WebStart.php", ""),
+        ("images/logo", ""),
+    ] {
+        std::fs::write(wiki.join(file), text)?;
+    }
+
+    let output = pm_line(&dev, &format!("deploy {}", wiki.display())).await?;
+
+    let printed = output.stdout + &output.stderr;
+    ensure!(printed.contains("use the files at once"), "{printed}");
+    for (change, status) in [
+        ("password wiki customer <<< four green words", 401),
+        ("open wiki /images", 200),
+        ("block wiki 127.0.0.1", 403),
+        ("block wiki 127.0.0.1 --remove", 200),
+        ("open wiki /images --remove", 401),
+    ] {
+        pm_line(&dev, &format!("route access {change}")).await?;
+        eventually(change, || async {
+            let response = dev.get(&DevProcess::host("wiki"), "/images/logo").await;
+            (response.ok()?.status == status).then_some(())
+        })
+        .await?;
+    }
+    dev.mark_passed();
+    Ok(())
+}

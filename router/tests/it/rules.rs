@@ -146,6 +146,9 @@ async fn wrong_passwords_do_not_lock_out_a_colleague() {
 
     assert_eq!(site.send("GET /", &basic("anna:right")).await.status, 429);
     assert_eq!(site.send("GET /", &basic("bob:right")).await.status, 200);
+    let open = site.send("GET /hooks", &basic("anna:right")).await;
+    let seen = String::from_utf8(open.body).unwrap();
+    assert!(open.status == 200 && !seen.contains("Basic"), "{seen}");
 }
 
 #[tokio::test]
@@ -156,7 +159,9 @@ async fn only_blocked_addresses_are_refused() {
         let blocked = vec![address.parse().unwrap()];
         site.publish(|route| route.rules.restrictions.blocked = blocked)
             .await;
-        assert_eq!(site.send("GET /", "").await.status, status);
+        let response = site.send("GET /", "").await;
+        assert_eq!(response.status, status);
+        assert!(status == 403 || response.header("cache-control").is_none());
     }
 }
 
