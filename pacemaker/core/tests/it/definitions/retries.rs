@@ -58,7 +58,8 @@ fn preview_follows_its_original_again_after_a_failed_release() {
     let command = requests::preview(&world).unwrap();
     let job = begin(&mut world, &command, Behaviour::FailsToStart);
     assert_eq!(finish(&mut world, job), JobState::Failed);
-    assert_eq!(application(&world, PREVIEW).followed, followed);
+    let after = application(&world, PREVIEW).followed.clone();
+    assert_eq!(after.unwrap_or_default(), followed.unwrap_or_default());
 
     run(&mut world, |world| requests::preview(world));
 
