@@ -320,3 +320,46 @@ async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
         .await?;
     shop.finish().await
 }
+
+#[tokio::test]
+async fn soak_rows_and_standby_survive_stopping_deleting_and_publishing() -> Result<()> {
+    let shop = Shop::start(true).await?;
+    let pm = async |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        shop.pm(&words).await.context(line.to_owned())
+    };
+    shop.sql("CREATE TABLE answers AS SELECT 42").await?;
+
+    for (change, undo) in [
+        ("stop shop", "start shop"),
+        ("delete shop --yes", "undelete shop"),
+    ] {
+        pm(change).await?;
+        pm(undo).await?;
+        shop.synced_pair().await?;
+        shop.counts().await?;
+        assert_eq!(shop.sql("TABLE answers").await?, "42", "{undo}");
+    }
+    pm("workspace create live").await?;
+    pm("publish shop --to live --yes").await?;
+
+    let query = "psql \"$DATABASE_URL\" -qAtc 'TABLE answers'";
+    let run = [
+        "--workspace",
+        "live",
+        "run",
+        "shop",
+        "--",
+        "sh",
+        "-c",
+        query,
+    ];
+    assert_eq!(shop.pm(&run).await?.trim(), "42");
+    eventually("the copy has a standby", || async {
+        let shown = pm("--workspace live service show shop").await.ok()?;
+        shown.find("is in sync")
+    })
+    .await?;
+    shop.cluster.mark_passed();
+    Ok(())
+}
