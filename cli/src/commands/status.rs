@@ -92,7 +92,7 @@ fn state(view: &ApplicationView) -> Option<String> {
     }
 }
 
-/// What is stopped on purpose.
+/// Describes the parts that were stopped on purpose.
 fn stopped(view: &ApplicationView) -> Option<&'static str> {
     Some(match view.stopped.as_ref()? {
         Stopped::All => "stopped",

@@ -27,7 +27,7 @@ use crate::records::instances::Instance;
 use crate::state::State;
 
 pub use self::hung::restart_delay;
-pub use self::pages::{DuePages, PagePair, patience};
+pub use self::pages::{DuePages, PagePair, grace_period};
 
 const FEATURE: Feature = Feature::fourth("comparing releases, and the state of requests");
 

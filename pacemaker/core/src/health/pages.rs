@@ -21,7 +21,7 @@ use crate::transition::Transition;
 
 /// The time in which an error page must turn into a working one. Until `start_timeout`, a release may say that it is
 /// warming up, with 502 to 504 or by not responding.
-const ERROR_PATIENCE: Span = Span::seconds(8);
+const ERROR_GRACE_PERIOD: Span = Span::seconds(8);
 
 /// The limit for warming up while visitors wait. Routers hold them for 30 seconds, in which the old release must be back.
 const HANDOVER_PATIENCE: Span = Span::seconds(15);
@@ -50,12 +50,12 @@ pub struct PagePair {
 
 /// The time for which a new release may give this response; none if it is acceptable.
 #[must_use]
-pub fn patience(response: &PageResponse, warm_up: Span) -> Option<Span> {
+pub fn grace_period(response: &PageResponse, warm_up: Span) -> Option<Span> {
     match response.status {
         // A release may begin to ask for a password, or to limit requests.
         Some(..=399 | 401 | 429) => None,
         Some(502..=504) | None => Some(warm_up),
-        Some(_) => Some(ERROR_PATIENCE),
+        Some(_) => Some(ERROR_GRACE_PERIOD),
     }
 }
 

@@ -7,7 +7,7 @@ use common::id::{InstanceTypeName, JobId};
 use futures_util::future::join_all;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordPages};
-use pacemaker_core::health::{DuePages, PagePair, PageSource, patience};
+use pacemaker_core::health::{DuePages, PagePair, PageSource, grace_period};
 use tokio::time::Instant;
 
 use super::Examiner;
@@ -89,7 +89,7 @@ impl PageChecks {
             ticker.tick().await;
             // A process that the request has crashed cannot be asked again.
             let response: PageResponse = self.0.get(new, "/").await.or(last)?;
-            let limit = patience(&response, pair.warm_up)?;
+            let limit = grace_period(&response, pair.warm_up)?;
             if let Some(old) = &pair.old {
                 self.working_type(old).await?;
             }
