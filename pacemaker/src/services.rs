@@ -9,6 +9,7 @@ mod beside;
 mod bucket;
 mod cleanup;
 mod filesystem;
+mod mongodb;
 mod mysql;
 mod parameters;
 mod postgres;
@@ -32,6 +33,7 @@ use common::api::standby::DatabaseActivity;
 use common::application::ServiceSpec;
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
+use common::manifest::service::runs_in_image;
 use common::secret::{Hidden, Secret};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
@@ -45,6 +47,7 @@ use crate::context::ClusterContext;
 use crate::services::servers::ManagedService;
 
 pub(crate) use self::beside::{SideDatabase, Swap};
+pub(crate) use self::mongodb::SHELL as MONGODB_SHELL;
 pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::ServiceDuty;
 pub(crate) use self::servers::password;
@@ -57,6 +60,7 @@ const PROVIDERS: &[&dyn Provider] = &[
     &postgres::Postgres,
     &mysql::Mysql,
     &redis::Redis,
+    &mongodb::Mongodb,
     &bucket::Bucket,
     &program::Program,
 ];
@@ -327,6 +331,8 @@ fn request_for(
     let source = replica.read(|state| state.source_of(application.id, service));
     let is_managed = matches!(source, Source::Own(_));
     let offer = match source {
+        // Its files are copied without its help.
+        Source::Own(kind) if runs_in_image(kind.shared) => managed.running(kind).ok(),
         Source::Own(kind) => {
             let unreachable =
                 |_| io::Error::new(io::ErrorKind::NotConnected, "its server is not running");

@@ -59,13 +59,20 @@ impl Database {
     }
 
     pub(super) fn run(&self, task: ClientTask) -> Result<(), ToolError> {
+        let title = self.kind.title;
+        let runs_in_image = self.kind.client.shell.is_empty();
         match task {
+            ClientTask::Shell if runs_in_image => Err(failed(format!(
+                "the shell of a {title} runs beside its server"
+            ))
+            .next("run `pm service shell` for the application that the service belongs to")),
             ClientTask::Shell => Err(self.exec(self.command(self.kind.client.shell))),
             ClientTask::Url => self.print_url(),
             ClientTask::Connect => self.connect(),
+            _ if runs_in_image => Err(failed(format!("a {title} has no export or import"))
+                .next("use `pm service backup`, or your own tools through `pm service tunnel`")),
             _ if !self.supports(task) => Err(failed(format!(
-                "applications may not read all data of a {}: run `pm service export` or `import` outside",
-                self.kind.title
+                "applications may not read all data of a {title}: run `pm service export` or `import` outside"
             ))),
             ClientTask::Load
             | ClientTask::Swap

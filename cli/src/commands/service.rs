@@ -54,8 +54,8 @@ pub(crate) enum ServiceVerb {
     },
     /// Show a service: its provider, its size, its standby, its sessions and its backups.
     Show(ServiceTarget),
-    /// Open the shell of a database (psql, mysql, redis-cli) with the application's credentials, or a shell in a
-    /// directory.
+    /// Open the shell of a database (psql, mysql, redis-cli, mongosh) with the application's credentials, or a shell
+    /// in a directory.
     ///
     /// The name of a copy that `pm service restore --into` has made opens that copy.
     Shell(ServiceTarget),

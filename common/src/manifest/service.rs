@@ -2,14 +2,17 @@
 //!
 //! Each kind of database has a file here, a provider in `pacemaker/src/services` and a row in `docs/reference/manifest.md`.
 
+mod mongodb;
 mod mysql;
 mod postgres;
 mod redis;
 
 use crate::application::StopSignal;
 use crate::id::ServiceName;
+use crate::manifest::runtime::IMAGE;
 use crate::manifest::shape::{KnownPlugin, Parameters, Table};
 
+pub use self::mongodb::MONGODB;
 pub use self::mysql::MYSQL;
 pub use self::postgres::POSTGRES;
 pub use self::redis::REDIS;
@@ -31,7 +34,7 @@ pub const PROGRAM: &str = "paasmaker.service.program";
 /// The account that creates other accounts on managed servers.
 pub const ADMINISTRATOR: &str = "paasmaker";
 
-/// A kind of service that administrators can offer.
+/// A kind of service that needs a server.
 #[derive(Debug)]
 pub struct ServiceKind {
     /// Its name in manifests.
@@ -87,7 +90,7 @@ pub struct ClientPrograms {
     pub variables: &'static [(&'static str, &'static str)],
     /// Makes arguments for what some of them do not read from variables.
     pub arguments: fn(CredentialText<'_>) -> Vec<String>,
-    /// Opens a shell.
+    /// Opens a shell. Empty if that runs in the image of the server.
     pub shell: &'static [&'static str],
     /// Executes a query and prints one row per line; the last word is the option for the query.
     pub query: &'static [&'static str],
@@ -112,11 +115,11 @@ pub struct Server {
     pub managed: &'static str,
     /// The service that gets its own server if no administrator offers one.
     pub shared: &'static str,
-    /// The runtime that nodes report if they can run the server. Manifests cannot name it.
+    /// The runtime that nodes report if they can run the server: that of images, or one that manifests cannot name.
     pub runtime: &'static str,
     /// The server's name for users.
     pub title: &'static str,
-    /// Its package on Debian.
+    /// Its package on Debian; empty if it runs from an image.
     pub package: &'static str,
     /// The account that creates other accounts.
     pub administrator: &'static str,
@@ -145,11 +148,12 @@ impl Server {
     }
 }
 
-/// The kinds of services that administrators can offer.
-pub static KINDS: [ServiceKind; 5] = [
+/// The kinds of services that need a server. Administrators can offer all but those that [run in an image](runs_in_image).
+pub static KINDS: [ServiceKind; 6] = [
     postgres::KIND,
     mysql::KIND,
     redis::KIND,
+    mongodb::KIND,
     ServiceKind {
         plugin: BUCKET,
         port: 443,
@@ -236,6 +240,12 @@ pub fn servers() -> impl Iterator<Item = &'static Server> {
 #[must_use]
 pub fn server(plugin: &str) -> Option<&'static Server> {
     servers().find(|server| server.managed == plugin || server.shared == plugin)
+}
+
+/// True for a service whose managed server runs from an image.
+#[must_use]
+pub fn runs_in_image(plugin: &str) -> bool {
+    server(plugin).is_some_and(|server| server.runtime == IMAGE)
 }
 
 #[cfg(test)]

@@ -169,7 +169,12 @@ impl Shared {
         directory: &WorkDirectory,
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
-        let lease = self.packages.ensure(&assigned.source, cancelled).await?;
+        // A managed server has no source, only an image.
+        let lease = if assigned.source.is_empty() {
+            None
+        } else {
+            Some(self.packages.ensure(&assigned.source, cancelled).await?)
+        };
         let target = directory.code();
         let directory = directory.clone();
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
@@ -186,6 +191,10 @@ impl Shared {
         })
         .await?;
         tokio::task::spawn_blocking(move || {
+            let Some(lease) = lease else {
+                return std::fs::create_dir_all(&target)
+                    .map_err(|error| failure_of(FailureCode::Disk, &error));
+            };
             lease.save_config(image.as_ref(), &directory)?;
             lease.lay_out(image.as_ref(), &target, &subject, owner)
         })

@@ -16,10 +16,13 @@ const VERB: &str = "server";
 #[must_use]
 pub fn is_managed_server(run_directory: &Path) -> bool {
     StoredSpecification::read(run_directory).is_ok_and(|stored| {
-        matches!(
-            stored.specification.arguments.as_slice(),
-            [_, verb, runtime, ..] if verb == VERB && runtime.starts_with("paasmaker.server.")
-        )
+        let name = match stored.specification.arguments.as_slice() {
+            [_, verb, runtime, ..] if verb == VERB => runtime,
+            // A server in an image is started by a script with such a name.
+            [_, option, _, name] if option == "-c" => name,
+            _ => return false,
+        };
+        name.starts_with("paasmaker.server.")
     })
 }
 

@@ -23,6 +23,7 @@ mod data_jobs;
 mod data_risks;
 mod failing;
 pub(crate) mod final_backups;
+mod image_servers;
 pub(crate) mod moves;
 mod nightly;
 mod obstacles;

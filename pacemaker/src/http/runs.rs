@@ -12,7 +12,8 @@ use common::api::applications::JobStarted;
 use common::api::runs::{HeartRun, RUN, RunRequest, START, StartRun};
 use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames};
-use common::id::{ApplicationId, NodeId};
+use common::id::{ApplicationId, InstanceId, NodeId};
+use common::manifest::service::database;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use pacemaker_core::command::{self, AbortJob, Command};
@@ -28,6 +29,7 @@ use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 use crate::nodes::one_off::{OneOffError, SEALED_COMMAND, start_frame};
+use crate::services::MONGODB_SHELL;
 
 /// The most bytes in all arguments of a command; the kernel accepts more.
 const COMMAND_MAX_BYTES: usize = 512 * 1024;
@@ -43,7 +45,7 @@ async fn run(
     request: Request,
 ) -> ApiResult<Response> {
     let mut chunks = request.into_body().into_data_stream();
-    let (wanted, rest) = first_frame(&mut chunks).await?;
+    let (mut wanted, rest) = first_frame(&mut chunks).await?;
     let program = program_of(&wanted.command)?;
     let (node, mut assigned) = match wanted.instance {
         Some(resident) => api.one_offs.copy_instance(application, resident)?,
@@ -59,7 +61,15 @@ async fn run(
         assigned.startup.clear();
     }
     // The audit log names the user before the command runs.
-    let command = Command::StartRun(run_record(node, &assigned, program, None));
+    let mut record = run_record(node, &assigned, program, None);
+    // The shell of a MongoDB is a command of the application, but runs beside the server, whose image has the program.
+    if let Some((server, instance)) = shell_instance(&api, application, &wanted)? {
+        (record.node, assigned) = api.one_offs.copy_instance(server, instance)?;
+        wanted.instance = Some(instance);
+        wanted.command = MONGODB_SHELL.map(str::to_owned).to_vec();
+    }
+    let node = record.node;
+    let command = Command::StartRun(record);
     let key = random_key().unwrap_or_else(|| format!("run {}", assigned.id));
     let outcome = api
         .propose(command.with_key(key).with_author(caller.author()))
@@ -133,6 +143,34 @@ fn is_client(command: &[String], has_images: impl Fn() -> bool) -> bool {
         }
         _ => false,
     }
+}
+
+/// The server and its instance, if a request opens the shell of a database that runs from an image.
+fn shell_instance(
+    api: &Api,
+    application: ApplicationId,
+    wanted: &RunRequest,
+) -> ApiResult<Option<(ApplicationId, InstanceId)>> {
+    let words: Vec<&str> = wanted.command.iter().map(String::as_str).collect();
+    let [_, "service", "client", "shell", name @ ..] = words.as_slice() else {
+        return Ok(None);
+    };
+    let found = api.read(|state| {
+        let known = state.applications().get(&application)?;
+        let used = &known.current_version()?.spec.services;
+        // Without a name, the only database that the application uses is meant.
+        let mut services = known.services.iter().filter(|service| match name {
+            [] => {
+                let kind = state.kind_of(application, service);
+                used.iter().any(|one| one.name == service.name)
+                    && kind.is_some_and(|kind| database(kind.as_str()).is_some())
+            }
+            name => name == [service.name.as_str()],
+        });
+        let service = services.next().filter(|_| services.next().is_none())?;
+        state.shell_instance(application, &service.name).transpose()
+    });
+    Ok(found.transpose()?)
 }
 
 fn has_images(api: &Api, application: ApplicationId) -> bool {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
-use common::manifest::service::{POSTGRES, Server, server};
+use common::manifest::service::{MONGODB, POSTGRES, Server, server};
 use common::replication::{ServerStatus, SupervisorRequest};
 use common::secret::Secret;
 use pacemaker_client::supervisor::call;
@@ -16,6 +16,7 @@ use pacemaker_core::records::services::Offer;
 use pacemaker_core::services::ServerState;
 use tokio::time::Instant;
 
+use super::mongodb;
 use super::providing::TermProposer;
 use crate::auth::sealing::{OFFER, Sealer};
 use crate::consensus::replica::Replica;
@@ -124,6 +125,7 @@ impl ManagedService<'_> {
             service: self.service.name.clone(),
             plugin: self.service.plugin.clone(),
             password: self.sealer.seal(PASSWORD, &self.password()),
+            image: (self.service.plugin.as_str() == MONGODB).then(|| Box::new(mongodb::image())),
         });
         propose(proposer, command).await
     }

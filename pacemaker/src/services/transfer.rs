@@ -77,9 +77,9 @@ impl Transfer {
         service::exported_data(self.provider.name())
     }
 
-    /// True for files, which the service's own client swaps.
+    /// True for files, which the service's own client swaps. These include the volume of a server in an image.
     pub(crate) fn is_directory(&self) -> bool {
-        self.provider.name() == FILESYSTEM
+        self.provider.name() == FILESYSTEM || service::runs_in_image(self.provider.name())
     }
 
     /// True if a dump is loaded next to the live database, and only replaces what it names.

@@ -171,7 +171,12 @@ async fn pull(
     target: &Path,
 ) -> Result<(), RegistryError> {
     let image = RemoteImage::new(name, registries)?;
-    let manifest = image.manifest(digest.ok_or(RegistryError::Name)?).await?;
+    let digest = match digest {
+        Some(digest) => digest.to_owned(),
+        // Only the image of a managed server has not been pinned by a pacemaker.
+        None => image.digest().await?,
+    };
+    let manifest = image.manifest(&digest).await?;
     tokio::fs::create_dir(target)
         .await
         .map_err(RegistryError::Write)?;

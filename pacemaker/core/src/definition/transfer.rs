@@ -294,7 +294,7 @@ impl Transition<'_> {
                 }
             };
         }
-        wait_until(!self.state.find_application(id)?.is_resuming)
+        wait_until(!self.state.is_resuming(self.state.find_application(id)?))
     }
 
     fn complete(&mut self, id: ApplicationId, transfer: &DataTransfer) -> Result<(), Rejection> {

@@ -117,7 +117,13 @@ fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
     let state = new_plan.state;
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
-    let node = state.builder_nodes(&version.spec).max_by_key(|node| {
+    // Older hearts cannot build without a source, as for the image of a managed server.
+    let nodes = state.builder_nodes(&version.spec).filter(|node| {
+        let report = new_plan.reports.hearts.get(&node.node.id);
+        application.serves.is_none()
+            || report.is_some_and(|one| one.report.protocol >= ProtocolVersion::FOURTH)
+    });
+    let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         let has_space =
             report.is_none_or(|report| report.report.load.has_space_for(version.source.size, 1));

@@ -123,10 +123,15 @@ impl RecordBackup {
         {
             application.is_held = application.has_holding_order();
         }
+        let server = change.image_server(id, service);
+        let has_image_server = server.is_some();
+        if let Some(server) = server.filter(|_| order.is_switching()) {
+            server.is_held = false;
+        }
         let Err(reason) = &self.outcome else {
             return;
         };
-        if change.state.is_directory(id, service)
+        if (has_image_server || change.state.is_directory(id, service))
             && let Some(backups) = change.backups(id, service)
         {
             backups.discarded.insert(order.loaded_number());

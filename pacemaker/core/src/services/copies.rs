@@ -4,7 +4,7 @@
 //! second half.
 
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::{ExportedData, exported_data};
+use common::manifest::service::{ExportedData, exported_data, runs_in_image};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::COPIES_MAX;
@@ -72,7 +72,11 @@ impl CopyBackup {
         let mut taken = all
             .clone()
             .filter(|(_, backup)| backup.copy.as_ref() == Some(name));
-        let reason = if kind.is_some_and(|kind| exported_data(kind.as_str()) == ExportedData::All) {
+        let has_no_copies = |kind| exported_data(kind) == ExportedData::All || runs_in_image(kind);
+        let reason = if kind
+            .as_ref()
+            .is_some_and(|kind| has_no_copies(kind.as_str()))
+        {
             format!("`{service}` cannot have copies: restore its backup into another application")
         } else if application.services.iter().any(|one| one.name == *name) {
             format!("`{name}` is the name of a service: choose another one for the copy")

@@ -116,7 +116,7 @@ impl State {
                 .applications
                 .get(&job.orders.application)
                 .is_some_and(|one| {
-                    one.is_resuming
+                    self.is_resuming(one)
                         && one
                             .backups
                             .get(&job.orders.service)
@@ -214,6 +214,9 @@ impl Transition<'_> {
             && let Some(application) = self.application(job.orders.application)
         {
             application.is_resuming = false;
+            if let Some(server) = self.image_server(job.orders.application, &job.orders.service) {
+                server.is_resuming = false;
+            }
             return Ok(Outcome::Done);
         }
         let due = self.state.order_of_job(job);

@@ -75,7 +75,11 @@ impl LogCommand for MoveFiles {
         owner.check_standby_gone()?;
         state.check_not_lost(application, &self.service)?;
         let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
-        let mut orders = owner.backups.values();
+        // The orders of a service also copy the files of a server that runs from an image.
+        let service_orders = state
+            .image_server(self.application, &self.service)
+            .and_then(|_| application.backups.get(&self.service));
+        let mut orders = owner.backups.values().chain(service_orders);
         if owner.upgrade.is_some() || orders.any(|backups| backups.wanted.is_some()) {
             let name = &owner.name;
             let reason = format!("`{name}` is being backed up, restored, moved or upgraded");
@@ -259,7 +263,9 @@ Err(RejectionCode::Busy.with(reason))
             return Ok(());
         };
         let plugin = &spec.runtime.plugin;
-        let kind = servers().find(|kind| kind.runtime == plugin.as_str());
+        // An image moves with its data.
+        let kind = servers()
+            .find(|kind| kind.runtime == plugin.as_str() && spec.runtime.image().is_none());
         let offered = node.node.description.runtimes.get(plugin);
         let offered = offered.map_or(&[][..], Vec::as_slice);
         if kind.is_none_or(|kind| offered.iter().any(|programs| kind.reads(programs, version))) {

@@ -23,8 +23,12 @@ impl State {
                 .find(|node| !moves.has_arrived && self.is_silent(*node))?;
             return Some(format!("{} does not respond", self.describe_node(silent)));
         }
+        // Files can be copied while their server is down, and a restore may be what repairs it.
+        let server = self.image_server(due.application, &due.service);
+        let copies_files = server.is_some_and(|server| server.current.is_some());
         self.silent_machine(application, &due.service).or_else(|| {
             match self.server_state(due.application, &due.service) {
+                _ if copies_files => None,
                 ServerState::Waiting(reason) | ServerState::Failed(reason) => Some(reason),
                 ServerState::Absent | ServerState::Running { .. } => None,
             }

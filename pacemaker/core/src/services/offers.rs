@@ -5,7 +5,7 @@ use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, PluginName, ServiceName, WorkspaceStub};
 use common::job::{JobKind, StepName};
 use common::manifest::service::{
-    self, ATTACHED, KINDS, PROGRAM, Server, server, serverless, servers,
+    self, ATTACHED, KINDS, PROGRAM, Server, runs_in_image, server, serverless, servers,
 };
 use serde::{Deserialize, Serialize};
 
@@ -82,8 +82,9 @@ impl LogCommand for ChangeOffer {
             return Err(RejectionCode::Invalid.with(reason));
         }
         let plugin = offer.plugin.as_str();
-        if service::kind(plugin).is_none() && offer.storage.is_none() {
-            let known: Vec<&str> = KINDS.iter().map(|kind| kind.plugin).collect();
+        let known = KINDS.iter().map(|kind| kind.plugin);
+        let known: Vec<&str> = known.filter(|kind| !runs_in_image(kind)).collect();
+        if !known.contains(&plugin) && offer.storage.is_none() {
             let known = known.join(", ");
             let reason = format!(
                 "`{plugin}` is not a kind of service that can be offered: choose one of {known}"
@@ -208,6 +209,9 @@ impl State {
         names.sort_unstable();
         names.dedup();
         let next = match managed {
+            Some(Server { title, .. }) if runs_in_image(plugin.as_str()) => format!(
+                "{title} needs a node that can run images (`pm node show`), and this version of `pm` on all pacemakers (`pm cluster status`)"
+            ),
             Some(Server { title, runtime, .. }) => {
                 let command = common::software::add_command(&[runtime]).unwrap_or_default();
                 let offer = match managed.is_some_and(|managed| managed.shared == plugin.as_str()) {

@@ -9,7 +9,7 @@ use common::assignment::ServiceCredentials;
 use common::credentials::FORWARDED;
 use common::id::{ApplicationId, Generation, ServiceName, VersionNumber};
 use common::job::{JobKind, StepName};
-use common::manifest::service::PROGRAM;
+use common::manifest::service::{PROGRAM, runs_in_image};
 use common::replication::fails_over;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
@@ -150,6 +150,9 @@ impl State {
             Source::Offered(offer) if offer.plugin.as_str() == PROGRAM => {
                 refuse("an administrator's program creates it")
             }
+            Source::Own(server) if runs_in_image(server.shared) => refuse(
+                "its server has only one. Restore a backup into a new service, which has another",
+            ),
             Source::Own(_) | Source::Offered(_) | Source::Gone => Ok(()),
         }
     }

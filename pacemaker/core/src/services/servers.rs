@@ -1,12 +1,14 @@
 //! Managed servers, each for one service of one application.
 //!
 //! Such a server is also an application, such as `db.shop` for the service `db` of `shop`. So it is placed, monitored,
-//! explained and logged like any other, and the rest of the state need not know about it. It has no package: its
-//! programs are on its node, and so is its data, which binds it there. It only changes together with its service.
+//! explained and logged like any other, and the rest of the state need not know about it. Its programs are on its
+//! node, unless it runs from an image (`image_servers`). So is its data, which binds it there. It only changes together
+//! with its service.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use common::application::image::ImageSpec;
 use common::application::{
     HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, Program, RuntimeSpec, SandboxSpec,
     ServiceSpec, StopSpec, TimeoutsSpec, VersionSpec,
@@ -19,12 +21,14 @@ use common::id::{
 use common::instance::InstanceState;
 use common::job::JobKind;
 use common::manifest::runtime::LATEST;
-use common::manifest::service::{ATTACHED, FILESYSTEM, Server, server, serverless};
+use common::manifest::service::{ATTACHED, FILESYSTEM, Server, runs_in_image, server, serverless};
+use common::protocol::ProtocolVersion;
 use common::secret::Hidden;
 use common::settings::VariableName;
 use common::time::Span;
 use serde::{Deserialize, Serialize};
 
+use super::image_servers::use_image;
 use crate::applications::check_busy;
 use crate::applications::delete::DeleteApplication;
 use crate::applications::deploy::Deploy;
@@ -98,6 +102,9 @@ pub struct MakeServer {
     pub plugin: PluginName,
     /// The password of the account that creates other accounts.
     pub password: Sealed,
+    /// Its image, if it runs from one. It is in the log, so that every pacemaker derives the same release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<Box<ImageSpec>>,
 }
 
 /// Deletes a managed server with its data.
@@ -111,7 +118,10 @@ pub struct RemoveServer {
 
 impl LogCommand for MakeServer {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(match self.image {
+            Some(_) => Feature::fourth("MongoDB"),
+            None => Feature::SECOND,
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -140,7 +150,10 @@ impl LogCommand for MakeServer {
             None => state.name_for_server(owner, &self.service)?,
         };
         let invalid = |error: NameError| RejectionCode::Invalid.with(error.to_string());
-        let spec = spec(server, name.clone()).map_err(invalid)?;
+        let mut spec = spec(server, name.clone()).map_err(invalid)?;
+        if let Some(image) = &self.image {
+            use_image(&mut spec, image).map_err(invalid)?;
+        }
         check_offered(state, &spec)?;
         state.check_instances(1)?;
         let mut application = known.cloned().unwrap_or_else(|| Application {
@@ -307,12 +320,15 @@ impl State {
 
     /// True if some node has the programs of a server.
     pub(crate) fn can_run(&self, server: &Server) -> bool {
+        let is_supported =
+            !runs_in_image(server.shared) || self.protocol >= ProtocolVersion::FOURTH;
         let mut nodes = self.nodes.values();
-        nodes.any(|node| {
-            let runtimes = &node.node.description.runtimes;
-            let mut names = runtimes.keys();
-            node.takes_instances() && names.any(|name| name.as_str() == server.runtime)
-        })
+        is_supported
+            && nodes.any(|node| {
+                let runtimes = &node.node.description.runtimes;
+                let mut names = runtimes.keys();
+                node.takes_instances() && names.any(|name| name.as_str() == server.runtime)
+            })
     }
 
     /// The managed server of a service, if it has one.

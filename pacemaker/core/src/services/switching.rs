@@ -141,6 +141,11 @@ impl Transition<'_> {
         {
             order.stage = Some(stage);
         }
+        if stage != OrderStage::Loaded
+            && let Some(server) = self.image_server(id, service)
+        {
+            (server.is_held, server.is_resuming) = (true, true);
+        }
         if let Some(application) = self
             .application(id)
             .filter(|_| stage == OrderStage::Holding)

@@ -303,6 +303,13 @@ impl State {
             );
             return Err(RejectionCode::Invalid.with(reason));
         };
+        if self.image_server(application, service).is_some() {
+            let reason = format!(
+                "{} keeps the image that it started with: restore a backup into a new service, which pulls the latest one",
+                kind.title
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
         if kind.reads_older {
             let reason = format!(
                 "{} reads the data of older versions, so there is nothing to convert: make a backup and install the new `{}`, which is used from the server's next start on",

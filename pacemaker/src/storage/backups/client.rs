@@ -6,11 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use common::api::runs::RunEnd;
+use common::application::image::VOLUMES;
+use common::id::ApplicationId;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::OrderRecovery;
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
+use pacemaker_core::services::DueBackup;
 
 use super::{Attempt, BackupRunner};
 use crate::nodes::task::{ClientRequest, LOST, RunningTask, TaskEvent, append_tail};
@@ -28,17 +31,22 @@ impl BackupRunner {
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> io::Result<RunningTask> {
         let is_directory = |state: &State| state.is_directory(due.application, &due.service);
+        let server = self.image_server(due);
+        let (application, service) = match server {
+            Some(server) => (server, VOLUMES),
+            None => (due.application, due.service.as_str()),
+        };
         let purpose = match due.order.moves {
             Some(moves) if task == [RECEIVE] => ClientPurpose::FilesOn(moves.to),
-            _ if self.context.read(is_directory) => ClientPurpose::Files,
+            _ if server.is_some() || self.context.read(is_directory) => ClientPurpose::Files,
             _ => ClientPurpose::Database,
         };
         let (task, flags) = task.split_at(1);
-        let args = [&["service", "client"], task, &[due.service.as_str()], flags].concat();
+        let args = [&["service", "client"], task, &[service], flags].concat();
         let args = args.into_iter().map(str::to_owned);
         let started = self.one_offs.run_client(
             ClientRequest {
-                application: due.application,
+                application,
                 purpose,
             },
             tried,
@@ -48,6 +56,12 @@ impl BackupRunner {
         started
             .await
             .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
+    }
+
+    /// The server whose volume has the data of an order, if it runs from an image.
+    pub(super) fn image_server(&self, due: &DueBackup) -> Option<ApplicationId> {
+        self.context
+            .read(|state| Some(state.image_server(due.application, &due.service)?.id))
     }
 
     /// Runs a task of the client, and returns the last part of its output.

@@ -98,6 +98,10 @@ impl BackupRunner {
             )
             .await?;
         }
+        if let Some(server) = self.image_server(due) {
+            let node = replica.read(|state| state.applications().get(&server)?.data_node);
+            self.await_stopped(server, node).await?;
+        }
         Ok(())
     }
 

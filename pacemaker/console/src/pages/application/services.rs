@@ -15,7 +15,7 @@ use common::api::standby::DatabaseActivity;
 use common::api::{NoQuery, NodeEntry, nodes};
 use common::credentials::default_variables;
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::FILESYSTEM;
+use common::manifest::service::{FILESYSTEM, runs_in_image};
 use common::node::Role;
 use common::rights::UserRole;
 use common::size::ByteSize;
@@ -119,10 +119,12 @@ fn card(
                 span .space {}
                 @if may_change {
                     form method="post" action=(path("backup")) { button .quiet { "Back up now" } }
-                    form method="post" action=(path("export")) data-stays { button .quiet { "Download" } }
-                    form method="post" action=(path("rotate")) {
-                        (confirmation(&format!("Change the password of {}? The application will restart.", service.name)))
-                        button .quiet { "Change password" }
+                    @if !service.kind.as_ref().is_some_and(|kind| runs_in_image(kind.as_str())) {
+                        form method="post" action=(path("export")) data-stays { button .quiet { "Download" } }
+                        form method="post" action=(path("rotate")) {
+                            (confirmation(&format!("Change the password of {}? The application will restart.", service.name)))
+                            button .quiet { "Change password" }
+                        }
                     }
                 }
             }

@@ -98,6 +98,7 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
                 service: service.name.clone(),
                 plugin: service.plugin.clone(),
                 password: Sealed("00".to_owned()),
+                image: None,
             });
             world.apply(&make).unwrap();
             None
