@@ -74,6 +74,10 @@ pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
 pub const POSTGRES_17: Need = new("PostgreSQL 17 and an older one", INSTALL, || {
     existing("/opt/paasmaker-tests/postgresql-17")
 });
+/// The storage of a registry with the image `mongo:8.0`.
+pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL, || {
+    cached("mongodb-registry")
+});
 /// The program, whose name has its version.
 pub const PHP_FPM: Need = new("php-fpm", "apt-get install php-fpm", || {
     entries("/usr/sbin").find(|path| path.to_string_lossy().contains("/php-fpm"))
@@ -85,6 +89,10 @@ pub const VENV: Need = new("Python's venv", "apt-get install python3-venv", || {
 /// A mail server, for the system's Python.
 pub const AIOSMTPD: Need = new("aiosmtpd", "apt-get install python3-aiosmtpd", || {
     succeeds("/usr/bin/python3", &["-c", "import aiosmtpd"])
+});
+/// A client of MongoDB, for the system's Python.
+pub const PYMONGO: Need = new("PyMongo", "apt-get install python3-pymongo", || {
+    succeeds("/usr/bin/python3", &["-c", "import pymongo"])
 });
 /// The system's time zones.
 pub const TIME_ZONES: Need = new("time zones", "apt-get install tzdata", || {

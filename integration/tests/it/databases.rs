@@ -10,6 +10,7 @@ mod heroku;
 mod leader_loss;
 mod managed;
 mod moment;
+mod mongodb;
 mod mysql;
 mod programs;
 pub(crate) mod recovery;

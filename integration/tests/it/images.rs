@@ -1,6 +1,6 @@
 //! Container images, Dockerfiles, compose files, own networks and Debian packages.
 
-mod registry;
+pub(crate) mod registry;
 
 use std::fs;
 use std::path::Path;

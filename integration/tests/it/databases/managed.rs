@@ -27,7 +27,7 @@ pub(super) async fn url(dev: &DevProcess, variable: &str) -> Result<String> {
 }
 
 /// Kills the server of a service, as the kernel does it when memory is short.
-async fn kill_server(dev: &DevProcess, name: &str) -> Result<()> {
+pub(super) async fn kill_server(dev: &DevProcess, name: &str) -> Result<()> {
     let instances = dev.instances(name).await?;
     let pid = instances.first().and_then(|instance| instance.pid);
     let pid = i32::try_from(pid.context("the server runs")?)?;

@@ -1,6 +1,7 @@
 //! A real registry on the loopback interface, and images that `buildah` builds from BusyBox.
 
 use std::fs;
+use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
@@ -19,15 +20,15 @@ RUN ["/bin/busybox", "--install", "/bin"]
 RUN mkdir -p /etc /tmp && chmod 1777 /tmp && echo root:x:0:0::/root:/bin/sh > /etc/passwd && echo www:x:999:999::/srv:/bin/sh >> /etc/passwd
 "#;
 
-/// A private registry, until it is dropped.
-pub(super) struct Registry {
-    pub(super) host: String,
+/// A registry, until it is dropped.
+pub(crate) struct Registry {
+    pub(crate) host: String,
     directory: TempDir,
     _server: Child,
 }
 
 impl Registry {
-    /// Starts a registry that has `busybox:1`.
+    /// Starts a private registry that has `busybox:1`.
     pub(super) async fn start() -> Result<Self> {
         require(&[
             need::ROOT,
@@ -37,14 +38,28 @@ impl Registry {
             need::NFTABLES,
         ]);
         let directory = tempfile::tempdir()?;
-        let (root, host) = (directory.path(), testing::reserved_address().to_string());
-        let settings = format!(
-            "version: 0.1\nhttp: {{addr: '{host}'}}\nstorage: {{filesystem: {{rootdirectory: blobs}}}}\nauth: {{htpasswd: {{realm: test, path: users}}}}\n"
-        );
-        fs::write(root.join("registry.yml"), settings)?;
+        let root = directory.path();
         fs::write(root.join("users"), USERS)?;
         fs::create_dir(root.join("context"))?;
         fs::copy("/bin/busybox", root.join("context/busybox"))?;
+        let settings = "storage: {filesystem: {rootdirectory: blobs}}\nauth: {htpasswd: {realm: test, path: users}}";
+        let registry = Self::spawn(directory, settings).await?;
+        registry.push("library/busybox:1", BASE).await?;
+        Ok(registry)
+    }
+
+    /// Starts a public registry with the images in an existing storage.
+    pub(crate) async fn serve(storage: &Path) -> Result<Self> {
+        require(&[need::REGISTRY]);
+        let storage = storage.display();
+        let settings = format!("storage: {{filesystem: {{rootdirectory: '{storage}'}}}}");
+        Self::spawn(tempfile::tempdir()?, &settings).await
+    }
+
+    async fn spawn(directory: TempDir, settings: &str) -> Result<Self> {
+        let (root, host) = (directory.path(), testing::reserved_address().to_string());
+        let settings = format!("version: 0.1\nhttp: {{addr: '{host}'}}\n{settings}\n");
+        fs::write(root.join("registry.yml"), settings)?;
         let mut command = Command::new("docker-registry");
         command
             .args(["serve", "registry.yml"])
@@ -56,13 +71,11 @@ impl Registry {
             tokio::net::TcpStream::connect(&host).await.ok()
         })
         .await?;
-        let registry = Self {
+        Ok(Self {
             host,
             directory,
             _server: server,
-        };
-        registry.push("library/busybox:1", BASE).await?;
-        Ok(registry)
+        })
     }
 
     /// Builds an image and pushes it. `FROM library/busybox:1` names the base.
