@@ -99,13 +99,7 @@ impl LogCommand for MoveFiles {
         if from == self.node {
             return refuse(format!("`{}` is already on {name}", self.service));
         }
-        if state.is_silent(from) {
-            let reason = format!(
-                "its machine does not respond: start {} again, or remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)",
-                state.describe_node(from)
-            );
-            return Err(RejectionCode::NotOffered.with(reason));
-        }
+        check_responds(state, from)?;
         let suits_all = version.spec.instance_types.iter().all(|spec| {
             let mut spec = spec.clone();
             spec.placement.node = None;
@@ -141,6 +135,18 @@ impl LogCommand for MoveFiles {
         change.begin_data_job(JobKind::Move, owner, &service, order);
         Ok(Outcome::Done)
     }
+}
+
+/// Refuses to move files from a node that cannot send them.
+fn check_responds(state: &State, from: NodeId) -> Result<(), Rejection> {
+    if state.is_silent(from) {
+        let reason = format!(
+            "its machine does not respond: start {} again, or remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)",
+            state.describe_node(from)
+        );
+        return Err(RejectionCode::NotOffered.with(reason));
+    }
+    Ok(())
 }
 
 impl State {
