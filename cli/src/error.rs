@@ -42,6 +42,8 @@ pub(crate) mod code {
     pub(crate) const MANIFEST_INVALID: &str = "manifest_invalid";
     /// A file could not be read or written.
     pub(crate) const FILE: &str = "file";
+    /// A project needs variables that only its user knows.
+    pub(crate) const VARIABLES_MISSING: &str = "variables_missing";
     /// The job failed.
     pub(crate) const JOB_FAILED: &str = "job_failed";
     /// A run of a cron did not succeed.

@@ -1,7 +1,8 @@
 //! `pm deploy`: fetches, checks, packs and uploads a project, then starts and follows its deployment.
 
-mod first_page;
+mod first_start;
 mod image;
+mod needs;
 mod output;
 mod package;
 mod rebuild;
@@ -337,6 +338,9 @@ async fn deploy_checked(
     if !has_manifest && arguments.name.is_none() {
         project.check(connection, &application, &action).await?;
     }
+    // It does not exist before its first deployment.
+    let before = connection.application(&application).await.ok();
+    needs::provide(connection, &manifest, before.as_ref(), &action).await?;
     // A project with a manifest may be built in a new directory each time.
     let origin = project
         .origin()
@@ -353,37 +357,19 @@ async fn deploy_checked(
         application: &application,
         action: &action,
     };
-    // It does not exist before its first deployment.
-    let before = connection.application(&application).await.ok();
     settings::import(connection, &manifest, before.as_ref(), &action).await?;
     when_idle(connection, &application, async || {
         connection.confirm(&DEPLOY, (), &request, &action).await
     })
     .await?;
     let started = start.send(&request).await?;
-    let deployed = await_deployment(
-        connection,
-        arguments,
-        StartedDeployment {
-            application: &application,
-            started: &started,
-            before: before.as_ref(),
-        },
-        &action,
-    )
-    .await;
-    let is_first_guess = !has_manifest && before.is_none_or(|before| before.current.is_none());
-    let has_procfile = arguments.directory.join("Procfile").exists();
-    let deployed = deployed.map_err(|error| {
-        if is_first_guess && !has_procfile && manifest.checked.spec.images().next().is_none() {
-            first_page::suggest_procfile(error)
-        } else {
-            error
-        }
-    })?;
-    if is_first_guess {
-        first_page::warn_of_errors(connection, &deployed).await;
-    }
+    let deployment = StartedDeployment {
+        application: &application,
+        started: &started,
+        before: before.as_ref(),
+        is_recognized: !has_manifest,
+    };
+    let deployed = await_deployment(connection, arguments, deployment, &action).await?;
     Ok(DeployOutput {
         notices: manifest.checked.notices,
         package_notices: package.notices,
@@ -434,6 +420,8 @@ struct StartedDeployment<'a> {
     application: &'a ApplicationName,
     started: &'a JobStarted,
     before: Option<&'a ApplicationView>,
+    /// True if its manifest was concluded from the project.
+    is_recognized: bool,
 }
 
 /// Follows a deployment that has started, unless it is detached.
@@ -444,6 +432,7 @@ async fn await_deployment(
         application,
         started,
         before,
+        is_recognized,
     }: StartedDeployment<'_>,
     action: &str,
 ) -> CommandResult<DeployOutput> {
@@ -473,9 +462,23 @@ async fn await_deployment(
         unchanged: None,
     };
     if !arguments.detach {
-        let followed = follow(connection, started.job, action).await;
-        let view = followed.map_err(package::hint_at_old_cluster)?;
+        let is_first =
+            before.is_none_or(|before| before.current.is_none()) && !arguments.no_promote;
+        let followed = match follow(connection, started.job, action).await {
+            Err(error) if is_first && is_recognized => {
+                first_start::retry_on_own_port(connection, application, error).await
+            }
+            followed => followed,
+        };
+        let view = match followed.map_err(package::hint_at_old_cluster) {
+            Ok(view) => view,
+            Err(error) => return Err(first_start::explain(connection, application, error).await),
+        };
+        (deployed.job, deployed.version) = (Some(view.job.id), view.job.version_number);
         deployed.urls = view.urls;
+        if is_first && is_recognized {
+            first_start::check_front_page(connection, application, &deployed.urls).await;
+        }
         if !arguments.no_promote {
             requests::report_requests(connection, &view.job, before).await;
         }

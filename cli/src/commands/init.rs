@@ -10,11 +10,11 @@ use common::id::ApplicationName;
 use common::manifest;
 use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
-use project::DetectedProject;
+use project::{DetectedProject, Needs};
 
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
-use crate::projects::recognition::{ApproachArguments, recognise};
+use crate::projects::recognition::{ApproachArguments, RecognitionOptions, recognise};
 use crate::projects::revision;
 use crate::projects::source::Source;
 use crate::terminal::output::Output;
@@ -106,11 +106,10 @@ fn detect(
     let mut detected = recognise(
         directory,
         name,
-        &[],
-        arguments.approach.chosen().unwrap_or_default(),
+        RecognitionOptions::new(arguments.approach.chosen().unwrap_or_default()),
     )
     .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
-    manifest::parse(&detected.manifest).map_err(|faults| {
+    let checked = manifest::parse(&detected.manifest).map_err(|faults| {
         CommandError::faults(
             code::MANIFEST_INVALID,
             action,
@@ -129,6 +128,27 @@ fn detect(
     }
     if !detected.settings.values.is_empty() {
         detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
+    }
+    let Needs {
+        generated,
+        required,
+    } = &detected.needs;
+    let (generated, required): (Vec<_>, Vec<_>) = (
+        generated.keys().cloned().collect(),
+        required.keys().cloned().collect(),
+    );
+    for (names, option) in [(generated, " --generate"), (required, "")]
+        .into_iter()
+        .filter(|(names, _)| !names.is_empty())
+    {
+        let command = format!(
+            "pm env set {} {}{option}",
+            checked.spec.application,
+            names.join(" ")
+        );
+        detected.notices.push(format!(
+            "a manifest has no secrets: unless the application has these, run `{command}`"
+        ));
     }
     Ok(detected)
 }

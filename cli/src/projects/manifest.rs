@@ -5,12 +5,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::manifest::{self, CheckedManifest, Fault, MANIFEST_MAX_BYTES, Notice};
-use project::{Approach, ComposeSettings};
+use project::{Approach, ComposeSettings, Needs};
 
-use super::recognition::recognise;
+use super::recognition::{RecognitionOptions, recognise};
 use crate::error::{CommandError, CommandResult, code};
 
 /// The name of a manifest.
@@ -31,6 +30,8 @@ pub(crate) struct Manifest {
     pub(crate) reasons: Vec<String>,
     /// The settings that its compose file needs.
     pub(crate) settings: ComposeSettings,
+    /// The variables that must be generated or asked for.
+    pub(crate) needs: Needs,
 }
 
 impl Manifest {
@@ -79,15 +80,7 @@ pub(crate) fn read(
         match find(action, path)? {
             Some(found) => found,
             None => {
-                return detect(
-                    action,
-                    path,
-                    name,
-                    RecognitionOptions {
-                        runtimes: &[],
-                        approach: Approach::Best,
-                    },
-                );
+                return detect(action, path, name, RecognitionOptions::new(Approach::Best));
             }
         }
     } else {
@@ -123,24 +116,18 @@ pub(crate) fn read(
         checked,
         reasons: Vec::new(),
         settings: ComposeSettings::default(),
+        needs: Needs::default(),
     })
 }
 
-/// The cluster's runtimes, if they are known, and the files that count.
-#[derive(Clone, Copy)]
-pub(crate) struct RecognitionOptions<'a> {
-    pub(crate) runtimes: &'a [RuntimeView],
-    pub(crate) approach: Approach,
-}
-
-/// The manifest that fits a project without one, and the cluster's `runtimes` if they are known.
+/// The manifest that fits a project without one.
 pub(crate) fn detect(
     action: &str,
     directory: &Path,
     name: Option<&ApplicationName>,
-    RecognitionOptions { runtimes, approach }: RecognitionOptions<'_>,
+    options: RecognitionOptions<'_>,
 ) -> CommandResult<Manifest> {
-    let detected = recognise(directory, name, runtimes, approach);
+    let detected = recognise(directory, name, options);
     let detected =
         detected.map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
@@ -166,6 +153,7 @@ pub(crate) fn detect(
         checked,
         reasons: detected.reasons,
         settings: detected.settings,
+        needs: detected.needs,
     })
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
-use project::{Approach, DetectedProject, Source, Unknown};
+use project::{Approach, DetectedProject, Existing, Source, Unknown};
 
 #[cfg(test)]
 mod tests;
@@ -22,12 +22,40 @@ const TEXT_MAX_BYTES: u64 = 1024 * 1024;
 /// Directories with installed or built files, which are skipped.
 const SKIPPED: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv", "target"];
 
+/// What is known about the cluster and the application.
+#[derive(Clone, Copy)]
+pub(crate) struct RecognitionOptions<'a> {
+    /// The cluster's runtimes; empty if they are unknown.
+    pub(crate) runtimes: &'a [RuntimeView],
+    pub(crate) approach: Approach,
+    /// What the application has; none if its needs must not be worked out.
+    pub(crate) existing: Option<&'a Existing>,
+}
+
+impl RecognitionOptions<'_> {
+    /// The options for a new application on any cluster.
+    pub(crate) fn new(approach: Approach) -> Self {
+        static NOTHING: Existing = Existing {
+            variables: BTreeMap::new(),
+            services: BTreeMap::new(),
+        };
+        Self {
+            runtimes: &[],
+            approach,
+            existing: Some(&NOTHING),
+        }
+    }
+}
+
 /// Finds out how to build and run the project in a directory. By default, it has the name of the directory.
 pub(crate) fn recognise(
     directory: &Path,
     name: Option<&ApplicationName>,
-    runtimes: &[RuntimeView],
-    approach: Approach,
+    RecognitionOptions {
+        runtimes,
+        approach,
+        existing,
+    }: RecognitionOptions<'_>,
 ) -> Result<DetectedProject, Unknown> {
     let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let paths = list(directory);
@@ -62,6 +90,7 @@ pub(crate) fn recognise(
         runtimes,
         parse_variables,
         approach,
+        existing,
     };
     let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
     let name = name.map_or(&*dir_name, ApplicationName::as_str);

@@ -4,10 +4,11 @@ use common::cron::Schedule;
 use common::manifest::service::REDIS;
 use serde_json::{Map, Value};
 
-use super::Source;
 use super::draft::{Cron, Draft, label};
 use super::python::settings_with;
+use super::{Source, needs};
 use crate::draft::database::Database;
+use crate::frameworks::SECRET_LENGTH;
 
 const FILE: &str = "app.json";
 /// Keys without an equivalent in a manifest, or with a different one.
@@ -33,28 +34,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         draft.notice(format!("{FILE} is not a JSON object, and is left out"));
         return;
     };
-    for (name, value) in all
-        .get("env")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten()
-    {
-        let value = match value.as_object() {
-            Some(declared) => declared.get("value"),
-            None => Some(value),
-        };
-        match value {
-            Some(Value::String(text)) => {
-                draft.set(name, text);
-            }
-            Some(value @ (Value::Number(_) | Value::Bool(_))) => {
-                draft.set(name, value.to_string());
-            }
-            Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => draft.warn(format!( "{}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with --generate for a random value",
-                locate(&text, name)
-            )),
-        }
-    }
+    add_variables(source, &all, &text, draft);
     let formation = all.get("formation").and_then(Value::as_object);
     for process in &mut draft.processes {
         let mut formation = formation.into_iter().flatten();
@@ -89,6 +69,39 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         if all.contains_key(key) {
             let location = locate(&text, key);
             draft.notice(format!("{location}: `{key}` is not carried over: {reason}"));
+        }
+    }
+}
+
+/// Adds the variables of `env`. `text` is the file.
+fn add_variables(source: &Source<'_>, all: &Map<String, Value>, text: &str, draft: &mut Draft) {
+    for (name, value) in all
+        .get("env")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten()
+    {
+        if let Some(existing) = source
+            .existing
+            .filter(|_| value.get("generator").is_some_and(|kind| kind == "secret"))
+        {
+            needs::generate(existing, (name, SECRET_LENGTH), &locate(text, name), draft);
+            continue;
+        }
+        let value = match value.as_object() {
+            Some(declared) => declared.get("value"),
+            None => Some(value),
+        };
+        match value {
+            Some(Value::String(text)) => {
+                draft.set(name, text);
+            }
+            Some(value @ (Value::Number(_) | Value::Bool(_))) => {
+                draft.set(name, value.to_string());
+            }
+            Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => draft.warn(format!( "{}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with --generate for a random value",
+                locate(text, name)
+            )),
         }
     }
 }
@@ -135,7 +148,8 @@ fn add_addons(all: &Map<String, Value>, reason: &str, draft: &mut Draft) {
             _ => Some(product.to_ascii_uppercase().replace('-', "_")),
         };
         if let Some(prefix) = prefix.or(addon_prefix.as_deref()) {
-            database.set(&format!("{prefix}_URL"), "{url}");
+            let ending = if product == "mongolab" { "URI" } else { "URL" };
+            database.set(&format!("{prefix}_{ending}"), "{url}");
         }
         // A compose file may have named the same database.
         match draft

@@ -94,7 +94,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         }
         if let Some(directory) = other_directory(service) {
             draft.warn(format!(
-                "{reason}: `{name}` is built from `{directory}`: deploy that directory as a separate application"
+                "{reason}: `{name}` is built from `{directory}`: run `pm deploy --compose` for all services, or deploy that directory as a separate application"
             ));
             continue;
         }

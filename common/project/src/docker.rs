@@ -13,9 +13,10 @@ use common::launch::quoted;
 use common::manifest::runtime;
 
 use super::Source;
-use super::draft::{Draft, Language, Program};
+use super::draft::{Draft, Language, Process, Program};
 use super::version::significant_part;
 use crate::draft::write::with_exec;
+use crate::pattern::pattern;
 
 pub(super) use command::with_port;
 use command::{shell, translate_run};
@@ -89,7 +90,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         .parse::<u16>()
         .ok()
         .filter(|_| !has_port && exposed.is_some() && source.may_fix_port());
-    if !has_port && fixed.is_none() {
+    if !has_port && fixed.is_none() && !source.is_planned() {
         draft.notice(format!(
             "{reason} does not say which port it listens on: here the number is in PORT, and differs each time"
         ));
@@ -103,6 +104,28 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         process.keys.insert("port", port.into());
     }
     true
+}
+
+/// True if the file can be carried over completely, and runs a server for production.
+pub(super) fn is_portable(source: &Source<'_>) -> bool {
+    let mut draft = Draft::new("");
+    let is_outside = |process: &Process| matches!(&process.program, Program::Shell(command) if command.starts_with('/'));
+    add(source, &mut draft)
+        && draft.is_translated
+        && !draft.processes.iter().any(is_outside)
+        && !is_for_development(source)
+}
+
+/// True if the file's command is a server for development.
+pub(super) fn is_for_development(source: &Source<'_>) -> bool {
+    let instructions = read(&source.text(FILE).unwrap_or_default());
+    let stage = instructions.rsplit(|one| one.name == "FROM").next();
+    let servers = pattern!(
+        r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b"
+    );
+    stage
+        .and_then(last)
+        .is_some_and(|command| servers.is_match(&command.rest))
 }
 
 /// Adds only the command of the last stage, for a project that is built from its language's files.

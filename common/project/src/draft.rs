@@ -9,7 +9,7 @@ use common::application::keep::KeptPath;
 use common::manifest::{runtime, service, variable_name};
 use serde_json::Value;
 
-use super::{ComposeSettings, DetectedProject};
+use super::{ComposeSettings, DetectedProject, Needs};
 use database::Database;
 
 /// The draft.
@@ -36,6 +36,10 @@ pub(super) struct Draft {
     pub(super) release_type: Option<String>,
     /// The settings that a compose file needs.
     pub(super) settings: ComposeSettings,
+    /// The variables that must be generated or asked for.
+    pub(super) needs: Needs,
+    /// Conclusions that no other field shows, each after its place.
+    conclusions: Vec<(String, String)>,
     /// True if a `Dockerfile` was carried over completely.
     pub(super) is_translated: bool,
     /// Variables for all processes.
@@ -183,6 +187,8 @@ impl Draft {
             apt: BTreeMap::new(),
             release_type: None,
             settings: ComposeSettings::default(),
+            needs: Needs::default(),
+            conclusions: Vec::new(),
             is_translated: false,
             env: BTreeMap::new(),
             pending_workers: None,
@@ -225,6 +231,57 @@ impl Draft {
     /// Adds a build command.
     pub(super) fn prepare(&mut self, text: impl Into<String>, reason: &str) {
         self.prepare.push(Command::new(text, reason));
+    }
+
+    /// Adds a build command before all others, unless there is the same one.
+    pub(super) fn prepare_first(&mut self, text: String, reason: &str) {
+        if self.prepare.iter().all(|known| known.text != text) {
+            self.prepare.insert(0, Command::new(text, reason));
+        }
+    }
+
+    /// Adds a line to the plan.
+    pub(super) fn explain(&mut self, place: &str, conclusion: String) {
+        if self
+            .conclusions
+            .iter()
+            .all(|(_, known)| *known != conclusion)
+        {
+            self.conclusions.push((place.to_owned(), conclusion));
+        }
+    }
+
+    /// Forgets what other files have said about a variable.
+    pub(super) fn unset(&mut self, name: &str) {
+        let processes = self.processes.iter_mut().map(|process| &mut process.env);
+        for env in processes.chain([&mut self.env]) {
+            env.remove(name);
+        }
+        let advice = format!("`pm env set {APP} {name}`");
+        self.warnings.retain(|warning| !warning.contains(&advice));
+    }
+
+    /// Sets a variable, whatever other files have said about it.
+    pub(super) fn replace(&mut self, name: &str, value: impl Into<String>) {
+        self.unset(name);
+        self.set(name, value);
+    }
+
+    /// True if a file has given a variable a value.
+    pub(super) fn has_variable(&self, name: &str) -> bool {
+        let processes = self.processes.iter().map(|process| &process.env);
+        let databases = self.databases.iter().map(|database| &database.env);
+        processes
+            .chain(databases)
+            .chain([&self.env])
+            .any(|env| env.contains_key(name))
+    }
+
+    /// True if the project runs as an image.
+    pub(super) fn is_image(&self) -> bool {
+        self.processes
+            .iter()
+            .any(|process| matches!(process.program, Program::Image(_)))
     }
 
     /// Keeps a path, unless it is outside of the application's directory.
@@ -293,6 +350,7 @@ impl Draft {
                 .collect(),
             manifest: write::manifest(&self),
             settings: self.settings,
+            needs: self.needs,
         }
     }
 
@@ -311,8 +369,16 @@ impl Draft {
                 name.trim_end_matches('?')
             ));
         }
-        for command in self.prepare.iter().chain(&self.release) {
+        // A command that writes a file is explained by a conclusion.
+        for command in self
+            .prepare
+            .iter()
+            .filter(|one| !one.text.starts_with("cat > "))
+        {
             reasons.push(format!("{}: `{}`", command.reason, command.text));
+        }
+        for Command { text, reason } in &self.release {
+            reasons.push(format!("{reason}: `{text}` runs before each release"));
         }
         for Process {
             name,
@@ -344,6 +410,8 @@ impl Draft {
         for (path, reason) in &self.keep {
             reasons.push(format!("{reason}: the application stores data in `{path}`"));
         }
+        let conclusions = self.conclusions.iter();
+        reasons.extend(conclusions.map(|(place, conclusion)| format!("{place}: {conclusion}")));
         reasons
     }
 }

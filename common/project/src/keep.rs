@@ -124,7 +124,7 @@ fn path_under(line: &str, base: &str) -> Option<String> {
     (!names.is_empty() && !rest.starts_with('.')).then(|| names.join("/"))
 }
 
-fn is_database(path: &str) -> bool {
+pub(super) fn is_database(path: &str) -> bool {
     SQLITE_EXTENSIONS
         .iter()
         .any(|ending| path.ends_with(ending))

@@ -3,7 +3,7 @@
 //! ```text
 //! dotcloud.yml, thirty.ini ──────────────────┐
 //! Procfile, Dockerfile, fly.toml ─► processes ┤
-//! requirements.txt, go.mod …      ─► language ┴─► Draft ─► manifest.yml, with the reason behind each line
+//! requirements.txt, go.mod …      ─► language ┴─► Draft ─► needs ─► manifest.yml, with the reason behind each line
 //! ```
 //! Each platform and each language has its own file, and languages also have a line in `LANGUAGES`. Nothing is guessed
 //! silently: users see what decided, and what is not carried over. This crate is pure: it reads files through
@@ -18,9 +18,12 @@
 mod app_json;
 mod apt;
 mod built_image;
+mod code;
 mod compose;
 mod crontab;
 mod deno;
+mod dependencies;
+mod diagnosis;
 mod divio;
 mod docker;
 mod dotcloud;
@@ -28,12 +31,15 @@ mod dotnet;
 mod draft;
 mod elixir;
 mod fly;
+mod frameworks;
 mod go;
 mod ini;
 mod java;
 mod keep;
+mod needs;
 mod netlify;
 mod node;
+mod pattern;
 mod php;
 mod procfile;
 mod python;
@@ -55,7 +61,9 @@ use toml::de::{DeTable, DeValue};
 use draft::Draft;
 
 pub use compose::ComposeSettings;
+pub use diagnosis::{Failed, diagnose, fixed_port, is_debug_page};
 pub use draft::write::without_suggestions;
+pub use needs::{Existing, Needs};
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -127,6 +135,8 @@ pub struct Source<'a> {
     pub parse_variables: fn(&str) -> Result<BTreeMap<String, String>, String>,
     /// The choice of files to build from.
     pub approach: Approach,
+    /// What the application has already; none if its needs must not be worked out, because it runs without that.
+    pub existing: Option<&'a Existing>,
 }
 
 /// The files that a project is built from. An application keeps being built as it was first.
@@ -181,6 +191,11 @@ impl Source<'_> {
         self.approach != Approach::Language && self.supports(Capability::Network)
     }
 
+    /// True if rules apply that could change an application from before there were any.
+    fn is_planned(&self) -> bool {
+        self.existing.is_some()
+    }
+
     /// The text of a file that may be missing.
     fn text(&self, path: &str) -> Option<String> {
         self.has(path).then(|| (self.read)(path)).flatten()
@@ -198,6 +213,8 @@ pub struct DetectedProject {
     pub notices: Vec<String>,
     /// The settings that its compose file needs.
     pub settings: ComposeSettings,
+    /// The variables that must be generated or asked for.
+    pub needs: Needs,
 }
 
 /// The project's files do not say how to run it.
@@ -217,9 +234,12 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     let from_compose = || compose::draft(name, source).map(Draft::finish);
     let from_divio = || divio::draft(name, source);
     let from_dockerfile = || {
-        from_divio()
-            .unwrap_or_else(|| built_image::draft(name, source))
-            .finish()
+        let built = || {
+            let mut draft = built_image::draft(name, source);
+            needs::add(source, &mut draft);
+            draft
+        };
+        from_divio().unwrap_or_else(built).finish()
     };
     if source.approach == Approach::Compose && has_compose {
         return from_compose();
@@ -257,6 +277,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     let is_better = |draft: &Draft| {
         source.supports(Capability::Buildah)
             && !is_translated
+            && !(source.is_planned() && docker::is_for_development(source))
             && (draft.keep.is_empty() || built_image::has_volumes(source))
     };
     if is_open && has_dockerfile && native.as_ref().map_or(true, is_better) {
@@ -282,19 +303,21 @@ pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedPro
 /// Concludes how to run a project on the system of the nodes.
 fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     let mut draft = Draft::new(name);
+    let mut is_old_platform = false;
     let is_complete = if procfile::add(source, &mut draft) {
         warn_other_platforms(source, &mut draft, procfile::FILE);
         keep::add(source, &mut draft);
         false
     } else if let Some(file) = dotcloud::add(source, &mut draft)? {
         warn_other_platforms(source, &mut draft, file);
+        is_old_platform = true;
         true
     } else if thirty_loops::add(source, &mut draft)? {
         warn_other_platforms(source, &mut draft, thirty_loops::FILE);
+        is_old_platform = true;
         true
     } else {
-        let is_built = docker::add(source, &mut draft);
-        compose::add(source, &mut draft);
+        let is_built = add_containers(source, &mut draft);
         fly::add(source, &mut draft);
         keep::add(source, &mut draft);
         is_built
@@ -332,7 +355,32 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         return Err(no_processes_error(source, is_known));
     }
     check_names(&draft)?;
+    // These platforms have their own conventions.
+    if !is_old_platform {
+        needs::add(source, &mut draft);
+    }
     Ok(draft)
+}
+
+/// Adds the `Dockerfile` and the compose file. Returns true if they also say how to build the project.
+fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let has_own_server = || {
+        let mut own = Draft::new(&draft.name);
+        LANGUAGES.iter().any(|add| add(source, &mut own)) && !own.has_no_processes()
+    };
+    // Half of a Dockerfile, or its server for development, is worse than the framework's own rules.
+    if source.is_planned()
+        && source.has(docker::FILE)
+        && !docker::is_portable(source)
+        && has_own_server()
+    {
+        draft.notice(format!("{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it", docker::FILE));
+        compose::add_databases(source, draft);
+        return false;
+    }
+    let is_built = docker::add(source, draft);
+    compose::add(source, draft);
+    is_built
 }
 
 /// Refuses types whose names differed only in case or underscores.
@@ -357,7 +405,13 @@ fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
         .take(NAMED_MAX)
         .map(|name| format!("`{name}`"))
         .collect();
-    let reason = if source
+    let compose_file = compose::FILES.iter().find(|file| source.has(file));
+    let reason = if let Some(file) = compose_file.filter(|_| !named.is_empty()) {
+        format!(
+            "no file here says which program to run, but {file} describes the project: run `pm deploy --compose`, or deploy one of {}",
+            named.join(", ")
+        )
+    } else if source
         .paths
         .iter()
         .any(|path| path.eq_ignore_ascii_case("procfile"))

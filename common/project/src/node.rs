@@ -12,6 +12,9 @@ use self::packages::PackageManager;
 use super::draft::{Draft, Program};
 use super::version::VersionSource;
 use super::{Source, netlify};
+use crate::dependencies::Dependencies;
+use crate::frameworks::{self, Output, Used};
+use crate::pattern::{capture, pattern};
 
 const FILE: &str = "package.json";
 const VERSION: VersionSource = VersionSource {
@@ -20,48 +23,6 @@ const VERSION: VersionSource = VersionSource {
     files: &[".nvmrc", ".node-version"],
     numbers: 1,
 };
-/// Tools that build a site: their output directory, and the directory for files whose names change with their content.
-const SPA_TOOLS: [(&str, &str, &str); 6] = [
-    ("@sveltejs/adapter-static", "build", "_app/immutable"),
-    ("react-scripts", "build", "static"),
-    ("@vue/cli-service", "dist", ""),
-    ("@angular/cli", "dist", ""),
-    ("vite", "dist", "assets"),
-    ("parcel", "dist", ""),
-];
-/// Tools that build a page for each path: the same two directories, and the command if there is no script for it.
-const GENERATORS: [(&str, &str, &str, &str); 6] = [
-    ("astro", "dist", "_astro", "astro build"),
-    ("@11ty/eleventy", "_site", "", "eleventy"),
-    ("@docusaurus/core", "build", "assets", "docusaurus build"),
-    ("vitepress", ".vitepress/dist", "assets", "vitepress build"),
-    ("gatsby", "public", "static", "gatsby build"),
-    ("hexo", "public", "", "hexo generate"),
-];
-/// Tools that build a server.
-const SERVERS: [(&str, &str); 3] = [
-    ("@sveltejs/adapter-node", "node build"),
-    ("nuxt", "node .output/server/index.mjs"),
-    ("next", "next start"),
-];
-/// Commands that are only for development.
-const DEV_TOOLS: [&str; 15] = [
-    "react-scripts start",
-    "vue-cli-service serve",
-    "ng serve",
-    "astro dev",
-    "vite",
-    "parcel",
-    "eleventy",
-    "@11ty/eleventy",
-    "docusaurus",
-    "vitepress",
-    "gatsby",
-    "hexo",
-    "next dev",
-    "nuxt dev",
-    "hugo",
-];
 /// The scripts that start the application if there is no `start`.
 const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
 /// Programs that need development dependencies of other names, such as their package or types.
@@ -90,24 +51,22 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let engine = engine.map(|range| (range.to_owned(), FILE));
     draft.language = Some(VERSION.language(source, draft, engine, FILE));
     draft.set("NODE_ENV", "production");
-    let manager = add_build(source, draft, &package);
-    if draft.has_no_processes() {
-        add_start(source, draft, &package);
+    if source.is_planned() {
+        // Its notice would be the last output of every command that fails.
+        draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
     }
-    add_cleanup(source, draft, &package, &manager);
+    let used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
+    let manager = add_build(source, draft, &package, &used);
+    if draft.has_no_processes() {
+        add_start(source, draft, &package, &used);
+    }
+    add_cleanup(source, draft, (&package, &used), &manager);
     true
 }
 
-fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
+fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Used]) {
     let is_for_production = |name: &&str| {
-        script(package, name).is_some_and(|command| {
-            let command = command.trim_start().trim_start_matches("npx ");
-            // `vite-node` is not `vite`.
-            let mut tools = DEV_TOOLS
-                .iter()
-                .filter_map(|tool| command.strip_prefix(tool));
-            !tools.any(|rest| rest.is_empty() || rest.starts_with(' '))
-        })
+        script(package, name).is_some_and(|command| !frameworks::is_for_development(command))
     };
     let program = package.get("bin").and_then(|bin| {
         bin.as_str()
@@ -120,20 +79,23 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
     let entry = entry
         .map(|path| path.trim_start_matches("./"))
         .find(|path| source.has(path));
-    // Next.js can be part of the project's own server.
-    let mut servers = SERVERS
-        .iter()
-        .filter(|(tool, _)| *tool != "next" || !source.has("server.js"));
+    let start = script(package, "start").unwrap_or_default().trim();
     // `nest start` compiles the project again at each start.
-    let compiles =
-        script(package, "start").is_some_and(|command| command.trim().starts_with("nest start"));
-    if compiles && script(package, "build").is_some() && is_for_production(&"start:prod") {
+    let compiles = start.starts_with("nest start") && script(package, "build").is_some();
+    let server = frameworks::server(used).map(|(command, _)| command);
+    let is_replaced = compiles && source.is_planned() && server.is_some();
+    // After a crash, nodemon waits for a file to change.
+    let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start)
+        .filter(|_| source.is_planned());
+    if compiles && is_for_production(&"start:prod") {
         draft.serve(Program::Shell("npm run start:prod".to_owned()), FILE);
-    } else if is_for_production(&"start") {
+    } else if let Some(path) = watched {
+        draft.serve(Program::Shell(format!("node {path}")), FILE);
+    } else if !is_replaced && is_for_production(&"start") {
         draft.serve(Program::Shell("npm start".to_owned()), FILE);
-    } else if let Some((_, server)) = servers.find(|(tool, _)| uses(package, tool)) {
-        draft.serve(Program::Shell((*server).to_owned()), FILE);
-    } else if let Some(site) = built_site(source, package) {
+    } else if let Some(command) = server {
+        draft.serve(Program::Shell(command), FILE);
+    } else if let Some(site) = built_site(source, package, used) {
         add_site(draft, &site);
     } else if let Some(path) = entry {
         draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
@@ -145,7 +107,12 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
 }
 
 /// Removes the packages that only the build needs, and adds the package manager if the application calls it.
-fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager: &PackageManager) {
+fn add_cleanup(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    (package, used): (&Value, &[Used]),
+    manager: &PackageManager,
+) {
     let commands = draft
         .processes
         .iter()
@@ -162,7 +129,16 @@ fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager:
         }
         return;
     }
-    let called = script_words(package, commands);
+    // `pm run` needs the tools of these scripts too.
+    let scripts = package
+        .get("scripts")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(|all| all.keys());
+    let for_database = scripts
+        .map(String::as_str)
+        .filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
+    let called = script_words(package, commands.into_iter().chain(for_database).collect());
     let dev_dependencies = package.get("devDependencies").and_then(Value::as_object);
     let names: Vec<&String> = dev_dependencies
         .into_iter()
@@ -174,7 +150,8 @@ fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager:
         .map(|name| name.as_str())
         .chain(NEED_DEV_PACKAGES)
         .any(|name| called.contains(name))
-        || source.has("next.config.ts");
+        || source.has("next.config.ts")
+        || used.iter().any(|one| one.framework.migration.is_some());
     if let Some(prune) = manager.prune().filter(|_| !names.is_empty() && !are_needed) {
         draft.prepare(prune, FILE);
     }
@@ -195,7 +172,7 @@ fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager:
 }
 
 /// The words of these commands, and of the scripts that they may run.
-fn script_words<'a>(package: &'a Value, mut commands: Vec<&'a str>) -> BTreeSet<String> {
+pub(super) fn script_words<'a>(package: &'a Value, mut commands: Vec<&'a str>) -> BTreeSet<String> {
     let mut words = BTreeSet::new();
     while let Some(command) = commands.pop() {
         for word in command.split(|one: char| one.is_whitespace() || "&;|='\"/".contains(one)) {
@@ -257,7 +234,7 @@ fn add_site(draft: &mut Draft, site: &Site) {
 pub(super) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
     match package(source) {
         Some(Ok(package)) if script(&package, "build").is_some() => {
-            add_build(source, draft, &package);
+            add_build(source, draft, &package, &[]);
         }
         Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
         Some(Ok(_)) | None => {}
@@ -279,11 +256,16 @@ fn package(source: &Source<'_>) -> Option<Result<Value, String>> {
     )
 }
 
-fn script<'a>(package: &'a Value, name: &str) -> Option<&'a str> {
+pub(super) fn script<'a>(package: &'a Value, name: &str) -> Option<&'a str> {
     package.get("scripts")?.get(name)?.as_str()
 }
 
-fn add_build(source: &Source<'_>, draft: &mut Draft, package: &Value) -> PackageManager {
+fn add_build(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    package: &Value,
+    used: &[Used],
+) -> PackageManager {
     let manager = PackageManager::of(source, package);
     if script(package, "heroku-prebuild").is_some() {
         draft.prepare("npm run heroku-prebuild", FILE);
@@ -293,23 +275,42 @@ fn add_build(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Package
         manager.install(has_workspaces),
         manager.lock.unwrap_or(FILE),
     );
+    for one in used.iter().filter(|_| source.is_planned()) {
+        if let Some(setup) = one.framework.setup {
+            draft.prepare(setup, &one.file);
+        }
+    }
+    // These programs refuse to start without the file.
+    let scripts = package
+        .get("scripts")
+        .map(Value::to_string)
+        .unwrap_or_default();
+    if source.is_planned()
+        && pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts)
+    {
+        draft.prepare("touch .env", FILE);
+    }
     // On Heroku too, one replaces the other.
     let build = ["heroku-postbuild", "build"];
     if let Some(name) = build.iter().find(|name| script(package, name).is_some()) {
         draft.prepare(manager.command(&format!("run {name}")), FILE);
     }
+    for one in used.iter().filter(|_| source.is_planned()) {
+        if let Some(finish) = one.framework.finish {
+            draft.prepare(finish, &one.file);
+        }
+    }
     manager
 }
 
-fn uses(package: &Value, name: &str) -> bool {
-    let mut kinds = ["dependencies", "devDependencies"].iter();
-    kinds.any(|kind| package.get(kind).is_some_and(|all| all.get(name).is_some()))
-}
-
 /// The site that the build creates, if it creates one.
-fn built_site(source: &Source<'_>, package: &Value) -> Option<Site> {
+fn built_site(source: &Source<'_>, package: &Value, used: &[Used]) -> Option<Site> {
     let published = netlify::publish_dir(source);
-    let spa_tool = SPA_TOOLS.iter().find(|(tool, _, _)| uses(package, tool));
+    let outputs = || used.iter().filter_map(|one| one.framework.output);
+    let spa_tool = outputs().find_map(|output| match output {
+        Output::SinglePage(root, assets) => Some((root, assets)),
+        Output::Server(_) | Output::Pages(..) => None,
+    });
     let has_program = package
         .get("main")
         .and_then(Value::as_str)
@@ -321,9 +322,8 @@ fn built_site(source: &Source<'_>, package: &Value) -> Option<Site> {
         script(package, "build").is_some_and(|build| build.contains(program))
             || (spa_tool.is_none() && !has_program)
     };
-    if let Some((tool, root, assets, build)) = GENERATORS
-        .iter()
-        .find(|(tool, .., build)| uses(package, tool) && is_main_tool(build))
+    if let Some(Output::Pages(root, assets, build)) =
+        outputs().find(|output| matches!(output, Output::Pages(.., build) if is_main_tool(build)))
     {
         // VitePress is often in a directory, which its command names.
         let scripts = ["build", "docs:build"]
@@ -333,7 +333,7 @@ fn built_site(source: &Source<'_>, package: &Value) -> Option<Site> {
             .filter_map(|command| command.split_once("vitepress build ")?.1.split(' ').next());
         let directory = named
             .next()
-            .filter(|name| *tool == "vitepress" && !name.starts_with('-'));
+            .filter(|name| build.starts_with("vitepress") && !name.starts_with('-'));
         let directory = directory
             .map(|name| format!("{}/", name.trim_end_matches('/')))
             .unwrap_or_default();
@@ -346,12 +346,12 @@ fn built_site(source: &Source<'_>, package: &Value) -> Option<Site> {
                 .then(|| format!("npx {build} {directory}").trim_end().to_owned()),
         });
     }
-    let (_, root, assets) = spa_tool?;
+    let (root, assets) = spa_tool?;
     let angular = || angular_root(&source.text("angular.json")?);
     Some(Site {
         root: published
             .or_else(angular)
-            .unwrap_or_else(|| (*root).to_owned()),
+            .unwrap_or_else(|| root.to_owned()),
         assets,
         is_spa: true,
         build: None,

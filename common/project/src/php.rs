@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::draft::{Draft, Program};
 use super::version::VersionSource;
-use super::{Source, node};
+use super::{Source, frameworks, node};
+use crate::dependencies::Dependencies;
 
 const FILE: &str = "composer.json";
 const VERSION: VersionSource = VersionSource {
@@ -76,6 +77,11 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         .map(|range| (range, FILE));
     draft.language = Some(VERSION.language(source, draft, range, reason));
     check_extensions(source, draft, &composer);
+    for used in frameworks::find(source, runtime::PHP, &Dependencies::php(source)) {
+        if let Some(setup) = used.framework.setup.filter(|_| source.is_planned()) {
+            draft.prepare(setup, &used.file);
+        }
+    }
     // With committed packages, nodes need no Composer.
     let is_ignored = source.text(".gitignore").is_some_and(|text| {
         text.lines()

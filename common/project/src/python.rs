@@ -1,6 +1,7 @@
 //! Python: packages installed by pip or uv in a virtual environment, and the web server for the framework.
 
 mod server;
+mod wheels;
 
 use common::launch::quoted;
 use common::manifest::runtime;
@@ -8,6 +9,9 @@ use common::manifest::runtime;
 use super::Source;
 use super::draft::{Command, Draft, Program};
 use super::version::VersionSource;
+use crate::dependencies::{Dependencies, Dependency, included, requirements_file};
+
+pub(super) use server::flask_application;
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::PYTHON,
@@ -39,17 +43,19 @@ const PACKAGES: [(&str, &str); 6] = [
 
 /// Adds a Python project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let packages = PACKAGES.iter().find(|(file, _)| source.has(file));
-    let is_python = packages.is_some() || source.has("manage.py") || source.has(".python-version");
-    if !is_python {
+    if !is_project(source) {
         return false;
     }
-    let reason = packages.map_or("manage.py", |(file, _)| file);
+    let packages = packages(source);
+    let reason = packages.as_ref().map_or("manage.py", |(file, _)| file);
     let project = source
         .text("pyproject.toml")
         .and_then(|text| required_version(&text));
     let project = project.map(|range| (range, "pyproject.toml"));
     draft.language = Some(VERSION.language(source, draft, project, reason));
+    if source.is_planned() {
+        wheels::fit(source, &Dependencies::python(source), draft);
+    }
     draft.set("PYTHONUNBUFFERED", "1");
     let server = draft
         .has_no_processes()
@@ -58,7 +64,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if source.has("bin/pre_compile") {
         draft.prepare("bash bin/pre_compile", "bin/pre_compile");
     }
-    if let Some((file, install)) = packages {
+    if let Some((file, install)) = &packages {
         let missing = server.as_ref().map_or("", |server| server.package);
         let mut commands = format!("python -m venv .venv && {install}");
         if !missing.is_empty() && !names_package(source, missing) {
@@ -70,7 +76,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         // Some server configurations contain it.
         draft.set("VIRTUAL_ENV", "/app/.venv");
     }
-    if source.has("manage.py") && draft.has_no_processes() && draft.release.is_empty() {
+    let is_django =
+        source.has("manage.py") && (!source.is_planned() || server::django(source).is_some());
+    if is_django && draft.has_no_processes() && draft.release.is_empty() {
         let migrate = "python manage.py migrate --noinput";
         draft.release.push(Command::new(migrate, "manage.py"));
     }
@@ -80,6 +88,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         ));
     }
     if let Some(path) = settings_with(source, "DB_HOST")
+        && !source.is_planned()
         && settings_with(source, "DATABASE_URL").is_none()
         && draft
             .databases
@@ -108,6 +117,35 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     true
 }
 
+/// True if the project has files that only Python projects have.
+pub(super) fn is_project(source: &Source<'_>) -> bool {
+    packages(source).is_some() || source.has("manage.py") || source.has(".python-version")
+}
+
+/// The file with the project's packages, and the command that installs them.
+fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
+    let usual = PACKAGES.into_iter().find(|(file, _)| source.has(file));
+    let is_locked = usual.is_some_and(|(file, _)| file.ends_with(".lock"));
+    let is_application = || {
+        source
+            .text("pyproject.toml")
+            .is_some_and(|text| text.contains("[project]") && !text.contains("[build-system]"))
+    };
+    match requirements_file(source) {
+        _ if is_locked || !source.is_planned() => {
+            usual.map(|(file, install)| (file, install.to_owned()))
+        }
+        Some(file) => Some((file, format!(".venv/bin/pip install -r {file}"))),
+        // pip would try to build a package from it.
+        None if is_application() => Some((
+            "pyproject.toml",
+            ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml"
+                .to_owned(),
+        )),
+        None => usual.map(|(file, install)| (file, install.to_owned())),
+    }
+}
+
 /// The commands that install packages. They run only when the files change, or every time if the project itself is a
 /// package.
 fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
@@ -118,30 +156,10 @@ fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
     if is_package {
         return commands.to_owned();
     }
-    let mut files = Vec::new();
-    let mut pending = vec![file.to_owned()];
-    // Requirements files can include others.
-    while let Some(file) = pending.pop() {
-        let text = source.text(&file).unwrap_or_default();
-        let parent = file
-            .rsplit_once('/')
-            .map_or("", |(parent, _)| parent)
-            .to_owned();
-        files.push(file);
-        for line in text.lines() {
-            let options = ["-r", "-c", "--requirement", "--constraint"];
-            let mut options = options.iter();
-            let other = options.find_map(|option| line.trim().strip_prefix(option));
-            let other = other.map(|other| other.trim_start_matches(['=', ' ']).trim());
-            let other = other.map(|other| {
-                format!("{parent}/{other}")
-                    .trim_start_matches('/')
-                    .to_owned()
-            });
-            pending.extend(other.filter(|other| source.has(other) && !files.contains(other)));
-        }
-    }
-    let files: Vec<String> = files.iter().map(|file| quoted(file)).collect();
+    let files: Vec<String> = included(source, file)
+        .iter()
+        .map(|file| quoted(file))
+        .collect();
     format!("cached .venv {} -- bash -c '{commands}'", files.join(" "))
 }
 
@@ -179,6 +197,13 @@ pub(super) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a
 }
 
 fn names_package(source: &Source<'_>, name: &str) -> bool {
+    if source.is_planned() {
+        let is_installed =
+            |found: &Dependency| found.file != "pyproject.toml" && found.file != "Pipfile";
+        return Dependencies::python(source)
+            .get(name)
+            .is_some_and(is_installed);
+    }
     let mut files = PACKAGES.iter().filter_map(|(file, _)| source.text(file));
     files.any(|text| text.to_ascii_lowercase().contains(name))
 }

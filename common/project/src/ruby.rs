@@ -4,7 +4,8 @@ use common::manifest::runtime;
 
 use super::draft::{Draft, Program};
 use super::version::VersionSource;
-use super::{Source, node};
+use super::{Source, frameworks, node};
+use crate::dependencies::Dependencies;
 
 const FILE: &str = "Gemfile";
 const VERSION: VersionSource = VersionSource {
@@ -71,10 +72,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         draft.prepare(command, "app/assets");
     }
     if draft.has_no_processes() {
-        let (command, reason) = if is_rails {
-            ("rails server -b 0.0.0.0 -p $PORT".to_owned(), "bin/rails")
-        } else if source.has("config.ru") {
-            ("rackup --host 0.0.0.0 --port $PORT".to_owned(), "config.ru")
+        let used = frameworks::find(source, runtime::RUBY, &Dependencies::default());
+        let (command, reason) = if let Some(server) = frameworks::server(&used) {
+            server
         } else if let Some(program) = program {
             (format!("ruby {program} -o 0.0.0.0 -p $PORT"), *program)
         } else {

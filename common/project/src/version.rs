@@ -10,6 +10,10 @@ use common::manifest::runtime;
 use self::range::Tilde;
 use super::Source;
 use super::draft::{Draft, Language};
+use crate::pattern::{capture, compile};
+
+/// The file whose base image has the version that a project was tested with.
+const DOCKERFILE: &str = "Dockerfile";
 
 /// Where to look for a language's version, in addition to the files that all languages share.
 pub(super) struct VersionSource {
@@ -105,7 +109,13 @@ impl VersionSource {
             .join(", ");
         let name = self.plugin.rsplit('.').next().unwrap_or_default();
         let Some((first, first_file)) = candidates.first() else {
-            return Language::latest(self.plugin, reason);
+            let base = compile(&format!(r"(?mi)^FROM (?:\S+[ /])?{name}:([\d.]+)"));
+            let text = source.text(DOCKERFILE).filter(|_| source.is_planned());
+            let tested =
+                text.and_then(|text| significant_part(capture(&base, &text)?, self.numbers));
+            let tested = tested.and_then(|version| self.best_match(&version, &installed));
+            let tested = tested.map(|version| Language::new(self.plugin, version, DOCKERFILE));
+            return tested.unwrap_or_else(|| Language::latest(self.plugin, reason));
         };
         for (requested, file) in candidates {
             if let Some(version) = self.best_match(requested, &installed) {

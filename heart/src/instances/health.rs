@@ -9,6 +9,7 @@
 mod bind_option;
 mod check;
 mod command;
+mod other_port;
 pub(crate) mod page;
 mod probe;
 mod state;
@@ -71,6 +72,8 @@ pub(crate) enum StartCheck {
         bind_option: Option<&'static str>,
         /// The port that the program must listen on, if it has its own network.
         own_port: Option<u16>,
+        /// True if it fails as soon as it serves HTTP on another port.
+        watches_other_ports: bool,
         /// A file that the process removes when it is ready.
         starting_file: Option<PathBuf>,
         /// The secrets to mask in its pages.
@@ -88,6 +91,7 @@ impl StartCheck {
                 health: HealthCheck::of(assigned).map(Box::new),
                 bind_option: bind_option::of(&assigned.runtime.program),
                 own_port: None,
+                watches_other_ports: other_port::is_watched(assigned),
                 starting_file: None,
                 secrets: Arc::new(crate::process::environment::secrets_of(assigned)),
             },
@@ -132,11 +136,12 @@ impl StartCheck {
                 health,
                 bind_option,
                 own_port,
+                watches_other_ports,
                 starting_file,
                 secrets: _,
             } => {
                 let limit = Limit::of(*timeout);
-                let local_ip = wait_for_listener(
+                let listening = wait_for_listener(
                     InstanceAddress {
                         at: *at,
                         own_port: *own_port,
@@ -144,8 +149,11 @@ impl StartCheck {
                     shim,
                     limit,
                     *bind_option,
-                )
-                .await?;
+                );
+                let local_ip = tokio::select! {
+                    listening = listening => listening?,
+                    failure = other_port::detect(shim, at.port()), if *watches_other_ports => return Err(failure),
+                };
                 while starting_file.as_ref().is_some_and(|file| file.exists())
                     && Instant::now() < limit.deadline
                 {
@@ -303,7 +311,7 @@ async fn wait_for_listener(
                     false => format!(", but on {}", others.join(" and ")),
                 };
                 let advice = own_port.map_or(
-                    "read the port from the variable PORT (or PM_PORT)",
+                    if others.is_empty() { "read the port from the variable PORT (or PM_PORT)" } else { "read the port from the variable PORT, or name its own as `port` in the manifest or with `pm set`" },
                     |_| "set `port` in the manifest, or with `pm deploy IMAGE --port`",
                 );
                 let text = format!(

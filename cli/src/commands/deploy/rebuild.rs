@@ -41,6 +41,7 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
         connection,
         arguments,
         StartedDeployment {
+            is_recognized: false,
             application: &name,
             started: &started,
             before: Some(&before),

@@ -4,10 +4,11 @@
 use common::api::{ApplicationView, runtimes};
 use project::Approach;
 
-use super::{DeployArguments, deploy_action, find};
+use super::{DeployArguments, deploy_action, find, needs};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
-use crate::projects::manifest::{self, Manifest, RecognitionOptions};
+use crate::projects::manifest::{self, Manifest};
+use crate::projects::recognition::RecognitionOptions;
 
 pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> CommandResult<Manifest> {
     let directory = &arguments.directory;
@@ -35,10 +36,7 @@ pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> Comman
             action,
             directory,
             arguments.name.as_ref(),
-            RecognitionOptions {
-                runtimes: &[],
-                approach,
-            },
+            RecognitionOptions::new(approach),
         ),
         None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
             // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
@@ -52,8 +50,8 @@ pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> Comman
                 directory,
                 arguments.name.as_ref(),
                 RecognitionOptions {
-                    runtimes: &[],
-                    approach: Approach::Language,
+                    existing: None,
+                    ..RecognitionOptions::new(Approach::Language)
                 },
             )
             .map_err(|_| error)
@@ -73,6 +71,8 @@ pub(super) async fn fit_runtimes(
     let action = deploy_action(&arguments.directory);
     let runtimes = connection.get(&runtimes::LIST, (), &action).await?;
     let before = find(connection, &manifest.checked.spec.application).await?;
+    let name = &manifest.checked.spec.application;
+    let existing = needs::existing(connection, name, before.as_ref(), &action).await?;
     let approach = arguments
         .approach
         .chosen()
@@ -84,6 +84,7 @@ pub(super) async fn fit_runtimes(
         RecognitionOptions {
             runtimes: &runtimes,
             approach,
+            existing: existing.as_ref(),
         },
     )
 }

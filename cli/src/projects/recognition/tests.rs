@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use common::manifest;
 
-use super::recognise;
+use super::{RecognitionOptions, recognise};
 
 /// A folder of `tests/platforms`, and texts that must appear in the messages or the manifest.
 const EXPECTED: [(&str, &[&str]); 40] = [
@@ -158,7 +158,11 @@ fn folder(name: &str) -> PathBuf {
 
 /// All messages about a folder, and its manifest.
 fn output_for(name: &str) -> String {
-    match recognise(&folder(name), None, &[], project::Approach::Language) {
+    let options = RecognitionOptions {
+        existing: None,
+        ..RecognitionOptions::new(project::Approach::Language)
+    };
+    match recognise(&folder(name), None, options) {
         Err(unknown) => unknown.to_string(),
         Ok(taken) => {
             let text = &taken.manifest;

@@ -1,6 +1,6 @@
 //! dotCloud's databases, with the variables that it set for them.
 
-use common::manifest::service::{MYSQL, POSTGRES, REDIS};
+use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 
 use super::super::draft::Draft;
 use super::service::Service;
@@ -14,6 +14,7 @@ pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
         "SQL" => POSTGRES,
         "MYSQL" => MYSQL,
         "REDIS" => REDIS,
+        "MONGODB" => MONGODB,
         "SMTP" => {
             return draft.warn(format!(
                 "{reason}: `{name}` sent mail: let the application use your own mail server"
@@ -31,7 +32,7 @@ pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
         &format!("{variable}_URL"),
         "{protocol}://{username}:{password}@{hostname}:{port}",
     );
-    if plugin != REDIS {
+    if plugin != REDIS && plugin != MONGODB {
         database.set(&format!("{variable}_DATABASE"), "{database}");
         draft.warn(format!(
             "{reason}: the application cannot create databases in `{name}`: let it use the one that {variable}_DATABASE names"

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use common::manifest::service::{MYSQL, POSTGRES, REDIS};
+use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 use common::manifest::variable_name;
 use common::suggestions::SERVICES_MAX;
 
@@ -53,6 +53,7 @@ impl Database {
             "postgres" | "postgresql" | "postgis" | "pgvector" => Some(POSTGRES),
             "mysql" | "mariadb" | "jawsdb" | "jawsdb-maria" | "cleardb" => Some(MYSQL),
             "redis" | "valkey" | "rediscloud" => Some(REDIS),
+            "mongolab" | "ormongo" => Some(MONGODB),
             _ => None,
         }
     }

@@ -73,6 +73,13 @@ impl PackageManager {
                 "install --frozen-lockfile",
                 None,
             ),
+            // This follows the lock file too, but also copes with one that is out of date, or that git ignores.
+            Some(_) if source.is_planned() => manager(
+                "npm",
+                None,
+                "install --no-audit",
+                Some("prune --omit=dev --ignore-scripts"),
+            ),
             Some(_) => manager("npm", None, "ci", Some("prune --omit=dev --ignore-scripts")),
             None => manager(
                 "npm",

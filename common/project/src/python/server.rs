@@ -1,14 +1,17 @@
 //! Finds the application of a Python project, and the web server for it.
-//!
-//! By default, Gunicorn listens before it has loaded the application. With `--preload`, a broken application never
-//! listens, and so does not replace a working one.
 
 use common::launch::quoted;
+use common::manifest::runtime;
 
 use super::super::Source;
+use crate::dependencies::Dependencies;
+use crate::frameworks::{self, ASGI, WSGI};
+use crate::pattern::pattern;
 
 /// Modules that usually contain the application, the most likely first.
 const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
+/// Scripts that often create the application with the settings for production.
+const SCRIPTS: [&str; 3] = ["run.py", "application.py", "manage.py"];
 /// Packages whose applications are not the project's.
 const NOT_SERVED: [&str; 5] = ["test", "tests", "docs", "examples", "scripts"];
 
@@ -30,23 +33,69 @@ enum Application {
 }
 
 pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
-    if source.has("manage.py") {
-        let mut modules = source
-            .paths
-            .iter()
-            .filter_map(|path| path.strip_suffix("/wsgi.py"));
-        if let Some(project) = modules.find(|module| !module.contains(['/', '.'])) {
-            return Some(WebServer {
-                command: format!(
-                    "gunicorn --preload --bind 0.0.0.0:$PORT {}",
-                    quoted(&format!("{project}.wsgi"))
-                ),
-                package: "gunicorn",
-                reason: format!("{project}/wsgi.py"),
-            });
-        }
+    if let Some(server) = django(source) {
+        return Some(server);
+    } else if source.has("manage.py") && !source.is_planned() {
         return None;
     }
+    let packages = Dependencies::python(source);
+    let used = frameworks::find(source, runtime::PYTHON, &packages);
+    let own_server = frameworks::server(&used).map(|(command, file)| WebServer {
+        command,
+        package: "",
+        reason: file.to_owned(),
+    });
+    let application =
+        find_application(source).map(|(file, application)| serve(source, file, &application));
+    application.or(own_server).or_else(|| {
+        let file = MODULES.iter().find(|file| source.has(file))?;
+        Some(WebServer {
+            command: format!("python {file}"),
+            package: "",
+            reason: (*file).to_owned(),
+        })
+    })
+}
+
+/// The server of a Django project, which may be in a directory such as `src`.
+pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
+    let mut files = source.paths.iter().filter_map(|path| {
+        let (top, project) = pattern!(r"^(|\w+/)([^/.]+)/wsgi\.py$")
+            .captures(path)
+            .map(|found| found.extract::<2>().1.into())?;
+        let is_project =
+            source.has(&format!("{top}manage.py")) && (top.is_empty() || source.is_planned());
+        is_project.then_some((path, top, project))
+    });
+    let (path, top, project): (_, &str, &str) = files
+        .clone()
+        .find(|(_, top, _): &(_, &str, _)| top.is_empty())
+        .or_else(|| files.next())?;
+    let option = if top.is_empty() {
+        String::new()
+    } else {
+        format!("--pythonpath {top} ")
+    };
+    Some(WebServer {
+        command: WSGI.replace(
+            "{app}",
+            &format!("{option}{}", quoted(&format!("{project}.wsgi"))),
+        ),
+        package: "gunicorn",
+        reason: path.clone(),
+    })
+}
+
+/// The application as Flask's command line takes it.
+pub(crate) fn flask_application(source: &Source<'_>) -> Option<String> {
+    match find_application(source)? {
+        (file, Application::Wsgi(name)) => Some(format!("{file}:{name}")),
+        (_, Application::Asgi(_) | Application::AsgiFactory) => None,
+    }
+}
+
+/// The most likely application, and its file.
+fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     let script = MODULES.iter().find(|file| source.has(file));
     // Such a script starts the application itself.
     let has_own_server = script
@@ -68,21 +117,18 @@ pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
         })
     });
     let nested = nested.map(String::as_str).filter(|_| !has_own_server);
-    let found = MODULES
-        .into_iter()
-        .chain(nested)
-        .find_map(|file| in_file(source, file));
-    found.or_else(|| {
-        let file = script?;
-        Some(WebServer {
-            command: format!("python {file}"),
-            package: "",
-            reason: (*file).to_owned(),
-        })
+    let packages = source.is_planned().then(|| Dependencies::python(source));
+    let scripts = SCRIPTS.into_iter().filter(|_| source.is_planned());
+    let mut files = MODULES.into_iter().chain(scripts).chain(nested);
+    files.find_map(|file| {
+        Some((
+            file,
+            application(file, &source.text(file)?, packages.as_ref())?,
+        ))
     })
 }
 
-fn in_file(source: &Source<'_>, file: &str) -> Option<WebServer> {
+fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServer {
     let inner = file
         .strip_prefix("src/")
         .filter(|_| !source.has("src/__init__.py"));
@@ -97,42 +143,42 @@ fn in_file(source: &Source<'_>, file: &str) -> Option<WebServer> {
         (
             "uvicorn",
             format!(
-                "uvicorn {} --host 0.0.0.0 --port $PORT{option}{directory}",
-                target(name)
+                "{}{option}{directory}",
+                ASGI.replace("{app}", &target(name))
             ),
         )
     };
-    let (package, command) = match application(file, &source.text(file)?)? {
-        Application::Asgi(name) => uvicorn(&name, ""),
+    let (package, command) = match application {
+        Application::Asgi(name) => uvicorn(name, ""),
         Application::AsgiFactory => uvicorn("create_app", " --factory"),
         Application::Wsgi(name) => {
-            let directory = inner.map_or("", |_| " --pythonpath src");
+            let directory = inner.map_or("", |_| "--pythonpath src ");
             (
                 "gunicorn",
-                format!(
-                    "gunicorn --preload --bind 0.0.0.0:$PORT{directory} {}",
-                    target(&name)
-                ),
+                WSGI.replace("{app}", &format!("{directory}{}", target(name))),
             )
         }
     };
-    Some(WebServer {
+    WebServer {
         command,
         package,
         reason: file.to_owned(),
-    })
+    }
 }
 
-fn application(file: &str, text: &str) -> Option<Application> {
+/// The application in a file. With the project's `packages`, it may come from a factory in another file.
+fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Option<Application> {
+    let has = |name| packages.is_some_and(|all| all.has(name));
     let is_asynchronous = file.ends_with("asgi.py")
         || ["FastAPI(", "Starlette("]
             .iter()
-            .any(|class| text.contains(class));
+            .any(|class| text.contains(class))
+        || (has("fastapi") && !has("flask") && !file.ends_with("wsgi.py"));
     let named = |name: &str| match name.to_owned() {
         name if is_asynchronous => Application::Asgi(name),
         name => Application::Wsgi(name),
     };
-    let has_framework = is_asynchronous || text.contains("Flask(");
+    let has_framework = is_asynchronous || text.contains("Flask(") || has("flask");
     let is_entry = file.ends_with("sgi.py");
     let created = text.lines().filter_map(assignment).find(|(name, value)| {
         // `flask.Flask(…)`
@@ -142,7 +188,7 @@ fn application(file: &str, text: &str) -> Option<Application> {
         ["FastAPI", "Starlette", "Flask"].contains(&called.unwrap_or_default())
             // Tornado has its own server.
             || (*name == "application" && (is_entry || !text.contains("tornado")))
-            || (*name == "app" && (is_entry || (called == Some("create_app") && has_framework)))
+            || (*name == "app" && (is_entry || (has_framework && called.is_some_and(|name| name == "create_app" || (packages.is_some() && pattern!(r"^(create|make|get|build)_app").is_match(name))))))
     });
     let defines = |function: &str| text.lines().any(|line| line.starts_with(function));
     let imported = text

@@ -5,8 +5,12 @@ mod containers;
 #[cfg(test)]
 mod databases;
 #[cfg(test)]
+mod diagnosis;
+#[cfg(test)]
 mod keep;
 #[cfg(test)]
 mod languages;
+#[cfg(test)]
+mod needs;
 #[cfg(test)]
 mod projects;

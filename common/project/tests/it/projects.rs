@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
-use project::{Approach, DetectedProject, Source, Unknown, recognise};
+use project::{Approach, DetectedProject, Existing, Source, Unknown, recognise};
 
 pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
     detect_on(files, &[])
@@ -22,6 +22,15 @@ pub(crate) fn detect_as(
     runtimes: &[RuntimeView],
     approach: Approach,
 ) -> Result<DetectedProject, Unknown> {
+    detect_with(files, runtimes, approach, None)
+}
+
+pub(crate) fn detect_with(
+    files: &[(&str, &str)],
+    runtimes: &[RuntimeView],
+    approach: Approach,
+    existing: Option<&Existing>,
+) -> Result<DetectedProject, Unknown> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
     let paths: BTreeSet<String> = texts.keys().map(|path| (*path).to_owned()).collect();
     let read = |path: &str| texts.get(path).map(|text| (*text).to_owned());
@@ -37,6 +46,7 @@ pub(crate) fn detect_as(
                 .collect())
         },
         approach,
+        existing,
     };
     recognise("My shop!", &source)
 }

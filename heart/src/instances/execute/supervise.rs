@@ -323,6 +323,7 @@ mod tests {
             },
             port: Some(at.port()),
             check: Some(StartCheck::Listens {
+                watches_other_ports: false,
                 at,
                 timeout: Span(10),
                 health: None,

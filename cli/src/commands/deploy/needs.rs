@@ -1,0 +1,183 @@
+//! Gives a recognized project the variables that no manifest can hold: generates its secrets, and asks for what only
+//! its user knows.
+
+use std::io::{self, IsTerminal as _};
+
+use agent::random_text;
+use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
+use common::api::{ApplicationView, workspaces};
+use common::id::ApplicationName;
+use common::manifest::service;
+use common::secret::{Secret, is_secret_name};
+use common::suggestions::PLAN;
+use project::Existing;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, CommandResult, code};
+use crate::projects::manifest::Manifest;
+use crate::terminal::suggestion::with_workspace;
+
+/// What an application has already. None if it runs without a plan, or if the cluster is too old for one.
+pub(super) async fn existing(
+    connection: &Connection,
+    name: &ApplicationName,
+    view: Option<&ApplicationView>,
+    action: &str,
+) -> CommandResult<Option<Existing>> {
+    let mut existing = Existing::default();
+    let mut is_planned = view.is_none_or(|view| view.current.or(view.previous).is_none());
+    // References in variables came with comparisons. A refusal of the empty change also shows that there are any.
+    if is_planned
+        && matches!(
+            connection
+                .compare(&CHANGE, (), &request(connection, name, Vec::new()), action)
+                .await,
+            Ok(None)
+        )
+    {
+        return Ok(None);
+    }
+    let all = connection.get(&workspaces::LIST, (), action).await?;
+    for workspace in all
+        .into_iter()
+        .filter(|one| one.stub == connection.workspace)
+    {
+        let secrets = workspace
+            .secrets
+            .into_iter()
+            .map(|name| (name, String::new()));
+        existing.variables.extend(
+            workspace
+                .variables
+                .into_iter()
+                .chain(secrets)
+                .map(|(name, value)| (name.to_string(), value)),
+        );
+    }
+    if let Some(view) = view {
+        let filter = SettingFilter {
+            release: None,
+            inherited: Some(true),
+        };
+        for setting in connection
+            .client
+            .get(&LIST, view.id, &filter)
+            .await
+            .map_err(connection.failed(action))?
+        {
+            is_planned |= setting.name.as_str() == PLAN;
+            if setting.source.is_none() {
+                existing
+                    .variables
+                    .insert(setting.name.to_string(), setting.value.unwrap_or_default());
+            }
+        }
+        existing.services = services(view).rev().collect();
+    }
+    let is_off = existing
+        .variables
+        .get(PLAN)
+        .is_some_and(|value| value == "off");
+    Ok((is_planned && !is_off).then_some(existing))
+}
+
+/// The plugin and the name of each service that the next release gets. A managed server has the plugin of its kind.
+pub(super) fn services(
+    view: &ApplicationView,
+) -> impl DoubleEndedIterator<Item = (String, String)> {
+    let used = view
+        .services
+        .iter()
+        .filter(|one| one.is_used || view.current.is_none());
+    used.map(|one| {
+        let plugin = one.kind.as_ref().unwrap_or(&one.plugin).as_str();
+        let plugin = service::server(plugin).map_or(plugin, |server| server.shared);
+        (plugin.to_owned(), one.name.to_string())
+    })
+}
+
+/// Sets the variables that a new application lacks. One that runs only gets their names: it may not need them.
+pub(super) async fn provide(
+    connection: &Connection,
+    manifest: &Manifest,
+    before: Option<&ApplicationView>,
+    action: &str,
+) -> CommandResult {
+    let (name, needs) = (&manifest.checked.spec.application, &manifest.needs);
+    let typed = with_workspace(name.as_str(), &connection.workspace);
+    let places: Vec<String> = needs
+        .required
+        .iter()
+        .map(|(name, place)| format!("{name} ({place})"))
+        .collect();
+    let reason = format!("the application cannot start without {}", places.join(", "));
+    let names: Vec<&str> = needs.required.keys().map(String::as_str).collect();
+    let command = format!("`pm env set {typed} {}`", names.join(" "));
+    if before.is_some_and(|view| view.current.is_some()) || connection.review.is_dry_run {
+        if !names.is_empty() {
+            connection.inform(&format!("warning: {reason}: run {command}"));
+        }
+        for name in needs
+            .generated
+            .keys()
+            .filter(|_| !connection.review.is_dry_run)
+        {
+            connection.inform(&format!(
+                "warning: {name} is not set: run `pm env set {typed} {name} --generate`"
+            ));
+        }
+        return Ok(());
+    }
+    if !(names.is_empty() || io::stdin().is_terminal() && io::stderr().is_terminal()) {
+        let next = format!(
+            "run {command}, which asks for the values, or set them as NAME=VALUE; then deploy again"
+        );
+        return Err(CommandError::new(code::VARIABLES_MISSING, action, reason).next(next));
+    }
+    let mut values = Vec::new();
+    for (name, place) in &needs.required {
+        connection.progress.clear();
+        let label = format!("{place} needs {name}: ");
+        let value = ask(&label, name).map_err(|error| CommandError::file(action, &error))?;
+        values.push((name, value, is_secret_name(name)));
+    }
+    for (name, length) in &needs.generated {
+        values.push((name, random_text()?.chars().take(*length).collect(), true));
+    }
+    let changes = values.into_iter().filter_map(|(name, value, is_secret)| {
+        Some(SettingChange {
+            name: name.parse().ok()?,
+            instance_type: None,
+            is_secret: is_secret && !value.is_empty(),
+            value: Some(Secret::new(value)),
+        })
+    });
+    let request = request(connection, name, changes.collect());
+    if !request.changes.is_empty() {
+        connection.change(&CHANGE, (), &request, action).await?;
+    }
+    Ok(())
+}
+
+/// Reads a value on the terminal, without an echo if it is a secret.
+fn ask(label: &str, name: &str) -> io::Result<String> {
+    if is_secret_name(name) {
+        return rpassword::prompt_password(label);
+    }
+    io::Write::write_all(&mut io::stderr(), label.as_bytes())?;
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    Ok(line.trim().to_owned())
+}
+
+fn request(
+    connection: &Connection,
+    name: &ApplicationName,
+    changes: Vec<SettingChange>,
+) -> ChangeSettings {
+    ChangeSettings {
+        workspace: connection.workspace.clone(),
+        application: name.clone(),
+        changes,
+    }
+}

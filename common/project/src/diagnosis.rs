@@ -1,0 +1,194 @@
+//! Recognizes the usual failures of a first start in an application's output, and names the one step that fixes each.
+//!
+//! A pattern must leave no doubt: no advice is better than wrong advice.
+
+use common::credentials::default_variables;
+use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
+
+use crate::pattern::{capture, pattern};
+
+/// The databases, each with the short name of its plugin and its usual port.
+const DATABASES: [(&str, &str, &str); 4] = [
+    (POSTGRES, "postgres", "5432"),
+    (MYSQL, "mysql", "3306"),
+    (MONGODB, "mongodb", "27017"),
+    (REDIS, "redis", "6379"),
+];
+
+/// An application that failed.
+#[derive(Clone, Copy, Debug)]
+pub struct Failed<'a> {
+    /// Its name as an argument of `pm`.
+    pub application: &'a str,
+    /// The plugins of its services.
+    pub services: &'a [String],
+    /// The cluster's message, the application's output and its error page, as far as there are any.
+    pub output: &'a str,
+}
+
+/// The reason for a failure and its remedy; none if the output does not show them.
+#[must_use]
+pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
+    let rules = [
+        missing_variables,
+        database_on_localhost,
+        missing_table,
+        refused_host,
+        missing_package,
+    ];
+    rules.iter().find_map(|rule| rule(failed))
+}
+
+/// The port that a program insists on, or any port if it only needs a network of its own.
+#[must_use]
+pub fn fixed_port(output: &str) -> Option<u16> {
+    let other =
+        pattern!(r"serves HTTP on port (\d+) instead|listen E(?:ADDRINUSE|ACCES)[^\n]*:(\d+)\b");
+    let port = capture(other, output).and_then(|port| port.parse().ok());
+    port.or_else(|| {
+        pattern!(r"listens only on (127\.0\.0\.1|\[::1\]):")
+            .is_match(output)
+            .then_some(8080)
+    })
+}
+
+/// True for a page that a framework shows in debug mode.
+#[must_use]
+pub fn is_debug_page(page: &str) -> bool {
+    pattern!(
+        r"<code>DEBUG = True</code>|Werkzeug Debugger|/@vite/client|Rails\.root: |window\.ignite\("
+    )
+    .is_match(page)
+}
+
+fn missing_variables(failed: &Failed<'_>) -> Option<String> {
+    let messages = pattern!(
+        r#"(?x)
+        raise\ KeyError\(key\)[^\n]*\n(?:[\ ^~]*\n)?KeyError:\ '(NAME)'
+        | Set\ the\ (NAME)\ environment\ variable
+        | (NAME)\ not\ found\.\ Declare\ it
+        | (?i:missing|required)\ (?i:required\ )?(?i:env|environment)\ var\w*:?\ ["'`]?(NAME)
+        | variable\ not\ found:\ (NAME) | key\ not\ found:\ "(NAME)" | Configuration\ key\ "(NAME)"\ does\ not\ exist
+        | Error:[^\n]*?\b([A-Z][A-Z0-9]*_[A-Z0-9_]+)["'`]?\ (?:env\w*\ var\w*\ )?(?:is\ (?:not\ set|required|missing)|must\ be\ (?:set|defined))
+        | The\ (SECRET_KEY)\ setting\ must\ not\ be\ empty"#
+            .replace("NAME", "[A-Z][A-Z0-9_]+")
+            .as_str()
+    );
+    let groups = messages
+        .captures_iter(failed.output)
+        .filter_map(|all| all.iter().skip(1).flatten().next());
+    let mut names: Vec<String> = groups.map(|name| name.as_str().to_owned()).collect();
+    if let Some((_, errors)) = failed.output.split_once(" for Settings\n") {
+        let fields = pattern!(r"(?m)^(\w+)\n +[Ff]ield required").captures_iter(errors);
+        names.extend(fields.map(|field| field[1].to_ascii_uppercase()));
+    }
+    names.sort();
+    names.dedup();
+    let is_url_of =
+        |plugin| default_variables(plugin).any(|usual| names.iter().any(|name| name == usual));
+    if let Some(database) = DATABASES.iter().find(|(plugin, ..)| is_url_of(plugin)) {
+        return create(failed, database);
+    }
+    let (application, names) = (failed.application, names.join(" "));
+    let option = if pattern!(r"^(SECRET_KEY|JWT_SECRET|SESSION_SECRET)$").is_match(&names) {
+        " --generate"
+    } else {
+        ""
+    };
+    (!names.is_empty()).then(|| {
+        format!("the application needs {names}: run `pm env set {application} {names}{option}`")
+    })
+}
+
+/// The advice to create a database, unless the application has it.
+fn create(failed: &Failed<'_>, (plugin, short, _): &(&str, &str, &str)) -> Option<String> {
+    let title = service::database(plugin)?.title;
+    let application = failed.application;
+    (!failed.services.iter().any(|own| own == plugin))
+        .then(|| format!("the application needs a {title}: run `pm service create {application} {short} --plugin {short}`"))
+}
+
+fn database_on_localhost(failed: &Failed<'_>) -> Option<String> {
+    let refused = pattern!(
+        r#"(?:ECONNREFUSED|connecting to) (?:127\.0\.0\.1|::1|localhost):(\d+)|"(?:localhost|127\.0\.0\.1)"[^\n]*, port (\d+) failed|\.s\.PGSQL\.(5432)|localhost:(27017): "#
+    );
+    let is_mysql = pattern!(r"Can't connect to (local (MySQL )?server|(MySQL )?server on '(localhost|127\.0\.0\.1)(:3306)?' \(\D*111)").is_match(failed.output);
+    let port = capture(refused, failed.output).or_else(|| is_mysql.then_some("3306"))?;
+    // Developers who have two servers change the last digit.
+    let is_near = |usual: &str| usual.len() == port.len() && usual.get(..3) == port.get(..3);
+    let database = DATABASES.iter().find(|(.., usual)| is_near(usual))?;
+    let (title, variable) = (
+        service::database(database.0)?.title,
+        default_variables(database.0).next()?,
+    );
+    let advice = format!(
+        "let the application read the URL in {variable} instead of connecting to localhost"
+    );
+    Some(match create(failed, database) {
+        Some(create) => format!("{create}, and {advice}"),
+        None => format!("its {title} is not on localhost:{port}: {advice}"),
+    })
+}
+
+fn missing_table(failed: &Failed<'_>) -> Option<String> {
+    let missing = pattern!(
+        r#"(?:^|[^f] )relation \\?"([\w.]+)\\?" does not exist|no such table: ([\w.]+)|Table '\w+\.(\w+)' doesn't exist"#
+    );
+    let table = capture(missing, failed.output)?;
+    let remedy = if failed.output.contains("django.db.utils") {
+        "run `python manage.py makemigrations` and commit the result; code that runs on import must not query tables"
+    } else {
+        "add the command that creates the tables to a Procfile, as `release: COMMAND`"
+    };
+    Some(format!("the table `{table}` does not exist: {remedy}"))
+}
+
+fn refused_host(failed: &Failed<'_>) -> Option<String> {
+    let host = |pattern| capture(pattern, failed.output);
+    let (host, line) = if let Some(host) = host(pattern!(
+        r"Invalid HTTP_HOST header: (?:'|&#x27;|&#39;)([\w.-]+)"
+    )) {
+        (
+            host,
+            format!("`ALLOWED_HOSTS = [\"{host}\"]` in its settings"),
+        )
+    } else if let Some(host) = host(pattern!(r"Blocked hosts?: ([\w.-]+)")) {
+        (
+            host,
+            format!("`config.hosts << \"{host}\"` in config/environments/production.rb"),
+        )
+    } else {
+        let host = host(pattern!(r#"Blocked request\. This host \("([\w.-]+)"#))?;
+        (host, "the command for production in a Procfile, as `web: COMMAND`, because this is Vite's server for development".to_owned())
+    };
+    Some(format!(
+        "the application refuses the hostname {host}: write {line}"
+    ))
+}
+
+fn missing_package(failed: &Failed<'_>) -> Option<String> {
+    if let Some(module) = capture(
+        pattern!(r"ModuleNotFoundError: No module named '(\w+)'"),
+        failed.output,
+    ) {
+        return Some(match module {
+            "cgi" | "distutils" | "imp" | "imghdr" => format!(
+                "this version of Python has no `{module}`: write 3.11 in the file .python-version"
+            ),
+            "pkg_resources" => {
+                "`pkg_resources` is not installed: add `setuptools<81` to the requirements"
+                    .to_owned()
+            }
+            _ => format!(
+                "the module `{module}` is missing: add its package to the requirements, or commit it"
+            ),
+        });
+    }
+    let package = capture(
+        pattern!(r"Error[^\n]*: Cannot find (?:module|package) '((?:@[\w-]+/)?[a-z][\w-]*)'"),
+        failed.output,
+    )?;
+    Some(format!(
+        "the package `{package}` is not installed for production: run `npm install --save-prod {package}`"
+    ))
+}

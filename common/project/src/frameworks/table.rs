@@ -1,0 +1,150 @@
+//! An entry for each framework and tool. The more specific ones come first.
+
+use super::Output::{Pages, Server, SinglePage};
+use super::Sign::{NoPath, NoText, Package, Path, Text};
+use super::{Framework, Migration, SECRET_LENGTH, Sign, URL};
+
+/// The servers of Django and Flask, and of FastAPI. `{app}` is the application, which `python::server` finds.
+///
+/// By default, Gunicorn listens before it has loaded the application. With `--preload`, a broken application never
+/// listens, and so does not replace a working one.
+pub(crate) const WSGI: &str = "gunicorn --preload --bind 0.0.0.0:$PORT {app}";
+pub(crate) const ASGI: &str = "uvicorn {app} --host 0.0.0.0 --port $PORT";
+
+/// Lets Gunicorn and Uvicorn believe the router, which removes these headers from the requests of visitors.
+const TRUST_ROUTER: (&str, &str) = ("FORWARDED_ALLOW_IPS", "*");
+const ALL_ADDRESSES: (&str, &str) = ("HOST", "0.0.0.0");
+
+/// Puts SvelteKit's adapter for Node.js in the place of the one for another platform, in the build only.
+const SVELTE_ADAPTER: &str = r#"npm install --prefix .adapter --legacy-peer-deps @sveltejs/adapter-node@$(node -p "({1: 1, 2: 5})[parseInt(require('./node_modules/@sveltejs/kit/package.json').version)] || 'latest'") && for one in node_modules/@sveltejs/adapter-*; do rm -r "$one" && ln -s ../../.adapter/node_modules/@sveltejs/adapter-node "$one"; done"#;
+
+/// Creates the tables that are missing, as `db.create_all()` does below `if __name__ == "__main__"`.
+const FLASK_TABLES: &str = r#"python -c "import flask.cli as cli; app = cli.ScriptInfo().load_app(); app.app_context().push(); db = app.extensions['sqlalchemy']; getattr(db, 'db', db).create_all()""#;
+
+const KNEXFILE: &str = r"(^|/)knexfile\.[cm]?[jt]s$";
+const MIGRATIONS: Sign = Path(r"(^|/)migrations/.+\.[cm]?[jt]s$");
+
+const DEFAULT: Framework = Framework {
+    name: "",
+    signs: &[],
+    output: None,
+    development: &[],
+    setup: None,
+    finish: None,
+    variables: &[],
+    secrets: &[],
+    keep: &[],
+    migration: None,
+};
+
+const fn migration(command: &'static str, same: &'static str) -> Option<Migration> {
+    Some(Migration { command, same })
+}
+
+/// Django's settings are code, which `needs::django` adapts.
+#[rustfmt::skip]
+pub(super) const PYTHON: &[Framework] = &[
+    Framework { name: "Django", signs: &[Text(r"^(\w+/)?manage\.py$", "django")],
+        variables: &[TRUST_ROUTER],
+        migration: migration("python {file} migrate --noinput", r"\bmigrate\b"), ..DEFAULT },
+    Framework { name: "Flask", signs: &[Package("flask")], variables: &[TRUST_ROUTER], ..DEFAULT },
+    Framework { name: "FastAPI", signs: &[Package("fastapi|starlette")], variables: &[TRUST_ROUTER], ..DEFAULT },
+    Framework { name: "Streamlit", signs: &[Package("streamlit"), Text(r"(?i)^(\w+/)?[^/]*(app|main|home|dashboard|index)\.py$", r"import streamlit")],
+        output: Some(Server("streamlit run {file} --server.address 0.0.0.0 --server.port $PORT --server.headless true")),
+        variables: &[("STREAMLIT_BROWSER_GATHER_USAGE_STATS", "false")], ..DEFAULT },
+
+    Framework { name: "Flask-Migrate", signs: &[Package("flask-migrate"), Path(r"^migrations/env\.py$"), Path(r"^migrations/versions/.+\.py$")],
+        migration: migration("flask db upgrade", r"db upgrade"), ..DEFAULT },
+    Framework { name: "Alembic", signs: &[Package("alembic"), Path(r"^alembic\.ini$"), Path(r"(^|/)versions/.+\.py$")],
+        migration: migration("PYTHONPATH=.:src alembic upgrade heads", r"alembic.* upgrade"), ..DEFAULT },
+    Framework { name: "Flask-SQLAlchemy", signs: &[Package("flask-sqlalchemy"), Text(r"^(\w+/){0,2}\w+\.py$", r"\bSQLAlchemy\(")],
+        migration: migration(FLASK_TABLES, r"create_all|init.?db|db upgrade"), ..DEFAULT },
+];
+
+#[rustfmt::skip]
+pub(super) const NODE: &[Framework] = &[
+    Framework { name: "SvelteKit", signs: &[Package("@sveltejs/kit")],
+        variables: &[("PROTOCOL_HEADER", "x-forwarded-proto"), ("HOST_HEADER", "x-forwarded-host")], ..DEFAULT },
+    Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-node")], output: Some(Server("node build")), ..DEFAULT },
+    Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-static")], output: Some(SinglePage("build", "_app/immutable")), ..DEFAULT },
+    Framework { name: "SvelteKit, with adapter-node instead of its own adapter",
+        signs: &[Package("@sveltejs/kit"), Text(r"^(svelte|vite)\.config\.", r#"(?m)^import .*['"]@sveltejs/adapter-(auto|vercel|netlify)"#)],
+        setup: Some(SVELTE_ADAPTER), output: Some(Server("node build")), ..DEFAULT },
+    Framework { name: "Nuxt", signs: &[Package("nuxt")], development: &["nuxt dev", "nuxi dev"],
+        output: Some(Server("node .output/server/index.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
+    // Next.js can be part of the project's own server.
+    Framework { name: "Next.js", signs: &[Package("next"), NoPath(r"^server\.js$")], development: &["next dev"],
+        output: Some(Server("next start")), variables: &[("NEXT_TELEMETRY_DISABLED", "1")], ..DEFAULT },
+    Framework { name: "React Router", signs: &[Package("@react-router/dev"), Text(r"^react-router\.config\.", r"(?m)^[^/\n]*\bssr: *false")],
+        output: Some(SinglePage("build/client", "assets")), ..DEFAULT },
+    Framework { name: "React Router", signs: &[Package("@react-router/serve")], development: &["react-router dev"],
+        output: Some(Server("react-router-serve build/server/index.js")), ..DEFAULT },
+    Framework { name: "Astro", signs: &[Package("@astrojs/node")],
+        output: Some(Server("node dist/server/entry.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
+    // A TypeScript file outside of `src` moves the result of the build.
+    Framework { name: "NestJS", signs: &[Package("@nestjs/core"), Text(r"^package\.json$", r#""build": *"[^"]*nest build"#)],
+        finish: Some("[ -e dist/main.js ] || [ ! -e dist/src/main.js ] || ln -s src/main.js dist/main.js"),
+        output: Some(Server("node dist/main")), ..DEFAULT },
+    Framework { name: "Express", signs: &[Package("express")], ..DEFAULT },
+
+    Framework { name: "Astro", signs: &[Package("astro")], development: &["astro dev"], output: Some(Pages("dist", "_astro", "astro build")), ..DEFAULT },
+    Framework { name: "Eleventy", signs: &[Package("@11ty/eleventy")], development: &["eleventy", "@11ty/eleventy"], output: Some(Pages("_site", "", "eleventy")), ..DEFAULT },
+    Framework { name: "Docusaurus", signs: &[Package("@docusaurus/core")], development: &["docusaurus"], output: Some(Pages("build", "assets", "docusaurus build")), ..DEFAULT },
+    Framework { name: "VitePress", signs: &[Package("vitepress")], development: &["vitepress"], output: Some(Pages(".vitepress/dist", "assets", "vitepress build")), ..DEFAULT },
+    Framework { name: "Gatsby", signs: &[Package("gatsby")], development: &["gatsby"], output: Some(Pages("public", "static", "gatsby build")), ..DEFAULT },
+    Framework { name: "Hexo", signs: &[Package("hexo")], development: &["hexo"], output: Some(Pages("public", "", "hexo generate")), ..DEFAULT },
+    Framework { name: "React", signs: &[Package("react-scripts")], development: &["react-scripts start"], output: Some(SinglePage("build", "static")), ..DEFAULT },
+    Framework { name: "Vue", signs: &[Package("@vue/cli-service")], development: &["vue-cli-service serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
+    Framework { name: "Angular", signs: &[Package("@angular/cli")], development: &["ng serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
+    Framework { name: "Vite", signs: &[Package("vite")], development: &["vite"], output: Some(SinglePage("dist", "assets")), ..DEFAULT },
+    Framework { name: "Parcel", signs: &[Package("parcel")], development: &["parcel"], output: Some(SinglePage("dist", "")), ..DEFAULT },
+
+    Framework { name: "Auth.js", signs: &[Package("next-auth")], variables: &[("NEXTAUTH_URL", URL), ("AUTH_TRUST_HOST", "true")],
+        secrets: &[("NEXTAUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
+    Framework { name: "Auth.js", signs: &[Package("@auth/sveltekit|@auth/express|auth-astro")], variables: &[("AUTH_TRUST_HOST", "true")],
+        secrets: &[("AUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
+    Framework { name: "Better Auth", signs: &[Package("better-auth")], variables: &[("BETTER_AUTH_URL", URL)],
+        secrets: &[("BETTER_AUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
+    Framework { name: "nuxt-auth-utils", signs: &[Package("nuxt-auth-utils")], secrets: &[("NUXT_SESSION_PASSWORD", SECRET_LENGTH)], ..DEFAULT },
+
+    // Without migrations, `push` refuses changes that would lose data.
+    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
+        migration: migration("npx prisma migrate deploy", r"prisma migrate deploy"), ..DEFAULT },
+    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$")], setup: Some("npx prisma generate"),
+        migration: migration("npx prisma db push", r"prisma db push"), ..DEFAULT },
+    Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Path(r"^drizzle\.config\."), Path(r"/meta/_journal\.json$|/\d+_\w+/migration\.sql$")],
+        migration: migration("npx drizzle-kit migrate", r"drizzle-kit migrate|\bmigrate\.[cm]?[jt]s"), ..DEFAULT },
+    Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Path(r"^drizzle\.config\.")],
+        migration: migration("npx drizzle-kit push", r"drizzle-kit push"), ..DEFAULT },
+    Framework { name: "Knex", signs: &[Package("knex"), Text(KNEXFILE, r"\bdevelopment\W?:"), NoText(KNEXFILE, "production"), MIGRATIONS],
+        migration: migration("npx knex migrate:latest --knexfile {file} --env development", r"knex.* migrate:latest.* development"), ..DEFAULT },
+    Framework { name: "Knex", signs: &[Package("knex"), Path(KNEXFILE), MIGRATIONS],
+        migration: migration("npx knex migrate:latest --knexfile {file}", r"knex.* migrate:latest"), ..DEFAULT },
+    Framework { name: "Sequelize", signs: &[Package("sequelize"), Text(r"(^|/)migrations/.+\.c?js$", "queryInterface"), Path(r"^(\.sequelizerc|config/config\.js(on)?)$")],
+        migration: migration("npx --yes sequelize-cli db:migrate", r"sequelize.* db:migrate($|[^:])"), ..DEFAULT },
+    Framework { name: "TypeORM", signs: &[Package("typeorm"), Text(r"(?i)(data-?source|orm\.?config)[^/]*\.ts$", r"new DataSource\("), Path(r"(^|/)migrations?/.+\.ts$")],
+        migration: migration("npx typeorm-ts-node-commonjs migration:run -d {file}", r"migration:run"), ..DEFAULT },
+    Framework { name: "node-pg-migrate", signs: &[Package("node-pg-migrate"), Path(r"^migrations/")],
+        migration: migration("npx node-pg-migrate up", r"node-pg-migrate.* up"), ..DEFAULT },
+];
+
+#[rustfmt::skip]
+pub(super) const RUBY: &[Framework] = &[
+    Framework { name: "Rails", signs: &[Path(r"^bin/rails$")], output: Some(Server("rails server -b 0.0.0.0 -p $PORT")),
+        secrets: &[("SECRET_KEY_BASE", SECRET_LENGTH)], ..DEFAULT },
+    Framework { name: "Active Record", signs: &[Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/(migrate/|schema\.rb$)")],
+        migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
+    Framework { name: "Active Storage", signs: &[Text(r"^config/environments/production\.rb$", r"(?m)^\s*config.active_storage.service = :local"), Text(r"^db/schema\.rb$", "active_storage_blobs")],
+        keep: &["storage"], ..DEFAULT },
+    Framework { name: "Rack", signs: &[Path(r"^config\.ru$")], output: Some(Server("rackup --host 0.0.0.0 --port $PORT")), ..DEFAULT },
+];
+
+#[rustfmt::skip]
+pub(super) const PHP: &[Framework] = &[
+    // The key of AES-256 has 32 bytes.
+    Framework { name: "Laravel", signs: &[Package("laravel/framework"), Path(r"^artisan$")],
+        setup: Some("mkdir -p storage/app/public storage/framework/{cache,sessions,views} bootstrap/cache && { [ -e public/storage ] || ln -sf ../storage/app/public public/storage; }"),
+        variables: &[("APP_ENV", "production"), ("APP_DEBUG", "false"), ("APP_URL", URL), ("LOG_CHANNEL", "stderr")],
+        secrets: &[("APP_KEY", 32)], keep: &["storage/app"],
+        migration: migration("php artisan migrate --force", r"artisan migrate"), ..DEFAULT },
+];

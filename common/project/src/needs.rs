@@ -1,0 +1,170 @@
+//! Works out what a new application needs besides a command: databases, migrations, variables, secrets, kept files and
+//! a port.
+//!
+//! To read how, start with `add` below. `variables` finds what the code reads. `databases` takes the variables that
+//! lead to a database, and `values` decides on the rest. `django` adapts settings that read no variables.
+//!
+//! What runs already must not change, so only an application that has had this from its first deployment gets it.
+
+mod databases;
+mod django;
+mod files;
+mod migrations;
+mod port;
+mod values;
+mod variables;
+
+use std::collections::BTreeMap;
+
+use common::manifest::{runtime, variable_name};
+use common::suggestions::PLAN;
+
+use super::Source;
+use crate::code::Code;
+use crate::dependencies::Dependencies;
+use crate::draft::{Draft, Process, Program};
+use crate::frameworks::{self, Used};
+use crate::python;
+
+/// The parts of an application that its project need not provide.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Existing {
+    /// The variables that users have set, for it or its workspace. Secrets are empty.
+    pub variables: BTreeMap<String, String>,
+    /// The name of its first service of each plugin.
+    pub services: BTreeMap<String, String>,
+}
+
+/// The variables whose values cannot be in a manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Needs {
+    /// Secrets for which any random text will do, with its length.
+    pub generated: BTreeMap<String, usize>,
+    /// Variables without which the application cannot start, and that only its user knows. Each has the place that
+    /// reads it.
+    pub required: BTreeMap<String, String>,
+}
+
+/// A project, as all parts of this module see it.
+struct Survey<'a> {
+    source: &'a Source<'a>,
+    existing: &'a Existing,
+    /// The runtime of its language.
+    language: &'static str,
+    packages: Dependencies,
+    frameworks: Vec<Used>,
+    code: Code,
+}
+
+impl Survey<'_> {
+    fn uses(&self, name: &str) -> Option<&Used> {
+        self.frameworks
+            .iter()
+            .find(|used| used.framework.name == name)
+    }
+}
+
+/// Adds the needs of a project whose processes are known.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
+    let Some(existing) = source.existing else {
+        return;
+    };
+    draft.set(PLAN, "on");
+    let is_site = |process: &Process| matches!(process.program, Program::Files(_));
+    let Some((language, packages)) =
+        language(source, draft).filter(|_| !draft.processes.iter().all(is_site))
+    else {
+        return;
+    };
+    let mut survey = Survey {
+        source,
+        existing,
+        language,
+        frameworks: frameworks::find(source, language, &packages),
+        packages,
+        code: Code::read(source, language),
+    };
+    let settings = django::Settings::find(&mut survey, draft);
+    let mut variables = variables::find(&survey);
+    add_frameworks(&survey, draft);
+    let storage = databases::add(&survey, &mut variables, settings.as_ref(), draft);
+    port::add(&survey, &variables, draft);
+    values::add(&survey, &variables, draft);
+    files::add(&survey, &variables, storage, draft);
+    if let Some(settings) = &settings {
+        settings.adapt(&survey, draft);
+    }
+    migrations::add(&survey, storage, draft);
+}
+
+/// Asks for a random value of this length, unless the application has one.
+pub(super) fn generate(
+    existing: &Existing,
+    (name, length): (&str, usize),
+    place: &str,
+    draft: &mut Draft,
+) {
+    if !existing.variables.contains_key(name) && variable_name(name).is_ok() {
+        draft.explain(place, format!("{name} is a generated secret"));
+        draft.unset(name);
+        draft.needs.generated.insert(name.to_owned(), length);
+    }
+}
+
+/// The language of a project and its packages. An image has no language in the draft.
+fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Dependencies)> {
+    type Reader = fn(&Source<'_>) -> Dependencies;
+    let all: [(&str, bool, Reader); 4] = [
+        (runtime::RUBY, source.has("Gemfile"), Dependencies::ruby),
+        (
+            runtime::PYTHON,
+            python::is_project(source),
+            Dependencies::python,
+        ),
+        (runtime::PHP, source.has("composer.json"), Dependencies::php),
+        (
+            runtime::NODE,
+            source.has("package.json"),
+            Dependencies::node,
+        ),
+    ];
+    let (plugin, _, read) = all.into_iter().find(|(plugin, has_file, _)| {
+        let chosen = draft.language.as_ref();
+        chosen.map_or(*has_file, |language| language.plugin == *plugin)
+    })?;
+    Some((plugin, read(source)))
+}
+
+/// Adds what the entries of the project's frameworks list.
+fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
+    let mut names: Vec<&str> = survey
+        .frameworks
+        .iter()
+        .map(|used| used.framework.name)
+        .collect();
+    names.dedup();
+    if let Some(first) = survey.frameworks.first() {
+        draft.explain(&first.file, format!("it uses {}", names.join(", ")));
+    }
+    let is_image = draft.is_image();
+    for Used { framework, file } in &survey.frameworks {
+        for (name, value) in framework.variables {
+            draft.replace(name, *value);
+        }
+        for (name, length) in framework.secrets {
+            generate(survey.existing, (name, *length), file, draft);
+        }
+        for path in framework.keep.iter().filter(|_| !is_image) {
+            draft.keep(path, file);
+        }
+    }
+    if let Some(application) = survey
+        .uses("Flask")
+        .and_then(|_| python::flask_application(survey.source))
+    {
+        draft
+            .env
+            .entry("FLASK_APP".to_owned())
+            .or_insert(application);
+    }
+}

@@ -1,0 +1,414 @@
+//! Concludes a project's databases from its drivers, and gives each the variables by which the project finds it.
+
+use std::collections::BTreeMap;
+
+use common::credentials::default_variables;
+use common::manifest::runtime;
+use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
+
+use super::Survey;
+use super::django::Settings;
+use super::variables::{Variable, Variables};
+use crate::draft::Draft;
+use crate::draft::database::Database;
+use crate::pattern::{capture, compile, pattern};
+
+/// A kind of database, and the signs of it in a project.
+struct Product {
+    plugin: &'static str,
+    /// The name of its service.
+    name: &'static str,
+    /// The packages that connect to it.
+    drivers: &'static str,
+    /// A pattern for its names in variables, schemes and settings.
+    words: &'static str,
+}
+
+const SQL: [Product; 2] = [
+    Product {
+        plugin: POSTGRES,
+        name: "db",
+        drivers: "psycopg2|psycopg2-binary|psycopg|psycopg-binary|asyncpg|pg8000|django-heroku|pg|postgres|pg-promise|@prisma/adapter-pg",
+        words: r"(?i)postg|pgsql|^PG",
+    },
+    Product {
+        plugin: MYSQL,
+        name: "db",
+        drivers: "mysqlclient|pymysql|mysql-connector-python|mysql-connector|aiomysql|asyncmy|flask-mysqldb|mysql|mysql2|mariadb|trilogy",
+        words: r"(?i)mysql|maria|trilogy",
+    },
+];
+const OTHERS: [Product; 2] = [
+    Product {
+        plugin: MONGODB,
+        name: "mongo",
+        drivers: "mongoose|mongodb|pymongo|motor|mongoengine|flask-pymongo|beanie|mongoid",
+        words: r"(?i)mongo|atlas",
+    },
+    Product {
+        plugin: REDIS,
+        name: "cache",
+        drivers: "redis|django-redis|channels-redis|rq|django-rq|ioredis|bull|bullmq|sidekiq",
+        words: r"(?i)redis",
+    },
+];
+
+/// Where the tables of an application are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Storage {
+    /// In SQLite, if it has any.
+    Files,
+    /// In a service, which has this plugin.
+    Service(&'static str),
+    /// On a server that its user has named.
+    Elsewhere,
+}
+
+/// Adds the databases, and removes their variables from those that are still to be decided.
+pub(super) fn add(
+    survey: &Survey<'_>,
+    variables: &mut Variables,
+    django: Option<&Settings>,
+    draft: &mut Draft,
+) -> Storage {
+    let sql = sql_product(survey, variables, django);
+    let others = OTHERS
+        .iter()
+        .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
+    let mut storage = Storage::Files;
+    for (index, (product, reason)) in sql.clone().into_iter().chain(others).enumerate() {
+        let is_sql = sql.is_some() && index == 0;
+        let mut env = templates(
+            survey,
+            variables,
+            product,
+            index == 0 && product.plugin != REDIS,
+        );
+        let addresses: Vec<(&String, &Variable)> = env
+            .iter()
+            .filter(|(_, template)| pattern!(r"\{(hostname|url)\}").is_match(template))
+            .filter_map(|(name, _)| variables.get_key_value(name))
+            .collect();
+        if is_external(survey, product, &addresses)
+            || (is_sql && django.is_some_and(|settings| settings.has_remote_host))
+        {
+            storage = if is_sql { Storage::Elsewhere } else { storage };
+            continue;
+        }
+        // An example can be older than the code.
+        let is_read = addresses
+            .iter()
+            .any(|(_, variable)| !variable.line.is_empty())
+            || (is_sql && add_implicit(survey, django, &mut env));
+        if !is_read && !report_fixed_address(survey, product, draft) && addresses.is_empty() {
+            continue;
+        }
+        if is_sql {
+            storage = Storage::Service(product.plugin);
+        }
+        variables.retain(|name, _| !env.contains_key(name));
+        let database = Database::new(product.name, product.plugin, &reason);
+        provide(survey, Database { env, ..database }, draft);
+    }
+    storage
+}
+
+/// The variables of a database, with their credentials. Those such as `DB_HOST` belong to the main one.
+fn templates(
+    survey: &Survey<'_>,
+    variables: &Variables,
+    product: &Product,
+    is_main: bool,
+) -> BTreeMap<String, String> {
+    let own = compile(product.words);
+    let named = pattern!(r"(?i)redis|mongo|elastic|mysql|maria|postg|influx|vector");
+    let belongs = |(name, variable): &(&String, &Variable)| {
+        own.is_match(name)
+            || variable
+                .samples()
+                .filter_map(scheme)
+                .any(|scheme| own.is_match(scheme))
+            || (is_main && !named.is_match(name))
+    };
+    let all = variables.iter().filter(belongs);
+    all.filter_map(|(name, variable)| {
+        Some((name.clone(), template(survey, product, (name, variable))?))
+    })
+    .collect()
+}
+
+/// True if the user or the code has the address of a server that is not the cluster's.
+fn is_external(survey: &Survey<'_>, product: &Product, addresses: &[(&String, &Variable)]) -> bool {
+    let is_set = |name: &str| survey.existing.variables.contains_key(name);
+    let has_server = |(name, variable): &(&String, &Variable)| {
+        is_set(name) || variable.default.as_deref().is_some_and(is_remote)
+    };
+    !survey.existing.services.contains_key(product.plugin)
+        && (addresses.iter().any(has_server) || default_variables(product.plugin).any(is_set))
+}
+
+/// The SQL server that a project uses, and the file that shows it. With several drivers, its settings decide.
+fn sql_product(
+    survey: &Survey<'_>,
+    variables: &Variables,
+    django: Option<&Settings>,
+) -> Option<(&'static Product, String)> {
+    let named = |text: &str| {
+        SQL.iter()
+            .find(|product| compile(product.words).is_match(text))
+    };
+    // These tools have one kind of database, which the project states.
+    let stated = survey.code.find(pattern!(
+        r#"datasource \w+ *\{[^}]*provider *= *"(\w+)"|drizzle-orm/(pg|mysql|sqlite)-core"#
+    ));
+    if let Some(found) = stated {
+        return Some((
+            named(
+                &[found.group(1), found.group(2)]
+                    .concat()
+                    .to_ascii_uppercase(),
+            )?,
+            found.place(),
+        ));
+    }
+    if let Some(variable) = variables
+        .get("DB_CONNECTION")
+        .filter(|_| survey.uses("Laravel").is_some())
+    {
+        return Some((named(variable.samples().next()?)?, variable.place.clone()));
+    }
+    if let Some(settings) = django {
+        if let Some((engine, place)) = &settings.engine {
+            return Some((named(engine)?, place.clone()));
+        } else if !variables
+            .keys()
+            .any(|name| pattern!(r"DATABASE|DB_|SQL_").is_match(name))
+        {
+            return None;
+        }
+    }
+    let mentions = |product: &Product| {
+        let words = compile(product.words);
+        let texts = variables
+            .iter()
+            .flat_map(|(name, variable)| variable.samples().chain([name.as_str()]));
+        let in_code = survey
+            .code
+            .0
+            .iter()
+            .filter(|file| words.is_match(&file.text))
+            .count();
+        (texts.filter(|text| words.is_match(text)).count(), in_code)
+    };
+    let drivers = SQL
+        .iter()
+        .rev()
+        .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
+    drivers.max_by_key(|(product, _)| mentions(product))
+}
+
+/// The credentials that a variable takes, if its name or its values are those of a database.
+fn template(
+    survey: &Survey<'_>,
+    product: &Product,
+    (name, variable): (&str, &Variable),
+) -> Option<String> {
+    // Tests drop their tables, and these others are second databases.
+    if pattern!(r"TEST|SHADOW|REPLICA|LEGACY|PGADMIN|_EXPRESS_|UPSTASH").is_match(name) {
+        return None;
+    }
+    let own = compile(product.words);
+    let sample = variable
+        .samples()
+        .filter_map(scheme)
+        .find(|scheme| own.is_match(scheme));
+    let parts = pattern!(
+        r"(?:^|_)(?:DB|DATABASE|PG|POSTGRES(?:QL)?|MYSQL|MARIADB|SQL|RDS|TYPEORM|MONGO(?:DB)?|ATLAS|REDIS)_?(?:DB_|ROOT_|DATABASE_)?([A-Z_]+)$"
+    );
+    let is_other_url = || {
+        variable
+            .samples()
+            .filter_map(scheme)
+            .any(|scheme| !pattern!(r"sqlite|file|postg|mysql").is_match(scheme))
+    };
+    let part = match capture(parts, name).unwrap_or_default() {
+        _ if sample.is_some() => "URL",
+        _ if is_other_url() => return None,
+        // `host: process.env.HOST`, next to a connection's other parts.
+        "" if ["USER", "USERNAME", "PASSWORD", "DATABASE"].contains(&name) => name,
+        "" if name == "HOST"
+            && pattern!(r#"^\s*['"]?(host|HOST)['"]?\s*[:=]"#).is_match(&variable.line)
+            && variable.samples().all(|one| one != "0.0.0.0") =>
+        {
+            name
+        }
+        part => part,
+    };
+    let is_redis = product.plugin == REDIS;
+    let template = match part {
+        "URL" | "URI" | "DSN" | "CONNECTION_STRING" | "CONNECTION_URL" | "CONNECTION_URI" => {
+            return Some(url_template(survey, product, sample));
+        }
+        "HOST" | "HOSTNAME" | "SERVER" => "{hostname}",
+        "PORT" => "{port}",
+        "USER" | "USERNAME" | "LOGIN" => "{username}",
+        "PASSWORD" | "PASSWD" | "PASS" | "PWD" => "{password}",
+        "NAME" | "DATABASE" | "DB" | "DBNAME" if !is_redis => "{database}",
+        "ENGINE"
+            if survey.uses("Django").is_some()
+                && variable
+                    .samples()
+                    .all(|one| one.is_empty() || one.contains('.')) =>
+        {
+            if product.plugin == MYSQL {
+                "django.db.backends.mysql"
+            } else {
+                "django.db.backends.postgresql"
+            }
+        }
+        "CONNECTION" if survey.language == runtime::PHP && product.plugin == MYSQL => "mysql",
+        "CONNECTION" if survey.language == runtime::PHP => "pgsql",
+        "DIALECT" | "TYPE"
+            if variable
+                .default
+                .as_ref()
+                .is_none_or(|value| !own.is_match(value)) =>
+        {
+            if product.plugin == MYSQL {
+                "mysql"
+            } else {
+                "postgres"
+            }
+        }
+        _ => return None,
+    };
+    Some(template.to_owned())
+}
+
+/// A URL whose scheme names the driver, for libraries that choose theirs by it.
+fn url_template(survey: &Survey<'_>, product: &Product, sample: Option<&str>) -> String {
+    let has = |names| survey.packages.has(names);
+    let is_alchemy = has("sqlalchemy|flask-sqlalchemy|sqlmodel|alembic");
+    let is_async = || survey.code.find(pattern!(r"create_async_engine")).is_some();
+    let scheme = match (product.plugin, sample) {
+        (POSTGRES | MYSQL, Some(scheme)) if scheme.contains('+') => scheme,
+        (POSTGRES, _) if is_alchemy && has("asyncpg") && is_async() => "postgresql+asyncpg",
+        (POSTGRES, _) if is_alchemy && has("psycopg2|psycopg2-binary") => "postgresql+psycopg2",
+        (POSTGRES, _) if is_alchemy && has("psycopg") => "postgresql+psycopg",
+        (MYSQL, _) if is_alchemy && has("aiomysql") && is_async() => "mysql+aiomysql",
+        (MYSQL, _) if is_alchemy && has("pymysql") => "mysql+pymysql",
+        (MYSQL, _) if is_alchemy && has("mysql-connector-python") => "mysql+mysqlconnector",
+        (MYSQL, _) if survey.language == runtime::RUBY => {
+            if has("trilogy") {
+                "trilogy"
+            } else {
+                "mysql2"
+            }
+        }
+        _ => return "{url}".to_owned(),
+    };
+    format!("{scheme}://{{username}}:{{password}}@{{hostname}}:{{port}}/{{database}}")
+}
+
+/// Adds the variables that a framework or a driver reads without the project naming them. Returns false if there are none.
+fn add_implicit(
+    survey: &Survey<'_>,
+    django: Option<&Settings>,
+    env: &mut BTreeMap<String, String>,
+) -> bool {
+    if survey.language == runtime::RUBY && survey.packages.has("mysql2|trilogy") {
+        env.insert(
+            "DATABASE_URL".to_owned(),
+            url_template(survey, &SQL[1], None),
+        );
+    } else if survey
+        .code
+        .find(pattern!(
+            r"new (pg\.)?(Pool|Client)\((\{\s*\})?\)|\bpostgres\(\)"
+        ))
+        .is_some()
+    {
+        let parts = [
+            ("PGHOST", "hostname"),
+            ("PGPORT", "port"),
+            ("PGUSER", "username"),
+            ("PGPASSWORD", "password"),
+            ("PGDATABASE", "database"),
+        ];
+        env.extend(parts.map(|(name, part)| (name.to_owned(), format!("{{{part}}}"))));
+        return true;
+    }
+    survey.uses("Rails").is_some() || django.is_some_and(|settings| settings.is_adaptable)
+}
+
+/// Names the line with the address of a developer's own database. Returns false if there is none.
+fn report_fixed_address(survey: &Survey<'_>, product: &Product, draft: &mut Draft) -> bool {
+    let own = compile(product.words);
+    let addresses = pattern!(
+        r#"['"`]([\w+]+)://[^'"`\s]*?(?:localhost|127\.0\.0\.1)|(?i:host)['"]?\]? *[:=] *['"](?:localhost|127\.0\.0\.1)['"]"#
+    );
+    let found = survey
+        .code
+        .matches(addresses)
+        .find(|found| match found.group(1) {
+            "" => {
+                product.plugin != REDIS
+                    && pattern!(r"(?i)password").is_match(&found.file.text)
+                    && own.is_match(&found.file.text)
+            }
+            scheme => own.is_match(scheme),
+        });
+    let variable = default_variables(product.plugin).next();
+    let Some((found, variable)) = found.zip(variable) else {
+        return false;
+    };
+    draft.warn(format!("{} connects to localhost, where there is no database: let it read the URL in {variable} instead", found.place()));
+    true
+}
+
+/// Adds a service with its variables. If the application has one already, the variables refer to that.
+fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
+    let names: Vec<&str> = database.env.keys().map(String::as_str).collect();
+    if !names.is_empty() {
+        let title = service::database(database.plugin).map_or("", |kind| kind.title);
+        draft.explain(
+            &database.reason,
+            format!("it finds its {title} by {}", names.join(", ")),
+        );
+    }
+    let is_default = |name: &str| default_variables(database.plugin).any(|usual| usual == name);
+    database
+        .env
+        .retain(|name, template| !is_default(name) || template != "{url}");
+    if let Some(service) = survey.existing.services.get(database.plugin) {
+        for (name, template) in &database.env {
+            let reference = format!("$${{{{services.{service}.$1}}}}");
+            draft.replace(
+                name,
+                pattern!(r"\{(\w+)\}").replace_all(template, reference),
+            );
+        }
+    } else if let Some(named) = draft
+        .databases
+        .iter_mut()
+        .find(|other| other.plugin == database.plugin)
+    {
+        named.is_used = true;
+        named.env.extend(database.env);
+    } else {
+        draft.databases.push(database);
+    }
+}
+
+fn scheme(value: &str) -> Option<&str> {
+    capture(pattern!(r"^([\w+]+)://"), value)
+}
+
+/// True for the URL or the name of a server that exists, unlike `localhost` or a container's name.
+pub(super) fn is_remote(value: &str) -> bool {
+    let host = capture(
+        pattern!(r"^(?:[\w+]+://(?:[^/]*@)?)?([\w-]+(?:\.[\w-]+){2,})(?:[:/?]|$)"),
+        value,
+    );
+    host.is_some_and(|host| !pattern!(r"^(127|0)\.|docker\.internal$|example").is_match(host))
+}

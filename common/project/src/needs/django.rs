@@ -1,0 +1,300 @@
+//! Django's settings: finds those for production, and wraps them in a module that fits them to the cluster.
+//!
+//! Most projects have their hosts, paths and database in code, where no variable can change them. The build writes the
+//! wrapper (`django.py`) into the package, so the project's own files stay as they are.
+
+use common::launch::quoted;
+use serde_json::{Map, Value};
+
+use super::Survey;
+use super::databases::is_remote;
+use crate::code::{Code, File, Match, expression};
+use crate::draft::{Command, Draft};
+use crate::pattern::{capture, pattern};
+
+const VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
+const WRAPPER: &str = include_str!("django.py");
+/// The wrapper's name is that of the settings with this ending. It is in the same package, so that imports happen in
+/// the same order.
+const SUFFIX: &str = "_paasmaker";
+/// The directory in which the wrapper collects static files. `staticfiles` may be one of the project's sources.
+const STATIC_ROOT: &str = "collected-static";
+
+/// The settings of a project.
+pub(super) struct Settings {
+    /// The path of `manage.py`.
+    manage: String,
+    /// Their module, such as `shop.settings.production`.
+    module: String,
+    /// Its file, followed by the files that it imports everything from.
+    files: Code,
+    /// The backend of a database server, and its place.
+    pub(super) engine: Option<(String, String)>,
+    /// True if they name a database server that exists elsewhere.
+    pub(super) has_remote_host: bool,
+    /// True if the wrapper can be used.
+    pub(super) is_adaptable: bool,
+}
+
+impl Settings {
+    /// Finds the settings, and removes those for other environments from the project's code.
+    pub(super) fn find(survey: &mut Survey<'_>, draft: &Draft) -> Option<Self> {
+        let manage = survey.uses("Django")?.file.clone();
+        let top = manage.strip_suffix("manage.py")?;
+        let chosen = survey.existing.variables.get(VARIABLE);
+        let named = chosen.or_else(|| draft.env.get(VARIABLE)).cloned();
+        let module = match named.filter(|module| chosen.is_some() || module.contains("prod")) {
+            Some(module) => module,
+            None => default_module(survey, top)?,
+        };
+        let files = load(survey, top, &module);
+        let is_other = |file: &File| {
+            pattern!(r"(^|/)settings/|(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path)
+        };
+        survey
+            .code
+            .0
+            .retain(|file| !is_other(file) && files.0.iter().all(|own| own.path != file.path));
+        survey.code.0.splice(0..0, load(survey, top, &module).0);
+        let engine = files.find(pattern!(
+            r"\.backends\.(postg\w+|mysql)|['\x22](postgres\w*|mysql)://"
+        ));
+        let host = files
+            .matches(pattern!(r#"['"]HOST['"] *: *['"]([^'"]*)"#))
+            .any(|found| is_remote(found.group(1)) && found.is_unconditional());
+        // django-configurations has classes in its module.
+        let is_adaptable = chosen.is_none()
+            && !draft.is_image()
+            && !survey.packages.has("django-configurations")
+            && !files.0.is_empty();
+        Some(Self {
+            engine: engine.map(|found| ([found.group(1), found.group(2)].concat(), found.place())),
+            has_remote_host: host,
+            manage,
+            module,
+            files,
+            is_adaptable,
+        })
+    }
+
+    /// The value of a setting, in the most specific file that has one.
+    fn value(&self, name: &str) -> Option<(Match<'_>, &str)> {
+        let assignments = pattern!(r"(?m)^[ \t]*([A-Z_]+) *= *");
+        let found = self.files.0.iter().find_map(|file| {
+            file.matches(assignments)
+                .filter(|found| found.group(1) == name)
+                .last()
+        })?;
+        let value = expression(found.after(), &['\n']);
+        Some((found, value))
+    }
+
+    /// The path of the URL in a setting, if it is one on this site.
+    fn prefix(&self, name: &str) -> Option<String> {
+        let path = capture(
+            pattern!(r#"(?:^|, *(?:default *= *)?)['"]/?([\w-]+(?:/[\w-]+)*)/?['"]"#),
+            self.value(name)?.1,
+        )?;
+        Some(format!("/{path}"))
+    }
+
+    /// Adds the wrapper, and serves the files that Django itself serves only for development.
+    pub(super) fn adapt(&self, survey: &Survey<'_>, draft: &mut Draft) {
+        let debug = self
+            .value("DEBUG")
+            .filter(|(_, value)| value.starts_with("True"))
+            .map(|(found, _)| found.place());
+        let Some(file) = self.files.0.first().filter(|_| self.is_adaptable) else {
+            if let Some(place) = debug {
+                draft.warn(format!("{place} turns on debug mode, which shows code and settings to every visitor: set `DEBUG = False` there"));
+            }
+            return;
+        };
+        if let Some(place) = debug {
+            draft.notice(format!("{place} turns on debug mode, which would show code and settings to every visitor, so it is turned off here"));
+        }
+        let media = self.media(survey, draft);
+        self.serve_files(survey, (file, media.as_deref()), draft);
+        let path = format!(
+            "{}{SUFFIX}.py",
+            file.path
+                .trim_end_matches(".py")
+                .trim_end_matches("/__init__")
+        );
+        let text = WRAPPER
+            .replace("{static}", STATIC_ROOT)
+            .replace("{media}", &media.unwrap_or_default());
+        draft.prepare_first(
+            format!("cat > {} <<'END'\n{text}END", quoted(&path)),
+            &file.path,
+        );
+        draft.explain(
+            &file.path,
+            "these settings are used, with the cluster's hostnames, database and paths".to_owned(),
+        );
+        draft.replace(VARIABLE, format!("{}{SUFFIX}", self.module));
+    }
+
+    /// Collects the static files, and lets the node serve them and the public uploads.
+    fn serve_files(
+        &self,
+        survey: &Survey<'_>,
+        (file, media): (&File, Option<&str>),
+        draft: &mut Draft,
+    ) {
+        let mut served = Map::new();
+        if let Some((directory, prefix)) = media.zip(self.prefix("MEDIA_URL"))
+            && survey
+                .code
+                .find(pattern!(r"document_root\W+(settings\.)?MEDIA_ROOT"))
+                .is_some()
+        {
+            served.insert(prefix, directory.into());
+        }
+        // The project's own commands come after the wrapper, which decides where the files go.
+        draft
+            .prepare
+            .retain(|command| !command.text.starts_with("python manage.py collectstatic"));
+        if self.files.find(pattern!(r"contrib\.staticfiles")).is_some() {
+            let position = draft
+                .prepare
+                .iter()
+                .position(|command| command.text.contains("manage.py compress"));
+            let collect = Command::new(
+                format!("python {} collectstatic --noinput", quoted(&self.manage)),
+                &file.path,
+            );
+            draft
+                .prepare
+                .insert(position.unwrap_or(draft.prepare.len()), collect);
+            let has_own_server = self
+                .files
+                .matches(pattern!(
+                    r"WhiteNoiseMiddleware|django_(on_)?heroku\.settings"
+                ))
+                .any(|found| found.is_unconditional());
+            served.extend(
+                self.prefix("STATIC_URL")
+                    .filter(|_| !has_own_server)
+                    .map(|prefix| (prefix, STATIC_ROOT.into())),
+            );
+        }
+        for (prefix, directory) in &served {
+            draft.explain(
+                &file.path,
+                format!(
+                    "the files in `{}` are served at {prefix}",
+                    directory.as_str().unwrap_or_default()
+                ),
+            );
+        }
+        let web = draft
+            .processes
+            .iter_mut()
+            .find(|process| !process.is_worker);
+        if let Some(web) = web.filter(|_| !served.is_empty() && survey.source.is_recent_cluster()) {
+            web.keys.insert("static", Value::Object(served));
+        }
+    }
+
+    /// Keeps the uploads, if the project has any on its disk. Returns their directory.
+    fn media(&self, survey: &Survey<'_>, draft: &mut Draft) -> Option<String> {
+        if self
+            .files
+            .matches(pattern!(r"storages\.backends|MediaCloudinaryStorage"))
+            .any(|found| found.is_unconditional())
+        {
+            return None;
+        }
+        let root = self.value("MEDIA_ROOT");
+        let path = root
+            .as_ref()
+            .and_then(|(found, value)| survey.code.path(found.file, value));
+        let field = || survey.code.find(pattern!(r"models\.(File|Image)Field\("));
+        let place = root.map(|(found, _)| found).or_else(field)?.place();
+        let directory = path.unwrap_or_else(|| "media".to_owned());
+        draft
+            .keep
+            .retain(|(path, reason)| !path.is_directory() || !reason.contains("settings"));
+        draft.keep(&format!("{directory}/"), &place);
+        Some(directory)
+    }
+}
+
+/// The module for production: one with that name next to the default of `wsgi.py`, or else that default.
+fn default_module(survey: &Survey<'_>, top: &str) -> Option<String> {
+    let named = survey
+        .code
+        .matches(pattern!(r#"DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+)"#));
+    let default = named.min_by_key(|found| {
+        (
+            !found.file.path.ends_with("wsgi.py"),
+            !found.file.path.ends_with("manage.py"),
+        )
+    });
+    let guessed = || {
+        let wsgi = survey
+            .source
+            .paths
+            .iter()
+            .find_map(|path| path.strip_prefix(top)?.strip_suffix("/wsgi.py"))?;
+        Some(format!("{}.settings", wsgi.replace('/', ".")))
+    };
+    let default = default
+        .map(|found| found.group(1).to_owned())
+        .or_else(guessed)?;
+    // A package that has code of its own chooses among its modules itself.
+    if file_of(survey, top, &default)
+        .is_some_and(|file| file.path.ends_with("__init__.py") && file.text.contains("if "))
+    {
+        return Some(default);
+    }
+    let parent = default.rsplit_once('.').map_or("", |(parent, _)| parent);
+    let names = ["production", "prod", "settings_production", "settings_prod"];
+    let mut others = [default.as_str(), parent]
+        .into_iter()
+        .flat_map(|package| names.map(|name| format!("{package}.{name}")));
+    others
+        .find(|module| file_of(survey, top, module).is_some())
+        .or_else(|| Some(default.clone()))
+}
+
+fn file_of(survey: &Survey<'_>, top: &str, module: &str) -> Option<File> {
+    let stem = format!("{top}{}", module.replace('.', "/"));
+    let mut paths = [format!("{stem}.py"), format!("{stem}/__init__.py")].into_iter();
+    paths.find_map(|path| Some(File::new(&path, &survey.source.text(&path)?)))
+}
+
+/// The file of a module, and those from which it imports everything. Those for development are left out if there is a choice.
+fn load(survey: &Survey<'_>, top: &str, module: &str) -> Code {
+    let mut files: Vec<File> = Vec::new();
+    let mut pending = vec![(module.to_owned(), true)];
+    while let Some((module, is_loaded)) = pending.pop() {
+        let Some(mut file) = file_of(survey, top, &module)
+            .filter(|file| files.iter().all(|known| known.path != file.path))
+        else {
+            continue;
+        };
+        file.is_loaded = is_loaded;
+        for import in file.matches(pattern!(r"from (\.*)([\w.]+) import \*")) {
+            let mut package: Vec<&str> = file
+                .path
+                .strip_prefix(top)
+                .unwrap_or_default()
+                .split('/')
+                .collect();
+            let levels = import.group(1).len();
+            package.truncate(if levels == 0 {
+                0
+            } else {
+                package.len().saturating_sub(levels)
+            });
+            package.push(import.group(2));
+            if import.is_unconditional() || !pattern!(r"dev|local|test").is_match(import.group(2)) {
+                pending.push((package.join("."), is_loaded && import.is_unconditional()));
+            }
+        }
+        files.push(file);
+    }
+    Code(files)
+}

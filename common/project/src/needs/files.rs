@@ -1,0 +1,128 @@
+//! Finds the SQLite databases and the uploads that a project writes, and keeps them.
+
+use common::launch::quoted;
+
+use super::Survey;
+use super::databases::Storage;
+use super::variables::Variables;
+use crate::code::{File, expression};
+use crate::draft::Draft;
+use crate::keep::is_database;
+use crate::pattern::pattern;
+
+pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, draft: &mut Draft) {
+    if draft.is_image() {
+        return;
+    }
+    if storage == Storage::Files {
+        add_sqlite(survey, variables, draft);
+    } else {
+        draft
+            .keep
+            .retain(|(path, _)| !is_database(&path.to_string()));
+    }
+    let uploads = pattern!(
+        r#"(?:\bdest(?:ination)?: *|\b(?:cb|callback)\(null, *|(?i:\b\w*uploads?_?(?:folder|dir|directory|path|root|dest))['"\]]*(?:: *\w+)? *= *)"#
+    );
+    for found in survey.code.matches(uploads) {
+        let is_upload = |path: &String| {
+            // A directory with the project's own scripts or style sheets would hide those of later releases.
+            let has_code = |file: &String| {
+                file.starts_with(&format!("{path}/"))
+                    && pattern!(r"\.([jt]s|css|py|html|php)$").is_match(file)
+            };
+            let is_named = pattern!(r"(?i)(upload|media|image|img|file|photo|picture|avatar|attachment|document|storage)s?(/|$)").is_match(path);
+            is_named
+                && pattern!(r"(?i)upload|multer").is_match(&found.file.text)
+                && !path.contains('.')
+                && !survey.source.paths.iter().any(has_code)
+        };
+        let path = survey
+            .code
+            .path(found.file, expression(found.after(), &['\n', ',', ';']));
+        if let Some(path) = path.filter(is_upload) {
+            draft.keep(&path, &found.place());
+        }
+    }
+}
+
+fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
+    let in_code = pattern!(
+        r#"(?:\b(?:[\w.]*(?:join|resolve)\(|str\(|Path\(|\w+ */ *)[^=:\n]*?)?f?['"`][^'"`\n]*(?:\{[^}\n]*)?\w\.(?:sqlite3?|db)['"`][^,;\n]*"#
+    );
+    let in_code = survey.code.matches(in_code).filter(|found| {
+        !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db")
+            .is_match(found.line())
+    });
+    let mut paths: Vec<(String, String)> = in_code
+        .filter_map(|found| {
+            Some((
+                survey.code.path(found.file, found.group(0))?,
+                found.place(),
+                found.group(0),
+            ))
+        })
+        .flat_map(|(path, place, text)| {
+            candidates(survey, path, text)
+                .into_iter()
+                .map(move |path| (path, place.clone()))
+        })
+        .collect();
+    let top = File::new("", "");
+    for (name, variable) in variables {
+        let value = draft.env.get(name).filter(|value| is_database(value));
+        let path = value.and_then(|value| survey.code.path(&top, &format!("'{value}'")));
+        let all = path.map(|path| candidates(survey, path, value.map_or("", String::as_str)));
+        paths.extend(
+            all.into_iter()
+                .flatten()
+                .map(|path| (path, variable.place.clone())),
+        );
+    }
+    if survey.uses("Laravel").is_some() {
+        paths = vec![("database/database.sqlite".to_owned(), "artisan".to_owned())];
+    } else if survey.code.find(pattern!(r"(?i)sqlite|libsql")).is_none() {
+        return;
+    }
+    // These replace what the settings of a few frameworks suggest at first sight.
+    if !paths.is_empty() {
+        draft
+            .keep
+            .retain(|(path, _)| !is_database(&path.to_string()));
+    }
+    for (path, place) in paths.into_iter().filter(|(path, _)| is_database(path)) {
+        draft.keep(&path, &place);
+        // The build may open it, and repositories have no empty directories.
+        if let Some((directory, _)) = path.rsplit_once('/') {
+            draft.prepare_first(format!("mkdir -p -- {}", quoted(directory)), &place);
+        }
+    }
+}
+
+/// The files that a path can mean. Some libraries do not resolve it in the working directory.
+fn candidates(survey: &Survey<'_>, path: String, text: &str) -> Vec<String> {
+    let is_relative_url =
+        pattern!(r#"^['"]?(sqlite:///|file:)[\w./-]+['"]?[\s)}]*$"#).is_match(text);
+    let alchemy = survey
+        .packages
+        .get("flask-sqlalchemy")
+        .filter(|_| is_relative_url);
+    let schema = survey.uses("Prisma").filter(|_| is_relative_url);
+    if let Some(package) = alchemy {
+        let is_old = package.version.first().is_some_and(|major| *major < 3);
+        let application = survey.code.find(pattern!(r"\bFlask\(")).filter(|_| is_old);
+        let directory = application.map_or("instance", |found| {
+            found.file.path.rsplit_once('/').unwrap_or_default().0
+        });
+        vec![
+            format!("{directory}/{path}")
+                .trim_start_matches('/')
+                .to_owned(),
+        ]
+    } else if let Some((directory, _)) = schema.and_then(|used| used.file.rsplit_once('/')) {
+        // Prisma 7 changed this.
+        vec![format!("{directory}/{path}"), path]
+    } else {
+        vec![path]
+    }
+}

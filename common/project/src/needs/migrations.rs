@@ -1,0 +1,140 @@
+//! Makes a project's migrations its release command.
+
+use common::launch::quoted;
+use serde_json::Value;
+
+use super::Survey;
+use super::databases::Storage;
+use crate::draft::{Command, Draft, Program};
+use crate::frameworks::{Migration, Used};
+use crate::node;
+use crate::pattern::{compile, pattern};
+
+pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
+    if !draft.release.is_empty() {
+        return;
+    }
+    let package: Value =
+        serde_json::from_str(&survey.source.text("package.json").unwrap_or_default())
+            .unwrap_or_default();
+    let tool = survey
+        .frameworks
+        .iter()
+        .find_map(|used| Some((used, used.framework.migration?)));
+    let same = compile(tool.map_or(
+        r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)",
+        |(_, migration)| migration.same,
+    ));
+    if start_commands(survey, &package, draft)
+        .iter()
+        .any(|text| same.is_match(text))
+    {
+        return;
+    }
+    let scripts = package
+        .get("scripts")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten();
+    let scripts = scripts.filter_map(|(name, text)| Some((name, text.as_str()?)));
+    // A script can do more than its name says.
+    let unsafe_words = pattern!(
+        r"(?i)undo|down|rollback|revert|reset|fresh|drop|seed|\btest|generate|make|create|force|data-loss|docker|:(dev|local)\b|=development|--env[ =]dev"
+    );
+    let script = scripts
+        .filter(|(name, text)| {
+            same.is_match(text)
+                && pattern!(r"migrat|^db:").is_match(name)
+                && !unsafe_words.is_match(&format!("{name} {text}"))
+        })
+        .min_by_key(|(name, _)| (!name.contains("prod"), name.len()));
+    let command = match (script, tool) {
+        (_, None) if storage == Storage::Files => return,
+        (Some((name, _)), _) => Command::new(format!("npm run {}", quoted(name)), "package.json"),
+        (None, Some((used, Migration { command, .. }))) => {
+            Command::new(used.command(command), &used.file)
+        }
+        (None, None) => return report_schema(survey, storage, draft),
+    };
+    // Its tables may be those of another application, or of production while this is a preview.
+    if storage == Storage::Elsewhere {
+        draft.notice(format!("{}: the database is not this cluster's, so migrations run only if a Procfile has the line `release: {}`", command.reason, command.text));
+    } else if draft.is_image()
+        && tool.is_none_or(|(Used { framework, .. }, _)| {
+            !["Django", "Active Record", "Laravel"].contains(&framework.name)
+        })
+    {
+        draft.notice(format!(
+            "{}: unless the image migrates its database itself, run `pm run APP -- {}`",
+            command.reason, command.text
+        ));
+    } else {
+        draft.release.push(command);
+    }
+}
+
+/// The commands of the processes, with the scripts and shell files that they call.
+fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<String> {
+    let own = draft
+        .processes
+        .iter()
+        .filter_map(|process| match &process.program {
+            Program::Shell(command) => Some(command.clone()),
+            Program::Image(_) => survey.source.text(crate::docker::FILE),
+            Program::Files(_) | Program::Pages(_) => None,
+        });
+    let mut commands: Vec<String> = own.collect();
+    let words = node::script_words(package, commands.iter().map(String::as_str).collect());
+    let scripts = words.iter().flat_map(|word| {
+        ["", "pre", "post"].map(|before| node::script(package, &format!("{before}{word}")))
+    });
+    let is_called = |path: &&String| {
+        pattern!(r"\.sh$|entrypoint$|/start$").is_match(path)
+            && path
+                .rsplit('/')
+                .next()
+                .is_some_and(|name| words.contains(name))
+    };
+    let files = survey
+        .source
+        .paths
+        .iter()
+        .filter(is_called)
+        .filter_map(|path| survey.source.text(path));
+    commands.extend(scripts.flatten().map(str::to_owned).chain(files));
+    let lines = commands.iter().flat_map(|text| text.lines());
+    lines
+        .filter(|line| !line.trim_start().starts_with('#'))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Names a file with the tables of a project without migrations. Such files often drop tables first, so they are not run.
+fn report_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
+    let has_tables = |path: &&String| {
+        path.ends_with(".sql")
+            && pattern!(r"(?i)create table").is_match(&survey.source.text(path).unwrap_or_default())
+    };
+    let mut files = survey.source.paths.iter().filter(has_tables);
+    let is_created = survey
+        .code
+        .find(pattern!(
+            r"(?i)create table|\.sql['\x22]|\.sync\(|synchronize|create_all"
+        ))
+        .is_some();
+    if let (Storage::Service(plugin), Some(file), None, false) =
+        (storage, files.next(), files.next(), is_created)
+    {
+        let suggested = draft
+            .databases
+            .iter()
+            .find(|database| database.plugin == plugin);
+        let service = survey
+            .existing
+            .services
+            .get(plugin)
+            .or_else(|| suggested.map(|database| &database.name));
+        let service = service.cloned().unwrap_or_default();
+        draft.warn(format!("{file} has the tables, and nothing runs it: if the database is empty, run `pm service import APP {service} < {}`", quoted(file)));
+    }
+}

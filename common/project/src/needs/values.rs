@@ -1,0 +1,212 @@
+//! Decides on the variables that a project reads: which get a value, which are generated, and which only its user knows.
+
+use common::manifest::runtime;
+use common::secret::is_secret_name;
+
+use super::variables::{Variable, Variables, examples};
+use super::{Survey, generate};
+use crate::draft::Draft;
+use crate::frameworks::{SECRET_LENGTH, URL};
+use crate::pattern::{capture, pattern};
+
+/// The most variables that one line names.
+const LISTED_MAX: usize = 12;
+
+pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
+    let (mut copied, mut unset) = (Vec::new(), Vec::new());
+    let is_open = |name: &str| {
+        let of_platform = pattern!(
+            r"^(PORT|NODE_ENV|HOME|PATH|PWD|USER|TZ|CI|DJANGO_SETTINGS_MODULE|FLASK_APP|PYTHON\w+|RAILS_ENV)$"
+        );
+        !of_platform.is_match(name) && !survey.existing.variables.contains_key(name)
+    };
+    let of_framework = |name: &str| {
+        let mut all = survey.frameworks.iter().map(|used| used.framework);
+        all.any(|one| {
+            one.variables.iter().any(|(own, _)| *own == name)
+                || one.secrets.iter().any(|(own, _)| *own == name)
+        })
+    };
+    for (name, variable) in variables
+        .iter()
+        .filter(|(name, _)| is_open(name) && !of_framework(name))
+    {
+        if draft
+            .databases
+            .iter()
+            .any(|database| database.env.contains_key(name))
+        {
+            continue;
+        }
+        // These replace the values of a Dockerfile or a compose file, which are for a developer's machine.
+        if is_own_secret(name, variable) {
+            generate(
+                survey.existing,
+                (name, SECRET_LENGTH),
+                &variable.place,
+                draft,
+            );
+        } else if let Some(value) = for_production(survey, name, variable) {
+            draft.explain(&variable.place, format!("{name} is `{value}`"));
+            draft.replace(name, value);
+        } else if draft.has_variable(name) {
+            continue;
+        } else if let Some(value) = from_example(name, variable) {
+            copied.push(name.as_str());
+            draft.replace(name, value);
+        } else if let Some(value) = without_mail(name).filter(|_| variable.is_required) {
+            draft.set(name, value);
+            unset.push(name.as_str());
+        } else if variable.is_required {
+            draft
+                .needs
+                .required
+                .insert(name.clone(), variable.place.clone());
+        } else if variable.example.is_some()
+            && !variable.line.is_empty()
+            && variable.default.as_ref().is_none_or(String::is_empty)
+        {
+            unset.push(name);
+        } else if is_default_password(name, variable) {
+            draft.warn(format!("{}: without {name}, the password is the one in the code: run `pm env set APP {name}`", variable.place));
+        }
+    }
+    if let Some(file) = examples(survey).next().filter(|_| !copied.is_empty()) {
+        draft.explain(file, format!("its values are used for {}", list(&copied)));
+    }
+    if !unset.is_empty() {
+        draft.notice(format!(
+            "parts of the application may need {}: `pm env set APP NAME` sets one",
+            list(&unset)
+        ));
+    }
+}
+
+fn list(names: &[&str]) -> String {
+    match names.split_at_checked(LISTED_MAX) {
+        Some((first, others @ [_, ..])) => {
+            format!("{} and {} more", first.join(", "), others.len())
+        }
+        Some(_) | None => names.join(", "),
+    }
+}
+
+/// True for an administrator's password that everyone who sees the code knows.
+fn is_default_password(name: &str, variable: &Variable) -> bool {
+    pattern!(r"(ADMIN|SUPERUSER).*PASSWORD").is_match(name)
+        && variable
+            .default
+            .as_ref()
+            .is_some_and(|value| !value.is_empty())
+}
+
+/// True for a secret that only the application itself uses, unlike `STRIPE_SECRET_KEY`.
+fn is_own_secret(name: &str, variable: &Variable) -> bool {
+    let words = pattern!(
+        r"^((APP|APPLICATION|DJANGO|FLASK|NUXT|NEXTAUTH|BETTER|PAYLOAD|AUTH|JWT|SESSION|SESS|COOKIE|CSRF|WTF|ACCESS|REFRESH|RESET|VERIFY|VERIFICATION|ACTIVATION|EMAIL|ADMIN|USER|TOKEN|SECURITY|SIGNING|SIGN|HASH|PASSWORD|SECRET|SECRETKEY|KEY|BASE|SALT|PEPPER)(_|$))+$"
+    );
+    let is_secret =
+        pattern!(r"SECRET|(JWT|SESSION|COOKIE|SIGNING|APP)_(KEY|PASSWORD)$|PASSWORD_(SALT|PEPPER)")
+            .is_match(name);
+    // These are Amazon's, and those of an application at Facebook or Pusher.
+    let is_foreign = pattern!(r"ACCESS_KEY|^EMAIL_(SECRET|APP)|^APP_PASSWORD").is_match(name);
+    let is_number = variable
+        .samples()
+        .any(|value| pattern!(r"^\d{1,2}$").is_match(value));
+    words.is_match(name) && is_secret && !is_foreign && !is_number
+}
+
+/// The value of a variable that differs between a developer's machine and production.
+fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Option<String> {
+    let sample = variable
+        .samples()
+        .find(|value| !value.is_empty())
+        .unwrap_or_default();
+    let is_list =
+        sample.starts_with('[') || pattern!(r"(?i): *list\[|json\.").is_match(&variable.line);
+    let listed = |value: &str| {
+        if is_list {
+            format!("[\"{value}\"]")
+        } else {
+            value.to_owned()
+        }
+    };
+    let local =
+        pattern!(r#"^\[?['"]?https?://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)(?::\d+)?([\w/.-]*)"#);
+    let own_url = pattern!(
+        r"^((NEXT|NUXT|VITE|DJANGO|PUBLIC|APP|BASE|SITE|WEB|WEBSITE|SERVER|BACKEND|FRONTEND|CLIENT|AUTH|HOST|ROOT|CORS|CSRF|TRUSTED|ALLOWED|API|DOMAIN)_)+(URL|ORIGINS?)$|^ORIGIN$"
+    );
+    if pattern!(r"(^|_)(ALLOWED|TRUSTED)_HOSTS?$").is_match(name) {
+        Some(listed("${{app.hostname}}"))
+    } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name)
+    {
+        let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name);
+        let path = capture(local, sample)
+            .or_else(|| (!is_vague && !sample.starts_with('/')).then_some(""))?;
+        // Vite has its own `BASE_URL`, and SvelteKit does better with the router's headers.
+        let is_builtin = variable.line.contains("import.meta.env.BASE_URL")
+            || (name == "ORIGIN" && variable.line.is_empty());
+        (!is_builtin).then(|| listed(&format!("{URL}{}", path.trim_end_matches('/'))))
+    } else if pattern!(r"^((APP|SERVER|HTTP|FLASK|FLASK_RUN)_)?HOST$").is_match(name) {
+        ["localhost", "127.0.0.1"]
+            .contains(&sample)
+            .then(|| "0.0.0.0".to_owned())
+    } else if pattern!(r"^((DJANGO|FLASK|APP)_)?DEBUG(_MODE|_VALUE)?$").is_match(name)
+        && survey.language != runtime::NODE
+    {
+        // Where any text counts as true, only an empty one turns it off.
+        let is_parsed = pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line)
+            && !variable.line.contains("bool(os.");
+        let off = capture(pattern!(r#"!= *['"](\w+)"#), &variable.line).unwrap_or(if is_parsed {
+            "0"
+        } else {
+            ""
+        });
+        (variable.is_required || variable.default.is_some() || is_parsed).then(|| off.to_owned())
+    } else if pattern!(r"^((DJANGO|FLASK|APP)_)?(ENV|ENVIRONMENT)$|^FLASK_CONFIG$").is_match(name) {
+        let named = survey
+            .code
+            .matches(pattern!(r#"['"](production|prod|PRODUCTION|PROD)['"]"#));
+        named
+            .map(|found| found.group(1).to_owned())
+            .max_by_key(String::len)
+    } else {
+        None
+    }
+}
+
+/// The value in an example file, if the application has no other and it can be meant for production.
+fn from_example<'a>(name: &str, variable: &'a Variable) -> Option<&'a str> {
+    let value = variable.example.as_deref()?;
+    let placeholder = pattern!(
+        r"(?i)your|change|replace|example|xxx|todo|\.\.\.|[<>$\[*]|localhost|127\.0\.0\.1|^(dev|development|local|debug)$"
+    );
+    // A switch in an example is set for development, such as one that skips the login.
+    let is_switch = pattern!(r"(?i)^(true|1|yes|on)$").is_match(value);
+    let is_usable = !is_secret_name(name)
+        && !placeholder.is_match(value)
+        && !value.contains('@')
+        && !pattern!(r"(_ID|_SID|_HOST|_USER|_USERNAME|_BUCKET|_NAME_ID)$").is_match(name);
+    let is_wanted = variable.is_required
+        || (variable.default.is_none()
+            && !is_switch
+            && !value.is_empty()
+            && !variable.line.is_empty());
+    (is_usable && is_wanted).then_some(value)
+}
+
+/// A value with which an application starts although it cannot send mail.
+fn without_mail(name: &str) -> Option<&'static str> {
+    match capture(
+        pattern!(r"^(?:DJANGO_)?(?:DEFAULT_FROM_)?(?:E?MAIL|SMTP)((?:_[A-Z]+)*)$"),
+        name,
+    )? {
+        "_HOST" | "_SERVER" => Some("localhost"),
+        "_PORT" => Some("25"),
+        "_USE_TLS" | "_USE_SSL" => Some("0"),
+        "_BACKEND" => Some("django.core.mail.backends.smtp.EmailBackend"),
+        "" | "_FROM" | "_HOST_USER" | "_HOST_PASSWORD" | "_USER" | "_USERNAME" | "_PASSWORD"
+        | "_PASS" => Some(""),
+        _ => None,
+    }
+}

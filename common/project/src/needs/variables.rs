@@ -1,0 +1,266 @@
+//! Finds the variables that a project reads: in its code, and in files such as `.env.example`.
+
+use std::collections::BTreeMap;
+
+use common::manifest::{runtime, variable_name};
+
+use super::Survey;
+use crate::code::{File, Match, expression, literals};
+use crate::pattern::{capture, pattern};
+
+/// The most variables that are considered. Large applications have a few hundred.
+const VARIABLES_MAX: usize = 1000;
+
+/// What a project's files say about a variable.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Variable {
+    /// The first place that names it.
+    pub(super) place: String,
+    /// The line of code that first reads it; empty if only an example names it.
+    pub(super) line: String,
+    /// The value that the application falls back to; empty if that is no literal. It may be secret.
+    pub(super) default: Option<String>,
+    /// The value in an example file.
+    pub(super) example: Option<String>,
+    /// True if the application cannot start without it.
+    pub(super) is_required: bool,
+}
+
+impl Variable {
+    /// Values that show what kind of value it takes.
+    pub(super) fn samples(&self) -> impl Iterator<Item = &str> {
+        self.example.iter().chain(&self.default).map(String::as_str)
+    }
+}
+
+/// The variables by their names.
+pub(super) type Variables = BTreeMap<String, Variable>;
+
+pub(super) fn find(survey: &Survey<'_>) -> Variables {
+    let mut all = Variables::new();
+    for file in &survey.code.0 {
+        add_reads(survey, file, &mut all);
+        match survey.language {
+            runtime::PYTHON => add_settings_classes(file, &mut all),
+            runtime::NODE => add_lists(file, &mut all),
+            _ => {}
+        }
+    }
+    for file in examples(survey) {
+        for (place, name, value) in read_file(survey, file) {
+            if let Some(variable) = entry(&mut all, &name, || place) {
+                variable.example.get_or_insert(value);
+            }
+        }
+    }
+    // A `.env` that git does not ignore is deployed, and the application's library for such files loads it.
+    let ignored =
+        [".gitignore", ".pmignore"].map(|file| survey.source.text(file).unwrap_or_default());
+    if !pattern!(r"(?m)^\s*(\*\*)?/?\*?\.env\*?\s*$").is_match(&ignored.join("\n")) {
+        for (_, name, value) in read_file(survey, ".env") {
+            if let Some(variable) = all.get_mut(&name) {
+                (variable.default, variable.is_required) = (Some(value), false);
+            }
+        }
+    }
+    all
+}
+
+/// The files with examples of variables.
+pub(super) fn examples<'a>(survey: &Survey<'a>) -> impl Iterator<Item = &'a String> {
+    let names = pattern!(
+        r"(?i)^\.?(env([._-](local|prod|production))?[._-](example|sample|template|dist)|(example|sample|template)\.env)(\.txt)?$"
+    );
+    survey
+        .source
+        .paths
+        .iter()
+        .filter(|path| names.is_match(path))
+}
+
+/// The place, name and value of each variable in a file. Examples have lines that are not valid, which are skipped.
+fn read_file(survey: &Survey<'_>, file: &str) -> Vec<(String, String, String)> {
+    let text = survey.source.text(file).unwrap_or_default();
+    let lines = (1_u32..).zip(text.split_terminator(if text.contains('\n') { '\n' } else { '\r' }));
+    let found = lines.filter_map(|(number, line)| {
+        let (name, value) = (survey.source.parse_variables)(line).ok()?.pop_first()?;
+        Some((format!("{file}:{number}"), name, value))
+    });
+    found.collect()
+}
+
+fn entry<'a>(
+    all: &'a mut Variables,
+    name: &str,
+    place: impl FnOnce() -> String,
+) -> Option<&'a mut Variable> {
+    let is_valid = name == "PORT" || variable_name(name).is_ok();
+    (is_valid && (all.len() < VARIABLES_MAX || all.contains_key(name))).then(|| {
+        all.entry(name.to_owned()).or_insert_with(|| Variable {
+            place: place(),
+            ..Variable::default()
+        })
+    })
+}
+
+/// Records that code reads a variable.
+fn record(
+    all: &mut Variables,
+    name: &str,
+    found: &Match<'_>,
+    (default, is_required): (Option<&str>, bool),
+) {
+    let Some(variable) = entry(all, name, || found.place()) else {
+        return;
+    };
+    if variable.line.is_empty() || (is_required && !variable.is_required) {
+        found.line().clone_into(&mut variable.line);
+        variable.place = found.place();
+    }
+    variable.is_required |= is_required;
+    if variable.default.as_ref().is_none_or(String::is_empty) {
+        variable.default = default
+            .map(literal_value)
+            .or_else(|| variable.default.take());
+    }
+}
+
+/// The value of an expression that is a literal, or else nothing.
+fn literal_value(expression: &str) -> String {
+    let word = capture(
+        pattern!(r"^[\s=]*(?:default *= *)?(\d+|[Tt]rue|[Ff]alse)\b"),
+        expression,
+    );
+    let texts = literals(expression).find(|text| !pattern!(r"^[A-Z]+_[A-Z_]+$").is_match(text));
+    word.or(texts).unwrap_or_default().to_owned()
+}
+
+/// Adds calls such as `os.getenv("NAME", "default")`, and `process.env.NAME`.
+fn add_reads(survey: &Survey<'_>, file: &File, all: &mut Variables) {
+    let reads = if survey.language == runtime::NODE {
+        pattern!(
+            r#"\b((?:env|ENV)\??\.)([A-Z][A-Z0-9_]+)\b|\b(env\[|env(?:\.get)?\(|\w*[cC]onfig\w*\.get\w*(?:<[^(]*>)?\()\s*['"`]([A-Z][A-Z0-9_]+)['"`]|("use_env_variable"|use_env_variable): *['"](\w+)"#
+        )
+    } else {
+        pattern!(
+            r#"(?:\b|\$_)((?:environ|ENV)(?:\[|\.get\(|\.fetch\()|(?:get_?)?env\w*(?:\.\w+)?\(|config\()\s*['"]([A-Z][A-Z0-9_]+)['"]"#
+        )
+    };
+    for found in file.matches(reads) {
+        let (form, name) = [(1, 2), (3, 4), (5, 6)]
+            .map(|(form, name)| (found.group(form), found.group(name)))
+            .into_iter()
+            .find(|(form, _)| !form.is_empty())
+            .unwrap_or_default();
+        let is_call = form.ends_with(['(', '[']);
+        let arguments = if is_call {
+            expression(found.after(), &[])
+        } else {
+            ""
+        };
+        let rest = found.after().split_at(arguments.len()).1;
+        let rest = if is_call {
+            rest.get(1..).unwrap_or_default()
+        } else {
+            rest
+        };
+        if form.contains("setdefault") || pattern!(r"^ *=[^=]").is_match(rest) {
+            continue;
+        }
+        let given = pattern!(r"\b(sub)?cast *= *[\w.]+(\([^)]*\))?|^[\s,]+|[\s,]+$")
+            .replace_all(arguments, "");
+        let fallback = pattern!(r"^[)! ]*\s*(\|\||\?\?|\?:|or\b|\{)")
+            .find(rest)
+            .map(|operator| {
+                expression(
+                    rest.split_at(operator.end()).1.trim_start(),
+                    &[',', ';', '\n'],
+                )
+            });
+        let default = Some(&*given)
+            .filter(|given| !given.trim_matches([',', ' ', '\n']).is_empty())
+            .or(fallback);
+        // These forms raise an error, and so does using `None` as a text or a number.
+        let raises =
+            pattern!(r"^(environ\[|env(\.(str|int|bool|list|url|db|db_url|float))?\(|config\()$")
+                .is_match(form)
+                || rest.starts_with(".split(")
+                || found.line().contains(&format!("int(os.{form}"));
+        // django-environ takes its defaults in advance, and only python-decouple's `config` reads variables for certain.
+        let is_excused = || {
+            file.text.contains(&format!("{name}=("))
+                || (form == "config(" && !file.text.contains("decouple"))
+        };
+        let is_required = default.is_none()
+            && raises
+            && file.is_loaded
+            && found.is_unconditional()
+            && !is_excused();
+        record(all, name, &found, (default, is_required));
+    }
+    if let Some(found) = file.matches(pattern!(r"dj_database_url\.config\(|env\.db(_url)?\(\s*(\)|default)|django_(on_)?heroku\.settings")).next() {
+        record(all, "DATABASE_URL", &found, (None, false));
+    }
+}
+
+/// Adds the fields of Pydantic's settings.
+fn add_settings_classes(file: &File, all: &mut Variables) {
+    let classes = pattern!(r"(?m)^class \w+\([\w.]*BaseSettings\):\n((?:[ \t].*\n|\n)*)");
+    for class in file.matches(classes) {
+        let body = class.group(1);
+        let prefix =
+            capture(pattern!(r#"env_prefix['"]? *[=:] *['"](\w*)"#), body).unwrap_or_default();
+        let indent = capture(pattern!(r"(?m)^([ \t]+)\S"), body).unwrap_or_default();
+        let fields = file.matches(pattern!(r"(?m)^([ \t]+)([A-Za-z]\w*) *: *([^=\n]+)(=)?"));
+        let is_inside = |field: &Match<'_>| {
+            let start = class.after().len().saturating_add(body.len());
+            field.group(1) == indent && (class.after().len()..start).contains(&field.after().len())
+        };
+        for field in fields
+            .filter(is_inside)
+            .filter(|field| field.group(2) != "model_config")
+        {
+            let value = expression(field.after(), &['\n']);
+            let alias = capture(
+                pattern!(r#"\b(?:validation_alias|alias|env) *= *['"](\w+)"#),
+                value,
+            );
+            let name = alias.map_or_else(|| format!("{prefix}{}", field.group(2)), str::to_owned);
+            let has_default = !field.group(4).is_empty()
+                && !pattern!(r"^\s*Field\(\s*(\.\.\.|(validation_)?alias *= *\S+\s*\))")
+                    .is_match(value);
+            // A field can be a group of settings, or have a type that allows `None`.
+            let is_plain = pattern!(r"^(str|int|bool|float|SecretStr|EmailStr|\w+Dsn|\w*Url)\s*$")
+                .is_match(field.group(3));
+            let default = has_default.then_some(value);
+            record(
+                all,
+                &name.to_ascii_uppercase(),
+                &field,
+                (default, !has_default && is_plain && file.is_loaded),
+            );
+        }
+    }
+}
+
+/// Adds JavaScript's lists of variables: `const { A, B } = process.env`, SvelteKit's imports, and schemas.
+fn add_lists(file: &File, all: &mut Variables) {
+    let lists = pattern!(r#"\{([^{}]*)\}\s*(?:=\s*process\.env\b|from ['"]\$env/(static)/)"#);
+    for list in file.matches(lists) {
+        for item in
+            pattern!(r"(?:^|,)\s*([A-Z][A-Z0-9_]+)[^,=]*(=[^,]*)?").captures_iter(list.group(1))
+        {
+            let default = item.get(2).map(|value| value.as_str());
+            record(all, &item[1], &list, (default, !list.group(2).is_empty()));
+        }
+    }
+    let fields = pattern!(r"\b([A-Z][A-Z0-9_]+): *(z|Joi|joi|v)\s*\.");
+    for field in file
+        .matches(fields)
+        .filter(|_| pattern!(r"(?i)env|config|module").is_match(&file.path))
+    {
+        let rule = expression(field.after(), &[',']);
+        let default = rule.split_once("default(").map(|(_, value)| value);
+        record(all, field.group(1), &field, (default, false));
+    }
+}

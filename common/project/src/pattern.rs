@@ -1,0 +1,28 @@
+//! Regular expressions that are compiled once.
+
+use regex::Regex;
+
+/// A `&'static Regex` for a constant expression.
+macro_rules! pattern {
+    ($expression:expr) => {{
+        static COMPILED: std::sync::LazyLock<regex::Regex> =
+            std::sync::LazyLock::new(|| $crate::pattern::compile($expression));
+        &*COMPILED
+    }};
+}
+pub(crate) use pattern;
+
+/// Compiles an expression of ours. Its classes are those of ASCII, because Unicode's are slow to compile and to match.
+pub(crate) fn compile(expression: &str) -> Regex {
+    let ascii = expression
+        .replace(r"\w", "[[:word:]]")
+        .replace(r"\d", "[0-9]")
+        .replace(r"\b", r"(?-u:\b)");
+    Regex::new(&ascii).expect("the expression is a valid constant")
+}
+
+/// The text of the first group that took part in the first match.
+pub(crate) fn capture<'a>(pattern: &Regex, text: &'a str) -> Option<&'a str> {
+    let groups = pattern.captures(text)?;
+    Some(groups.iter().skip(1).flatten().next()?.as_str())
+}

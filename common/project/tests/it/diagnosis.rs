@@ -1,0 +1,102 @@
+//! The advice for the output of a failed start.
+
+use project::{Failed, diagnose, fixed_port};
+
+fn advice(output: &str, services: &[&str]) -> Option<String> {
+    let services: Vec<String> = services
+        .iter()
+        .map(|one| format!("paasmaker.service.{one}"))
+        .collect();
+    diagnose(&Failed {
+        application: "shop",
+        services: &services,
+        output,
+    })
+}
+
+#[test]
+fn each_usual_failure_has_one_step() {
+    let cases = [
+        (
+            "    raise KeyError(key) from None\nKeyError: 'STRIPE_KEY'",
+            "`pm env set shop STRIPE_KEY`",
+        ),
+        (
+            "ImproperlyConfigured: Set the SECRET_KEY environment variable",
+            "SECRET_KEY --generate`",
+        ),
+        (
+            "2 validation errors for Settings\napi_key\n  Field required\nregion\n  Field required",
+            "shop API_KEY REGION`",
+        ),
+        (
+            "Error: DATABASE_URL is not set",
+            "`pm service create shop postgres --plugin postgres`",
+        ),
+        (
+            "Error: connect ECONNREFUSED 127.0.0.1:27017",
+            "--plugin mongodb`, and let the application read",
+        ),
+        (
+            "Error: connect ECONNREFUSED 127.0.0.1:5433",
+            "--plugin postgres`",
+        ),
+        (
+            "(2003, \"Can't connect to MySQL server on 'localhost' ([Errno 111]",
+            "--plugin mysql`",
+        ),
+        (
+            "error: relation \"users\" does not exist",
+            "`users` does not exist: add the command",
+        ),
+        (
+            "django.db.utils.OperationalError: no such table: shop_item",
+            "makemigrations",
+        ),
+        (
+            "Invalid HTTP_HOST header: 'shop.example.com'",
+            "ALLOWED_HOSTS = [\"shop.example.com\"]",
+        ),
+        (
+            "Blocked hosts: shop.example.com",
+            "config.hosts << \"shop.example.com\"",
+        ),
+        ("ModuleNotFoundError: No module named 'distutils'", "3.11"),
+        ("Error: Cannot find module 'dotenv'", "--save-prod dotenv`"),
+    ];
+    for (output, expected) in cases {
+        let found = advice(output, &[]).unwrap_or_default();
+        assert!(found.contains(expected), "{output}: {found}");
+    }
+}
+
+#[test]
+fn a_database_that_exists_is_not_created_again() {
+    let found = advice("connect ECONNREFUSED ::1:5432", &["postgres"]).unwrap();
+    assert!(
+        found.contains("DATABASE_URL") && !found.contains("create"),
+        "{found}"
+    );
+}
+
+#[test]
+fn doubtful_output_gets_no_advice() {
+    for output in [
+        "KeyError: 'NAME'",
+        "connect ECONNREFUSED 127.0.0.1:9200",
+        "connect ECONNREFUSED 10.0.0.5:5432",
+        "column \"age\" of relation \"users\" does not exist",
+        "Error: Cannot find module './routes/Users'",
+    ] {
+        assert_eq!(advice(output, &[]), None, "{output}");
+    }
+}
+
+#[test]
+fn only_a_port_that_the_program_wants_is_fixed() {
+    assert_eq!(
+        fixed_port("listen EADDRINUSE: address already in use :::3000"),
+        Some(3000)
+    );
+    assert_eq!(fixed_port("connect ECONNREFUSED 127.0.0.1:5432"), None);
+}

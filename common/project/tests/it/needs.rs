@@ -1,0 +1,440 @@
+//! What a new application gets. Each small project stands for a kind of project that has failed.
+
+use common::manifest;
+use project::{Approach, Existing};
+
+use crate::projects::{detect_files, detect_with};
+
+type Files<'a> = [(&'a str, &'a str)];
+
+/// The manifest, the reasons, the notices and the needs of a project, as one text.
+fn plan_for(files: &Files<'_>, existing: &Existing) -> String {
+    let found = detect_with(files, &[], Approach::LanguageWithPort, Some(existing)).unwrap();
+    let text = &found.manifest;
+    manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
+    let generated = found
+        .needs
+        .generated
+        .keys()
+        .map(|name| format!("generate {name}"));
+    let required = found
+        .needs
+        .required
+        .iter()
+        .map(|(name, place)| format!("ask {name} {place}"));
+    let lines = found.reasons.iter().chain(&found.notices).cloned();
+    let lines: Vec<String> = lines.chain(generated).chain(required).collect();
+    format!("{text}\n{}", lines.join("\n"))
+}
+
+/// Checks that the plan has each text, or lacks it if it begins with `!`.
+#[track_caller]
+fn assert_has(plan: &str, expected: &[&str]) {
+    for text in expected {
+        let is_met = text
+            .strip_prefix('!')
+            .map_or_else(|| plan.contains(text), |text| !plan.contains(text));
+        assert!(is_met, "expected `{text}` in:\n{plan}");
+    }
+}
+
+#[track_caller]
+fn check(files: &Files<'_>, expected: &[&str]) {
+    assert_has(&plan_for(files, &Existing::default()), expected);
+}
+
+/// A `package.json` that starts `server.js`, with these packages and further scripts.
+fn package(names: &str, scripts: &str) -> String {
+    let names: Vec<String> = names
+        .split(' ')
+        .map(|name| format!("\"{name}\": \"*\""))
+        .collect();
+    format!(
+        r#"{{"dependencies": {{{}}}, "scripts": {{{scripts} "start": "node server.js"}}}}"#,
+        names.join(", ")
+    )
+}
+
+fn django<'a>(requirements: &'a str, settings: &'a str) -> Vec<(&'a str, &'a str)> {
+    vec![
+        ("requirements.txt", requirements),
+        ("manage.py", "import django\n"),
+        (
+            "shop/wsgi.py",
+            "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n",
+        ),
+        ("shop/settings.py", settings),
+    ]
+}
+
+const FLASK: &str = "from flask import Flask\napp = Flask(__name__)\n";
+const SETTINGS: &str = "SECRET_KEY = os.environ['SECRET_KEY']
+DEBUG = True
+STRIPE_SECRET_KEY = os.environ['STRIPE_SECRET_KEY']
+DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql',
+    'HOST': os.getenv('DB_HOST', 'localhost'), 'USER': os.getenv('DB_USER')}}
+INSTALLED_APPS = ['django.contrib.staticfiles']
+STATIC_URL = 'static/'
+MEDIA_ROOT = BASE_DIR / 'uploads'
+";
+
+#[test]
+fn django_gets_its_database_secret_files_and_migrations() {
+    check(
+        &django("Django\npsycopg2-binary", SETTINGS),
+        &[
+            "shop/settings.py:4: `db` is a PostgreSQL",
+            "DB_HOST, DB_USER",
+            "manage.py migrate",
+            "generate SECRET_KEY",
+            "ask STRIPE_SECRET_KEY shop/settings.py:3",
+            "!generate STRIPE",
+            "shop/settings.py:2 turns on debug mode",
+            "served at /static",
+            "data in `uploads",
+            "shop.settings_paasmaker",
+        ],
+    );
+}
+
+#[test]
+fn an_application_from_before_plans_gets_none_of_it() {
+    let text = detect_files(&django("Django\npsycopg2-binary", SETTINGS))
+        .unwrap()
+        .manifest;
+    assert_has(&text, &["!postgres", "!_paasmaker", "!PAASMAKER_PLAN"]);
+}
+
+#[test]
+fn what_the_user_has_set_is_left_alone() {
+    let variables =
+        ["SECRET_KEY", "STRIPE_SECRET_KEY", "DB_HOST"].map(|name| (name.to_owned(), String::new()));
+    let existing = Existing {
+        variables: variables.into(),
+        ..Existing::default()
+    };
+    let plan = plan_for(&django("Django\npsycopg2-binary", SETTINGS), &existing);
+    assert_has(&plan, &["!generate ", "!ask ", "!is a PostgreSQL"]);
+}
+
+#[test]
+fn an_existing_service_gets_the_variables() {
+    let services = [("paasmaker.service.postgres".to_owned(), "main".to_owned())];
+    let existing = Existing {
+        services: services.into(),
+        ..Existing::default()
+    };
+    let plan = plan_for(&django("Django\npsycopg2-binary", SETTINGS), &existing);
+    assert_has(&plan, &["${{services.main.hostname}}", "!is a PostgreSQL"]);
+}
+
+#[test]
+fn django_with_separate_settings_uses_those_for_production() {
+    let mut files = django("Django", "");
+    files.pop();
+    files.extend([
+        ("shop/settings/__init__.py", ""),
+        ("shop/settings/base.py", "A = os.environ['FROM_BASE']\n"),
+        (
+            "shop/settings/local.py",
+            "from .base import *\nB = os.environ['ONLY_LOCAL']\n",
+        ),
+        ("shop/settings/production.py", "from .base import *\n"),
+    ]);
+    check(
+        &files,
+        &[
+            "shop.settings.production_paasmaker",
+            "ask FROM_BASE",
+            "!ONLY_LOCAL",
+        ],
+    );
+}
+
+#[test]
+fn an_unused_driver_does_not_replace_sqlite() {
+    let settings = "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / 'db.sqlite3'}}\n";
+    check(
+        &django("Django\npsycopg2", settings),
+        &["data in `db.sqlite3`", "!PostgreSQL"],
+    );
+}
+
+#[test]
+fn the_sqlite_file_of_flask_is_in_its_instance_directory() {
+    let app = format!(
+        "{FLASK}app.config['SQLALCHEMY_DATABASE_URI'] = 'sqlite:///shop.db'\ndb = SQLAlchemy(app)\n"
+    );
+    check(
+        &[
+            ("requirements.txt", "Flask\nFlask-SQLAlchemy"),
+            ("app.py", &app),
+        ],
+        &["`instance/shop.db`", "create_all"],
+    );
+}
+
+#[test]
+fn fastapi_gets_the_fields_of_its_settings_and_its_driver() {
+    let config = "class Settings(BaseSettings):\n    database_url: str\n    jwt_secret: str\n    maps_key: str\n    page: int = 20\n";
+    check(
+        &[
+            ("requirements.txt", "fastapi\nalembic\nasyncpg\n"),
+            (
+                "app/main.py",
+                "app = FastAPI()\nengine = create_async_engine(settings.database_url)\n",
+            ),
+            ("app/config.py", config),
+            ("alembic.ini", ""),
+            ("alembic/versions/1.py", ""),
+        ],
+        &[
+            "postgresql+asyncpg://",
+            "alembic upgrade heads",
+            "generate JWT_SECRET",
+            "ask MAPS_KEY",
+            "!PAGE",
+        ],
+    );
+}
+
+#[test]
+fn each_tool_migrates_before_the_release() {
+    let tools: [(&str, &Files<'_>, &str); 7] = [
+        (
+            "prisma",
+            &[
+                (
+                    "prisma/schema.prisma",
+                    "datasource db {\n provider = \"postgresql\"\n}",
+                ),
+                ("prisma/migrations/1/migration.sql", ""),
+            ],
+            "prisma migrate deploy",
+        ),
+        (
+            "drizzle-kit",
+            &[
+                ("drizzle.config.ts", ""),
+                ("drizzle/meta/_journal.json", ""),
+            ],
+            "drizzle-kit migrate",
+        ),
+        (
+            "knex",
+            &[
+                ("knexfile.js", "development: {}, production: {}"),
+                ("migrations/1.js", ""),
+            ],
+            "--knexfile knexfile.js` runs",
+        ),
+        (
+            "knex",
+            &[("knexfile.js", "development: {}"), ("migrations/1.js", "")],
+            "--env development",
+        ),
+        (
+            "sequelize",
+            &[
+                ("config/config.js", ""),
+                ("migrations/1.js", "queryInterface"),
+            ],
+            "sequelize-cli db:migrate",
+        ),
+        (
+            "typeorm",
+            &[
+                ("src/data-source.ts", "new DataSource({})"),
+                ("src/migrations/1.ts", ""),
+            ],
+            "migration:run -d src/data-source.ts",
+        ),
+        (
+            "node-pg-migrate",
+            &[("migrations/1.js", "")],
+            "node-pg-migrate up",
+        ),
+    ];
+    for (tool, own, command) in tools {
+        let json = package(&format!("{tool} pg"), "");
+        let usual = [
+            ("package.json", json.as_str()),
+            ("server.js", "connect(process.env.DATABASE_URL)\n"),
+        ];
+        check(&[&usual, own].concat(), &[command, "is a PostgreSQL"]);
+    }
+}
+
+#[test]
+fn a_script_migrates_only_if_it_does_nothing_else() {
+    for (script, expected) in [
+        ("knex migrate:latest", "npm run migrate"),
+        (
+            "knex migrate:rollback && knex migrate:latest",
+            "!npm run migrate",
+        ),
+    ] {
+        let json = package("knex pg", &format!(r#""migrate": "{script}","#));
+        check(
+            &[
+                ("package.json", &json),
+                ("knexfile.js", "process.env.DATABASE_URL"),
+                ("migrations/1.js", ""),
+            ],
+            &[expected],
+        );
+    }
+}
+
+#[test]
+fn a_variable_for_tests_never_leads_to_the_database() {
+    let server = "const { PGHOST, PGUSER } = process.env\nconnect(process.env.TEST_DATABASE_URL)\n";
+    check(
+        &[("package.json", &package("pg", "")), ("server.js", server)],
+        &["by PGHOST, PGUSER", "!TEST_DATABASE_URL"],
+    );
+}
+
+#[test]
+fn an_address_in_the_code_is_reported_even_if_an_example_has_a_variable() {
+    check(
+        &[
+            ("package.json", &package("pg", "")),
+            ("server.js", "\nconnect('postgres://me@localhost/shop')\n"),
+            (".env.example", "DATABASE_URL=\n"),
+        ],
+        &["server.js:2 connects to localhost", "DATABASE_URL"],
+    );
+}
+
+#[test]
+fn express_gets_mongodb_redis_its_port_and_its_uploads() {
+    let server = "mongoose.connect(process.env.DB_URL)\nnew Redis(process.env.REDIS_URL)
+multer({ dest: 'public/uploads' })\nsession({ secret: process.env.SESSION_SECRET })\nconst port = 3000;\napp.listen(port)\n";
+    check(
+        &[
+            ("package.json", &package("express mongoose ioredis", "")),
+            ("server.js", server),
+        ],
+        &[
+            "its MongoDB by DB_URL",
+            "`cache` is a Redis",
+            "server.js:6: it listens on port 3000",
+            "`public/uploads",
+            "generate SESSION_SECRET",
+        ],
+    );
+}
+
+#[test]
+fn an_example_gives_only_values_that_suit_production() {
+    let server = "const { CURRENCY, SKIP_LOGIN, MAPS_KEY, APP_URL } = process.env\n";
+    let example =
+        "CURRENCY=EUR\nSKIP_LOGIN=true\nMAPS_KEY=your-key\nAPP_URL=http://localhost:3000\n";
+    check(
+        &[
+            ("package.json", &package("express", "")),
+            ("server.js", server),
+            (".env.example", example),
+        ],
+        &[
+            "are used for CURRENCY\n",
+            "may need MAPS_KEY, SKIP_LOGIN",
+            "${{app.url}}",
+            "!your-key",
+        ],
+    );
+}
+
+#[test]
+fn each_framework_runs_its_server_for_production() {
+    for (name, own, expected) in [
+        (
+            "@sveltejs/kit",
+            (
+                "svelte.config.js",
+                "import adapter from '@sveltejs/adapter-auto'",
+            ),
+            "`node build`",
+        ),
+        ("nuxt", ("nuxt.config.ts", ""), ".output/server/index.mjs"),
+        ("next", ("next.config.js", ""), "`next start`"),
+        (
+            "@react-router/serve",
+            ("react-router.config.ts", ""),
+            "react-router-serve",
+        ),
+        (
+            "@astrojs/node",
+            ("astro.config.mjs", ""),
+            "dist/server/entry.mjs",
+        ),
+        ("@nestjs/core", ("ormconfig.ts", ""), "dist/src/main.js"),
+    ] {
+        let json = format!(
+            r#"{{"dependencies": {{"{name}": "*", "vite": "*"}}, "scripts": {{"build": "nest build"}}}}"#
+        );
+        check(&[("package.json", &json), own], &[expected]);
+    }
+    check(
+        &[
+            ("requirements.txt", "streamlit"),
+            ("app.py", "import streamlit as st"),
+        ],
+        &["streamlit run app.py"],
+    );
+}
+
+#[test]
+fn rails_and_laravel_get_their_keys_and_migrations() {
+    check(
+        &[
+            ("Gemfile", "gem 'rails'\ngem 'pg'\n"),
+            ("bin/rails", ""),
+            ("config.ru", ""),
+            ("config/database.yml", ""),
+            ("db/schema.rb", ""),
+        ],
+        &[
+            "rails db:prepare",
+            "is a PostgreSQL",
+            "generate SECRET_KEY_BASE",
+        ],
+    );
+    check(
+        &[
+            (
+                "composer.json",
+                r#"{"require": {"laravel/framework": "^11"}}"#,
+            ),
+            ("artisan", ""),
+            ("public/index.php", ""),
+            (
+                "config/database.php",
+                "env('DB_CONNECTION', 'sqlite'), env('DB_HOST', '127.0.0.1')",
+            ),
+            (".env.example", "DB_CONNECTION=mysql\n"),
+        ],
+        &[
+            "artisan migrate --force",
+            "by DB_CONNECTION, DB_HOST",
+            "generate APP_KEY",
+            "`storage/app",
+        ],
+    );
+}
+
+#[test]
+fn a_monorepo_with_a_compose_file_is_offered_that() {
+    let compose = "services:\n  api:\n    build: api\n  web:\n    build: web\n";
+    let files = [
+        ("package.json", package("concurrently", "")),
+        ("compose.yaml", compose.to_owned()),
+        ("api/Dockerfile", "FROM node".to_owned()),
+        ("web/Dockerfile", "FROM node".to_owned()),
+    ];
+    check(
+        &files.each_ref().map(|(path, text)| (*path, text.as_str())),
+        &["--compose"],
+    );
+}

@@ -1,0 +1,72 @@
+//! Notices within seconds that a new application serves HTTP on a port of its own instead of the assigned one.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use common::assignment::AssignedInstance;
+use common::instance::{Failure, FailureCode};
+use common::suggestions::PLAN;
+use common::time::Span;
+use tokio::time::timeout;
+
+use super::probe::Probe;
+use super::sleep;
+use crate::failure::failure;
+use crate::machine::listening::ports_of;
+use crate::machine::processes::ProcessIdentity;
+
+/// The time between two looks at the instance's ports, and the most that one may take to respond.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The looks in a row that must find the same port. A program may open one for its metrics just before the right one.
+const LOOKS: u32 = 4;
+/// The `start_timeout` of a recognized project. A longer one says that the right port opens late.
+const USUAL_TIMEOUT: Span = Span::seconds(60);
+
+/// True if an instance fails as soon as it is found on another port. Others have their whole `start_timeout`.
+pub(super) fn is_watched(assigned: &AssignedInstance) -> bool {
+    assigned.env.contains_key(PLAN)
+        && assigned.start_timeout <= USUAL_TIMEOUT
+        && assigned.network.is_none()
+}
+
+/// Returns once the instance has kept serving HTTP on exactly one port that is not `assigned`.
+pub(super) async fn detect(shim: &ProcessIdentity, assigned: u16) -> Failure {
+    let (mut last, mut looks) = (None, 0);
+    loop {
+        sleep(INTERVAL).await;
+        let ports = ports_of(shim);
+        let mut serving = Vec::new();
+        for port in ports.iter().filter(|_| !ports.contains(&assigned)) {
+            if serves_http(*port).await {
+                serving.push(*port);
+            }
+        }
+        let only = serving.pop().filter(|_| serving.is_empty());
+        looks = if only == last { looks + 1 } else { 1 };
+        last = only;
+        if let Some(port) = only.filter(|_| looks >= LOOKS) {
+            let text = format!(
+                "the process did not listen on port {assigned}, and serves HTTP on port {port} instead: read the port from the variable PORT, or set `port: {port}`. If it opens the right one later, set a `start_timeout` above {USUAL_TIMEOUT}"
+            );
+            return failure(FailureCode::NotListening, text);
+        }
+    }
+}
+
+/// True if a port responds with any status. The front page might be slow, or wait for a database.
+async fn serves_http(port: u16) -> bool {
+    for address in [
+        SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+        SocketAddr::from((Ipv6Addr::LOCALHOST, port)),
+    ] {
+        let probe = Probe {
+            address,
+            hostname: None,
+            path: "/favicon.ico",
+        };
+        if matches!(timeout(INTERVAL, probe.send()).await, Ok(Ok(_))) {
+            return true;
+        }
+    }
+    false
+}
