@@ -71,6 +71,8 @@ mod logs;
 #[cfg(test)]
 mod metrics;
 #[cfg(test)]
+mod needs;
+#[cfg(test)]
 mod network;
 #[cfg(test)]
 mod notifications;

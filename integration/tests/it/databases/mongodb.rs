@@ -82,3 +82,29 @@ async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
     dev.mark_passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn a_driver_in_a_new_project_gets_a_server() -> Result<()> {
+    require(&[need::ROOT, need::NFTABLES, need::VENV]);
+    let registry = Registry::serve(&need::MONGODB_IMAGE.path()).await?;
+    let dev = DevProcess::start().await?;
+    let mirror = format!("registry add docker.io --mirror {}", registry.host);
+    pm(&dev, &mirror).await?.success()?;
+    let procfile = "release: python notes.py first\nweb: python -m http.server $PORT";
+    let notes = NOTES.replace("MONGODB_URI", "DB_URL");
+    let files = [
+        ("requirements.txt", "pymongo"),
+        ("notes.py", &notes),
+        ("Procfile", procfile),
+    ];
+    let project = crate::needs::write(&dev, "shop", &files)?;
+
+    let output = dev.pm(&["deploy", &project]).await?.success()?.stderr;
+
+    assert!(
+        output.contains("its MongoDB by DB_URL") && output.contains("| first"),
+        "{output}"
+    );
+    dev.mark_passed();
+    Ok(())
+}
