@@ -35,6 +35,7 @@ pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
         missing_table,
         refused_host,
         missing_package,
+        foreign_registry,
     ];
     rules.iter().find_map(|rule| rule(failed))
 }
@@ -69,7 +70,7 @@ fn missing_variables(failed: &Failed<'_>) -> Option<String> {
         | (NAME)\ not\ found\.\ Declare\ it
         | (?i:missing|required)\ (?i:required\ )?(?i:env|environment)\ var\w*:?\ ["'`]?(NAME)
         | variable\ not\ found:\ (NAME) | key\ not\ found:\ "(NAME)" | Configuration\ key\ "(NAME)"\ does\ not\ exist
-        | Error:[^\n]*?\b([A-Z][A-Z0-9]*_[A-Z0-9_]+)["'`]?\ (?:env\w*\ var\w*\ )?(?:is\ (?:not\ set|required|missing)|must\ be\ (?:set|defined))
+        | Error:[^\n]*?\b([A-Z][A-Z0-9]*_[A-Z0-9_]+)["'`]?\ (?:or\ \S+\ )?(?:env\w*\ var\w*\ )?(?:is\ (?:not\ set|required|missing)|must\ be\ (?:set|defined))
         | The\ (SECRET_KEY)\ setting\ must\ not\ be\ empty"#
             .replace("NAME", "[A-Z][A-Z0-9_]+")
             .as_str()
@@ -190,5 +191,15 @@ fn missing_package(failed: &Failed<'_>) -> Option<String> {
     )?;
     Some(format!(
         "the package `{package}` is not installed for production: run `npm install --save-prod {package}`"
+    ))
+}
+
+fn foreign_registry(failed: &Failed<'_>) -> Option<String> {
+    let unknown =
+        pattern!(r"request to https?://([\w.-]+)\S*\.tgz failed, reason: getaddrinfo ENOTFOUND");
+    let host = capture(unknown, failed.output).filter(|host| !host.ends_with("npmjs.org"))?;
+    Some(format!(
+        "the lock file has packages from {host}, which the node cannot find: if that is a mirror, run `pm env set {} NPM_CONFIG_REPLACE_REGISTRY_HOST=always`",
+        failed.application
     ))
 }

@@ -27,6 +27,8 @@ pub(crate) struct Framework {
     pub(crate) output: Option<Output>,
     /// The beginnings of commands that run it for development.
     development: &'static [&'static str],
+    /// The beginning of a script `start` that its server replaces.
+    pub(crate) replaces: Option<&'static str>,
     /// A command that comes before the project's build.
     pub(crate) setup: Option<&'static str>,
     /// A command that comes after it.

@@ -83,10 +83,14 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Us
     // `nest start` compiles the project again at each start.
     let compiles = start.starts_with("nest start") && script(package, "build").is_some();
     let server = frameworks::server(used).map(|(command, _)| command);
-    let is_replaced = compiles && source.is_planned() && server.is_some();
+    let is_replaced = source.is_planned()
+        && used
+            .iter()
+            .filter_map(|one| one.framework.replaces)
+            .any(|own| start.starts_with(own));
     // After a crash, nodemon waits for a file to change.
     let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start)
-        .filter(|_| source.is_planned());
+        .filter(|_| source.is_planned() && !is_replaced);
     if compiles && is_for_production(&"start:prod") {
         draft.serve(Program::Shell("npm run start:prod".to_owned()), FILE);
     } else if let Some(path) = watched {
@@ -269,6 +273,14 @@ fn add_build(
     let manager = PackageManager::of(source, package);
     if script(package, "heroku-prebuild").is_some() {
         draft.prepare("npm run heroku-prebuild", FILE);
+    }
+    let ignored = source.text(".gitignore").unwrap_or_default();
+    if source.is_planned()
+        && (source.has_entries)("node_modules")
+        && !ignored.contains("node_modules")
+    {
+        // They may be for another system.
+        draft.prepare("rm -rf node_modules", "node_modules");
     }
     let has_workspaces = package.get("workspaces").is_some() || source.has("pnpm-workspace.yaml");
     draft.prepare(

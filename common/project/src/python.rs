@@ -135,7 +135,13 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
         _ if is_locked || !source.is_planned() => {
             usual.map(|(file, install)| (file, install.to_owned()))
         }
-        Some(file) => Some((file, format!(".venv/bin/pip install -r {file}"))),
+        Some(file) => Some((
+            file,
+            format!(
+                ".venv/bin/pip install -r {file}{}",
+                wheels::constraints(source, file)
+            ),
+        )),
         // pip would try to build a package from it.
         None if is_application() => Some((
             "pyproject.toml",

@@ -23,7 +23,7 @@ impl Code {
         let own = || file.path.split('/').map(str::to_owned).collect::<Vec<_>>();
         let variable = pattern!(r"(?i)\b\w*(dir|root|path|folder|base|file)\w*\b\.?\(?")
             .find_iter(&text)
-            .filter(|name| !name.as_str().ends_with('('))
+            .filter(|name| !name.as_str().ends_with('(') && name.as_str() != "path.")
             .map(|name| name.as_str().trim_end_matches('.'))
             .find_map(|name| Some((name, self.assignment(file, name)?)));
         let (base, mut names) = if text.contains("__file__") || text.contains("import.meta.url") {

@@ -29,6 +29,7 @@ const DEFAULT: Framework = Framework {
     signs: &[],
     output: None,
     development: &[],
+    replaces: None,
     setup: None,
     finish: None,
     variables: &[],
@@ -84,7 +85,10 @@ pub(super) const NODE: &[Framework] = &[
     // A TypeScript file outside of `src` moves the result of the build.
     Framework { name: "NestJS", signs: &[Package("@nestjs/core"), Text(r"^package\.json$", r#""build": *"[^"]*nest build"#)],
         finish: Some("[ -e dist/main.js ] || [ ! -e dist/src/main.js ] || ln -s src/main.js dist/main.js"),
-        output: Some(Server("node dist/main")), ..DEFAULT },
+        output: Some(Server("node dist/main")), replaces: Some("nest start"), ..DEFAULT },
+    // For Vercel, it only exports its application in production.
+    Framework { name: "Express", signs: &[Package("express"), Text(r"^(src/|api/)?(app|server|index)\.js$", r"(?s)\nif \([\w.]*NODE_ENV !==? .production.\) \{[^}]*\.listen\(.*\nmodule\.exports = app")],
+        output: Some(Server("node -e 'require(process.argv[1]).listen(process.env.PORT)' ./{file}")), replaces: Some("node"), ..DEFAULT },
     Framework { name: "Express", signs: &[Package("express")], ..DEFAULT },
 
     Framework { name: "Astro", signs: &[Package("astro")], development: &["astro dev"], output: Some(Pages("dist", "_astro", "astro build")), ..DEFAULT },

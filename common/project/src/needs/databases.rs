@@ -100,7 +100,8 @@ pub(super) fn add(
             .iter()
             .any(|(_, variable)| !variable.line.is_empty())
             || (is_sql && add_implicit(survey, django, &mut env));
-        if !is_read && !report_fixed_address(survey, product, draft) && addresses.is_empty() {
+        let is_doubtful = addresses.is_empty() || survey.packages.has("sqlite3|better-sqlite3");
+        if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
             continue;
         }
         if is_sql {
@@ -223,7 +224,7 @@ fn template(
         .filter_map(scheme)
         .find(|scheme| own.is_match(scheme));
     let parts = pattern!(
-        r"(?:^|_)(?:DB|DATABASE|PG|POSTGRES(?:QL)?|MYSQL|MARIADB|SQL|RDS|TYPEORM|MONGO(?:DB)?|ATLAS|REDIS)_?(?:DB_|ROOT_|DATABASE_)?([A-Z_]+)$"
+        r"(?:^|_)(?:DB|DATABASE|PG|POSTGRES(?:QL)?|MYSQL|MARIADB|SQL|RDS|TYPEORM|MONGO(?:DB)?|ATLAS|REDIS)_?(?:DB_|ROOT_|DATABASE_)?((?:CONNECTION_)?[A-Z]+)$"
     );
     let is_other_url = || {
         variable

@@ -8,7 +8,10 @@ use super::variables::Variables;
 use crate::code::{File, expression};
 use crate::draft::Draft;
 use crate::keep::is_database;
-use crate::pattern::pattern;
+use crate::pattern::{capture, pattern};
+
+/// The most places with the path of a database that are followed.
+const DATABASES_MAX: usize = 100;
 
 pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, draft: &mut Draft) {
     if draft.is_image() {
@@ -54,20 +57,21 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db")
             .is_match(found.line())
     });
-    let mut paths: Vec<(String, String)> = in_code
-        .filter_map(|found| {
-            Some((
-                survey.code.path(found.file, found.group(0))?,
-                found.place(),
-                found.group(0),
-            ))
-        })
-        .flat_map(|(path, place, text)| {
-            candidates(survey, path, text)
-                .into_iter()
-                .map(move |path| (path, place.clone()))
-        })
-        .collect();
+    let mut paths: Vec<(String, String)> = Vec::new();
+    for found in in_code.take(DATABASES_MAX) {
+        let path = survey.code.path(found.file, found.group(0));
+        let named = path
+            .into_iter()
+            .flat_map(|path| candidates(survey, path, found.group(0)));
+        // A developer's own file shows where the code puts it.
+        let name = capture(pattern!(r"([\w.-]+\.(?:sqlite3?|db))\b"), found.group(0));
+        let own = survey
+            .source
+            .paths
+            .iter()
+            .filter(|path| path.rsplit('/').next() == name);
+        paths.extend(named.chain(own.cloned()).map(|path| (path, found.place())));
+    }
     let top = File::new("", "");
     for (name, variable) in variables {
         let value = draft.env.get(name).filter(|value| is_database(value));

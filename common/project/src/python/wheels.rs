@@ -3,8 +3,9 @@
 
 use common::manifest::runtime;
 
-use crate::dependencies::Dependencies;
+use crate::dependencies::{Dependencies, Dependency, included};
 use crate::draft::{Draft, Language};
+use crate::pattern::compile;
 use crate::{Source, apt};
 
 /// The minor version of the Python 3 that the first column below is for.
@@ -28,6 +29,40 @@ const LIBRARIES: [(&str, &[&str]); 1] = [(
     "mysqlclient|flask-mysqldb",
     &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"],
 )];
+
+/// Packages that accept later releases of another, but fail with them: each with its first release that does not, the
+/// other package, and that one's limit.
+const LIMITS: [(&str, [u32; 2], &str, &str); 5] = [
+    ("flask", [2, 3], "werkzeug", "2.3"),
+    ("flask", [3, 0], "werkzeug", "3"),
+    ("flask-sqlalchemy", [3, 0], "sqlalchemy", "2"),
+    ("pandas", [2, 2], "numpy", "2"),
+    ("passlib", [2, 0], "bcrypt", "4.1"),
+];
+
+/// The option of pip that holds back packages for which a requirements file has no version; empty if none needs that.
+pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
+    let packages = Dependencies::python(source);
+    let texts = included(source, file)
+        .into_iter()
+        .filter_map(|file| source.text(&file));
+    let text = texts.collect::<Vec<_>>().join("\n");
+    let limits = LIMITS.iter().filter(|(name, first, other, _)| {
+        // The last release of passlib is from 2020.
+        let is_old = |one: &Dependency| {
+            *name == "passlib"
+                || (!one.version.is_empty() && one.version.as_slice() < first.as_slice())
+        };
+        packages.get(name).is_some_and(is_old)
+            && !compile(&format!(r"(?mi)^{other}\S*? *[<>=~!@]")).is_match(&text)
+    });
+    let mut limits: Vec<_> = limits.collect();
+    limits.dedup_by_key(|(.., other, _)| *other);
+    let options = limits
+        .iter()
+        .map(|(.., other, limit)| format!(" -c <(echo \"{other}<{limit}\")"));
+    options.collect::<Vec<_>>().concat()
+}
 
 /// Chooses an older Python if the project names none and its packages are older than the newest.
 pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draft) {

@@ -63,6 +63,14 @@ fn each_usual_failure_has_one_step() {
         ),
         ("ModuleNotFoundError: No module named 'distutils'", "3.11"),
         ("Error: Cannot find module 'dotenv'", "--save-prod dotenv`"),
+        (
+            "request to https://npm.example.com/a/-/a-1.tgz failed, reason: getaddrinfo ENOTFOUND",
+            "REPLACE_REGISTRY_HOST=always`",
+        ),
+        (
+            "RuntimeError: Either 'SQL_URI' or 'SQL_BINDS' must be set.",
+            "shop SQL_URI`",
+        ),
     ];
     for (output, expected) in cases {
         let found = advice(output, &[]).unwrap_or_default();

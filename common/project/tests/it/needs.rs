@@ -175,6 +175,20 @@ fn the_sqlite_file_of_flask_is_in_its_instance_directory() {
 }
 
 #[test]
+fn flask_gets_its_url_and_its_migrations() {
+    let app = format!("{FLASK}url = os.environ.get('SQLALCHEMY_DATABASE_URI')\n");
+    check(
+        &[
+            ("requirements.txt", "Flask\nFlask-Migrate\npsycopg2"),
+            ("app.py", &app),
+            ("migrations/env.py", ""),
+            ("migrations/versions/1.py", ""),
+        ],
+        &["by SQLALCHEMY_DATABASE_URI", "flask db upgrade"],
+    );
+}
+
+#[test]
 fn fastapi_gets_the_fields_of_its_settings_and_its_driver() {
     let config = "class Settings(BaseSettings):\n    database_url: str\n    jwt_secret: str\n    maps_key: str\n    page: int = 20\n";
     check(
@@ -436,5 +450,59 @@ fn a_monorepo_with_a_compose_file_is_offered_that() {
     check(
         &files.each_ref().map(|(path, text)| (*path, text.as_str())),
         &["--compose"],
+    );
+}
+
+#[test]
+fn an_old_flask_gets_the_libraries_of_its_time() {
+    for (requirements, expected) in [
+        ("Flask==2.2.3\n", "werkzeug<2.3"),
+        ("Flask==2.2.3\nWerkzeug>=2\n", "!werkzeug<"),
+        ("Flask\n", "!werkzeug<"),
+        ("Flask\npasslib[bcrypt]\n", "bcrypt<4.1"),
+    ] {
+        check(
+            &[("requirements.txt", requirements), ("app.py", FLASK)],
+            &[expected],
+        );
+    }
+}
+
+#[test]
+fn committed_packages_are_installed_again() {
+    let json = package("express", "");
+    let files = [
+        ("package.json", json.as_str()),
+        ("node_modules/a/index.js", ""),
+        (".gitignore", "node_modules"),
+    ];
+    check(&files[..2], &["rm -rf node_modules"]);
+    check(&files, &["!rm -rf"]);
+}
+
+#[test]
+fn sqlite_is_kept_although_an_example_names_a_server() {
+    let server = "const path = require('path')\nconst dataDir = path.resolve(__dirname, 'data')
+open(path.join(dataDir, 'shop.sqlite'))\nstore({ dir, db: 'sessions.sqlite' })\n";
+    check(
+        &[
+            ("package.json", &package("sqlite3 mysql2", "")),
+            ("server.js", server),
+            ("var/sessions.sqlite", ""),
+            (".env.example", "DB_HOST=localhost\n"),
+        ],
+        &["`data/shop.sqlite`", "`var/sessions.sqlite`", "!MySQL"],
+    );
+}
+
+#[test]
+fn an_application_that_listens_only_in_development_is_served() {
+    let server = "\nif (process.env.NODE_ENV !== 'production') {\n  app.listen(3000)\n}\nmodule.exports = app\n";
+    check(
+        &[
+            ("package.json", &package("express", "")),
+            ("server.js", server),
+        ],
+        &["PORT)' ./server.js", "!port 3000"],
     );
 }
