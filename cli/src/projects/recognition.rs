@@ -38,6 +38,7 @@ impl RecognitionOptions<'_> {
         static NOTHING: Existing = Existing {
             variables: BTreeMap::new(),
             services: BTreeMap::new(),
+            kept: None,
         };
         Self {
             runtimes: &[],
@@ -144,6 +145,10 @@ fn list(top: &Path) -> BTreeSet<String> {
         {
             entries_left -= 1;
             let name = entry.file_name().to_string_lossy().into_owned();
+            if name.contains(char::is_control) {
+                // A name is a comment in the manifest, which a line break would end.
+                continue;
+            }
             if !entry.path().is_dir() {
                 paths.insert(format!("{parent}{name}"));
             } else if depth < DEPTH && !SKIPPED.contains(&name.as_str()) && !name.starts_with('.') {

@@ -2,12 +2,14 @@
 //! a port.
 //!
 //! To read how, start with `add` below. `variables` finds what the code reads. `databases` takes the variables that
-//! lead to a database, and `values` decides on the rest. `django` adapts settings that read no variables.
+//! lead to a database, and `values` decides on the rest. `django` and `environments` adapt settings that read no
+//! variables.
 //!
 //! What runs already must not change, so only an application that has had this from its first deployment gets it.
 
 mod databases;
 mod django;
+mod environments;
 mod files;
 mod migrations;
 mod port;
@@ -16,6 +18,7 @@ mod variables;
 
 use std::collections::BTreeMap;
 
+use common::application::keep::KeptPath;
 use common::manifest::{runtime, variable_name};
 use common::suggestions::PLAN;
 
@@ -33,6 +36,8 @@ pub struct Existing {
     pub variables: BTreeMap<String, String>,
     /// The name of its first service of each plugin.
     pub services: BTreeMap<String, String>,
+    /// The paths that it keeps, once it has had a release. From then on, it gets no further databases.
+    pub kept: Option<Vec<KeptPath>>,
 }
 
 /// The variables whose values cannot be in a manifest.
@@ -93,6 +98,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     files::add(&survey, &variables, storage, draft);
     if let Some(settings) = &settings {
         settings.adapt(&survey, draft);
+    }
+    if let Some(file) = environments::find(&survey, draft) {
+        environments::adapt(file, storage, draft);
     }
     migrations::add(&survey, storage, draft);
 }

@@ -55,7 +55,16 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         // Its notice would be the last output of every command that fails.
         draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
     }
-    let used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
+    let mut used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
+    // An application from before plans keeps its command, and its packages.
+    used.retain(|one| {
+        source.is_planned()
+            || ["Next.js", "Nuxt", "SvelteKit"].contains(&one.framework.name)
+            || matches!(
+                one.framework.output,
+                Some(Output::SinglePage(..) | Output::Pages(..))
+            )
+    });
     let manager = add_build(source, draft, &package, &used);
     if draft.has_no_processes() {
         add_start(source, draft, &package, &used);

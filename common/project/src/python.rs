@@ -132,6 +132,10 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
             .is_some_and(|text| text.contains("[project]") && !text.contains("[build-system]"))
     };
     match requirements_file(source) {
+        // uv would download the exact version in `.python-version`.
+        _ if source.has("uv.lock") && source.is_planned() => {
+            usual.map(|(file, install)| (file, format!("{install} --python .venv")))
+        }
         _ if is_locked || !source.is_planned() => {
             usual.map(|(file, install)| (file, install.to_owned()))
         }

@@ -42,6 +42,23 @@ const fn migration(command: &'static str, same: &'static str) -> Option<Migratio
     Some(Migration { command, same })
 }
 
+const STREAMLIT: Framework = Framework {
+    name: "Streamlit",
+    output: Some(Server(
+        "streamlit run {file} --server.address 0.0.0.0 --server.port $PORT --server.headless true",
+    )),
+    variables: &[("STREAMLIT_BROWSER_GATHER_USAGE_STATS", "false")],
+    ..DEFAULT
+};
+const NO_OTHER_SERVER: Sign = NoText(
+    r"^(app|main|server)\.py$",
+    r"aiohttp|tornado|http\.server|\bPORT\b",
+);
+
+const DRIZZLE_SCRIPT: &str = r"drizzle-kit (migrate|push:)|\bmigrate\.[cm]?[jt]s";
+/// Before version 0.21, the command for Drizzle names the database.
+const OLD_DRIZZLE: Sign = Text(r"^package\.json$", r#""drizzle-kit": *"[~^]?0\.(19|20)\."#);
+
 /// Django's settings are code, which `needs::django` adapts.
 #[rustfmt::skip]
 pub(super) const PYTHON: &[Framework] = &[
@@ -50,9 +67,8 @@ pub(super) const PYTHON: &[Framework] = &[
         migration: migration("python {file} migrate --noinput", r"\bmigrate\b"), ..DEFAULT },
     Framework { name: "Flask", signs: &[Package("flask")], variables: &[TRUST_ROUTER], ..DEFAULT },
     Framework { name: "FastAPI", signs: &[Package("fastapi|starlette")], variables: &[TRUST_ROUTER], ..DEFAULT },
-    Framework { name: "Streamlit", signs: &[Package("streamlit"), Text(r"(?i)^(\w+/)?[^/]*(app|main|home|dashboard|index)\.py$", r"import streamlit")],
-        output: Some(Server("streamlit run {file} --server.address 0.0.0.0 --server.port $PORT --server.headless true")),
-        variables: &[("STREAMLIT_BROWSER_GATHER_USAGE_STATS", "false")], ..DEFAULT },
+    Framework { signs: &[Package("streamlit"), Text(r"(?i)^(\w+/)?[^/]*(app|main|home|dashboard|index)\.py$", "import streamlit"), NO_OTHER_SERVER], ..STREAMLIT },
+    Framework { signs: &[Package("streamlit"), Path(r"^(app|main)\.py$"), NO_OTHER_SERVER], ..STREAMLIT },
 
     Framework { name: "Flask-Migrate", signs: &[Package("flask-migrate"), Path(r"^migrations/env\.py$"), Path(r"^migrations/versions/.+\.py$")],
         migration: migration("flask db upgrade", r"db upgrade"), ..DEFAULT },
@@ -114,10 +130,14 @@ pub(super) const NODE: &[Framework] = &[
     // Without migrations, `push` refuses changes that would lose data.
     Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
         migration: migration("npx prisma migrate deploy", r"prisma migrate deploy"), ..DEFAULT },
-    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$")], setup: Some("npx prisma generate"),
+    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$")], setup: Some("npx prisma generate"), ..DEFAULT },
+    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$"), NoText(r"\.prisma$", r#"provider *= *"mongodb""#)],
         migration: migration("npx prisma db push", r"prisma db push"), ..DEFAULT },
+    Framework { name: "Drizzle", signs: &[Package("pg|postgres"), OLD_DRIZZLE], migration: migration("npx drizzle-kit push:pg", DRIZZLE_SCRIPT), ..DEFAULT },
+    Framework { name: "Drizzle", signs: &[Package("mysql2"), OLD_DRIZZLE], migration: migration("npx drizzle-kit push:mysql", DRIZZLE_SCRIPT), ..DEFAULT },
+    Framework { name: "Drizzle", signs: &[OLD_DRIZZLE], migration: migration("npx drizzle-kit push:sqlite", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Path(r"^drizzle\.config\."), Path(r"/meta/_journal\.json$|/\d+_\w+/migration\.sql$")],
-        migration: migration("npx drizzle-kit migrate", r"drizzle-kit migrate|\bmigrate\.[cm]?[jt]s"), ..DEFAULT },
+        migration: migration("npx drizzle-kit migrate", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Path(r"^drizzle\.config\.")],
         migration: migration("npx drizzle-kit push", r"drizzle-kit push"), ..DEFAULT },
     Framework { name: "Knex", signs: &[Package("knex"), Text(KNEXFILE, r"\bdevelopment\W?:"), NoText(KNEXFILE, "production"), MIGRATIONS],

@@ -6,9 +6,9 @@ use common::credentials::default_variables;
 use common::manifest::runtime;
 use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 
-use super::Survey;
 use super::django::Settings;
 use super::variables::{Variable, Variables};
+use super::{Survey, environments};
 use crate::draft::Draft;
 use crate::draft::database::Database;
 use crate::pattern::{capture, compile, pattern};
@@ -28,7 +28,7 @@ const SQL: [Product; 2] = [
     Product {
         plugin: POSTGRES,
         name: "db",
-        drivers: "psycopg2|psycopg2-binary|psycopg|psycopg-binary|asyncpg|pg8000|django-heroku|pg|postgres|pg-promise|@prisma/adapter-pg",
+        drivers: "psycopg2|psycopg2-binary|psycopg|psycopg-binary|psycopg-c|asyncpg|pg8000|django-heroku|django-on-heroku|pg|postgres|pg-promise|@prisma/adapter-pg",
         words: r"(?i)postg|pgsql|^PG",
     },
     Product {
@@ -99,12 +99,15 @@ pub(super) fn add(
         let is_read = addresses
             .iter()
             .any(|(_, variable)| !variable.line.is_empty())
-            || (is_sql && add_implicit(survey, django, &mut env));
+            || (is_sql
+                && (environments::find(survey, draft).is_some()
+                    || add_implicit(survey, django, &mut env)));
         let is_doubtful = addresses.is_empty() || survey.packages.has("sqlite3|better-sqlite3");
         if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
             continue;
         }
-        if is_sql {
+        let has_service = survey.existing.services.contains_key(product.plugin);
+        if is_sql && (has_service || survey.existing.kept.is_none()) {
             storage = Storage::Service(product.plugin);
         }
         variables.retain(|name, _| !env.contains_key(name));
@@ -131,9 +134,16 @@ fn templates(
                 .any(|scheme| own.is_match(scheme))
             || (is_main && !named.is_match(name))
     };
+    // Without these, `HOST` and `PASSWORD` may be for anything.
+    let has_bare_names = ["HOST", "PASSWORD", "DATABASE"]
+        .iter()
+        .all(|name| variables.contains_key(*name));
     let all = variables.iter().filter(belongs);
     all.filter_map(|(name, variable)| {
-        Some((name.clone(), template(survey, product, (name, variable))?))
+        Some((
+            name.clone(),
+            template(survey, product, (name, variable), has_bare_names)?,
+        ))
     })
     .collect()
 }
@@ -144,8 +154,16 @@ fn is_external(survey: &Survey<'_>, product: &Product, addresses: &[(&String, &V
     let has_server = |(name, variable): &(&String, &Variable)| {
         is_set(name) || variable.default.as_deref().is_some_and(is_remote)
     };
+    let own = compile(product.words);
+    let mut urls = survey
+        .code
+        .matches(pattern!(r#"['"`](([\w+]+)://[^'"`\s]+)"#));
+    let is_in_code = addresses.is_empty()
+        && urls.any(|url| own.is_match(url.group(2)) && is_remote(url.group(1)));
     !survey.existing.services.contains_key(product.plugin)
-        && (addresses.iter().any(has_server) || default_variables(product.plugin).any(is_set))
+        && (is_in_code
+            || addresses.iter().any(has_server)
+            || default_variables(product.plugin).any(is_set))
 }
 
 /// The SQL server that a project uses, and the file that shows it. With several drivers, its settings decide.
@@ -180,7 +198,8 @@ fn sql_product(
     }
     if let Some(settings) = django {
         if let Some((engine, place)) = &settings.engine {
-            return Some((named(engine)?, place.clone()));
+            let product = named(engine).filter(|one| survey.packages.has(one.drivers));
+            return Some((product?, place.clone()));
         } else if !variables
             .keys()
             .any(|name| pattern!(r"DATABASE|DB_|SQL_").is_match(name))
@@ -213,9 +232,10 @@ fn template(
     survey: &Survey<'_>,
     product: &Product,
     (name, variable): (&str, &Variable),
+    has_bare_names: bool,
 ) -> Option<String> {
-    // Tests drop their tables, and these others are second databases.
-    if pattern!(r"TEST|SHADOW|REPLICA|LEGACY|PGADMIN|_EXPRESS_|UPSTASH").is_match(name) {
+    // Tests drop their tables, browsers get public variables, and these others are second databases.
+    if pattern!(r"TEST|SHADOW|REPLICA|LEGACY|PGADMIN|_EXPRESS_|UPSTASH|FIREBASE|PUBLIC_|^(VITE|REACT_APP|VUE_APP|GATSBY)_").is_match(name) {
         return None;
     }
     let own = compile(product.words);
@@ -236,10 +256,8 @@ fn template(
         _ if sample.is_some() => "URL",
         _ if is_other_url() => return None,
         // `host: process.env.HOST`, next to a connection's other parts.
-        "" if ["USER", "USERNAME", "PASSWORD", "DATABASE"].contains(&name) => name,
-        "" if name == "HOST"
-            && pattern!(r#"^\s*['"]?(host|HOST)['"]?\s*[:=]"#).is_match(&variable.line)
-            && variable.samples().all(|one| one != "0.0.0.0") =>
+        "" if has_bare_names
+            && ["HOST", "USER", "USERNAME", "PASSWORD", "DATABASE"].contains(&name) =>
         {
             name
         }
@@ -408,7 +426,9 @@ fn scheme(value: &str) -> Option<&str> {
 /// True for the URL or the name of a server that exists, unlike `localhost` or a container's name.
 pub(super) fn is_remote(value: &str) -> bool {
     let host = capture(
-        pattern!(r"^(?:[\w+]+://(?:[^/]*@)?)?([\w-]+(?:\.[\w-]+){2,})(?:[:/?]|$)"),
+        pattern!(
+            r"^(?:[\w+]+://(?:[^/]*@)?)?([\w-]+(?:\.[\w-]+){2,}|[\w-]+\.(?:com|net|org|io|corp|lan|internal))(?:[:/?]|$)"
+        ),
         value,
     );
     host.is_some_and(|host| !pattern!(r"^(127|0)\.|docker\.internal$|example").is_match(host))

@@ -104,6 +104,7 @@ impl Settings {
             .value("DEBUG")
             .filter(|(_, value)| value.starts_with("True"))
             .map(|(found, _)| found.place());
+        let media = self.media(survey, draft);
         let Some(file) = self.files.0.first().filter(|_| self.is_adaptable) else {
             if let Some(place) = debug {
                 draft.warn(format!("{place} turns on debug mode, which shows code and settings to every visitor: set `DEBUG = False` there"));
@@ -113,7 +114,6 @@ impl Settings {
         if let Some(place) = debug {
             draft.notice(format!("{place} turns on debug mode, which would show code and settings to every visitor, so it is turned off here"));
         }
-        let media = self.media(survey, draft);
         self.serve_files(survey, (file, media.as_deref()), draft);
         let path = format!(
             "{}{SUFFIX}.py",
@@ -199,10 +199,14 @@ impl Settings {
 
     /// Keeps the uploads, if the project has any on its disk. Returns their directory.
     fn media(&self, survey: &Survey<'_>, draft: &mut Draft) -> Option<String> {
-        if self
-            .files
-            .matches(pattern!(r"storages\.backends|MediaCloudinaryStorage"))
-            .any(|found| found.is_unconditional())
+        // `/data` has the application's directory services.
+        if draft.is_image()
+            || self
+                .files
+                .matches(pattern!(
+                    r#"storages\.backends|MediaCloudinaryStorage|MEDIA_ROOT *= *['"]/data/"#
+                ))
+                .any(|found| found.is_unconditional())
         {
             return None;
         }
@@ -254,8 +258,19 @@ fn default_module(survey: &Survey<'_>, top: &str) -> Option<String> {
     let mut others = [default.as_str(), parent]
         .into_iter()
         .flat_map(|package| names.map(|name| format!("{package}.{name}")));
+    // The default can be an empty package. The wrapper makes settings for development safe.
+    let rest = ["", ".local", ".dev", ".development", ".base"].into_iter();
+    let is_complete = |module: &String| {
+        load(survey, top, module)
+            .find(pattern!(r"\bDATABASES\b"))
+            .is_some()
+    };
     others
         .find(|module| file_of(survey, top, module).is_some())
+        .or_else(|| {
+            rest.map(|name| format!("{default}{name}"))
+                .find(is_complete)
+        })
         .or_else(|| Some(default.clone()))
 }
 

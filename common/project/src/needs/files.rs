@@ -17,13 +17,11 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
     if draft.is_image() {
         return;
     }
-    if storage == Storage::Files {
-        add_sqlite(survey, variables, draft);
-    } else {
-        draft
-            .keep
-            .retain(|(path, _)| !is_database(&path.to_string()));
-    }
+    add_sqlite(survey, variables, draft);
+    let kept = survey.existing.kept.as_deref().unwrap_or_default();
+    draft.keep.retain(|(path, _)| {
+        storage == Storage::Files || !is_database(&path.to_string()) || path.is_in(kept)
+    });
     let uploads = pattern!(
         r#"(?:\bdest(?:ination)?: *|\b(?:cb|callback)\(null, *|(?i:\b\w*uploads?_?(?:folder|dir|directory|path|root|dest))['"\]]*(?:: *\w+)? *= *)"#
     );

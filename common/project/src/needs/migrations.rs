@@ -39,13 +39,16 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     let scripts = scripts.filter_map(|(name, text)| Some((name, text.as_str()?)));
     // A script can do more than its name says.
     let unsafe_words = pattern!(
-        r"(?i)undo|down|rollback|revert|reset|fresh|drop|seed|\btest|generate|make|create|force|data-loss|docker|:(dev|local)\b|=development|--env[ =]dev"
+        r"(?i)undo|down|rollback|revert|reset|fresh|drop|seed|\btest|generate|make|create|force|data-loss|docker|:(dev|local|qa|uat)\b|stag|development|--env[ =]dev"
     );
     let script = scripts
         .filter(|(name, text)| {
             same.is_match(text)
                 && pattern!(r"migrat|^db:").is_match(name)
-                && !unsafe_words.is_match(&format!("{name} {text}"))
+                && !unsafe_words.is_match(text)
+                && !node::script_words(&package, vec![name])
+                    .iter()
+                    .any(|word| unsafe_words.is_match(word))
         })
         .min_by_key(|(name, _)| (!name.contains("prod"), name.len()));
     let command = match (script, tool) {

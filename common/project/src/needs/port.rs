@@ -6,6 +6,9 @@ use crate::draft::{Draft, Program, WEB};
 use crate::frameworks;
 use crate::pattern::{capture, pattern};
 
+/// The most calls that are examined.
+const CALLS_MAX: usize = 20;
+
 pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let has_server =
         frameworks::server(&survey.frameworks).is_some() && survey.uses("NestJS").is_none();
@@ -34,6 +37,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
     let in_code = survey
         .code
         .matches(calls)
+        .take(CALLS_MAX)
         .filter(|_| !has_server && !reads_port)
         .find_map(|call| {
             let argument = [call.group(1), call.group(2)].concat();

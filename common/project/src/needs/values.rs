@@ -3,6 +3,7 @@
 use common::manifest::runtime;
 use common::secret::is_secret_name;
 
+use super::databases::is_remote;
 use super::variables::{Variable, Variables, examples};
 use super::{Survey, generate};
 use crate::draft::Draft;
@@ -113,7 +114,13 @@ fn is_own_secret(name: &str, variable: &Variable) -> bool {
     let is_number = variable
         .samples()
         .any(|value| pattern!(r"^\d{1,2}$").is_match(value));
-    words.is_match(name) && is_secret && !is_foreign && !is_number
+    // Stored hashes may depend on it.
+    let is_salt = pattern!(r"SALT|PEPPER").is_match(name)
+        && variable
+            .default
+            .as_ref()
+            .is_some_and(|value| !value.is_empty());
+    words.is_match(name) && is_secret && !is_foreign && !is_number && !is_salt
 }
 
 /// The value of a variable that differs between a developer's machine and production.
@@ -140,7 +147,8 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         Some(listed("${{app.hostname}}"))
     } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name)
     {
-        let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name);
+        let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name)
+            || (variable.default.as_deref().is_some_and(is_remote) && !name.contains("CSRF"));
         let path = capture(local, sample)
             .or_else(|| (!is_vague && !sample.starts_with('/')).then_some(""))?;
         // Vite has its own `BASE_URL`, and SvelteKit does better with the router's headers.

@@ -11,6 +11,9 @@ use crate::pattern::{capture, pattern};
 /// The most variables that are considered. Large applications have a few hundred.
 const VARIABLES_MAX: usize = 1000;
 
+/// The most classes with settings that are read in one file.
+const CLASSES_MAX: usize = 50;
+
 /// What a project's files say about a variable.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Variable {
@@ -206,7 +209,7 @@ fn add_reads(survey: &Survey<'_>, file: &File, all: &mut Variables) {
 /// Adds the fields of Pydantic's settings.
 fn add_settings_classes(file: &File, all: &mut Variables) {
     let classes = pattern!(r"(?m)^class \w+\([\w.]*BaseSettings\):\n((?:[ \t].*\n|\n)*)");
-    for class in file.matches(classes) {
+    for class in file.matches(classes).take(CLASSES_MAX) {
         let body = class.group(1);
         let prefix =
             capture(pattern!(r#"env_prefix['"]? *[=:] *['"](\w*)"#), body).unwrap_or_default();

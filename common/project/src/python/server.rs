@@ -40,11 +40,13 @@ pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
     }
     let packages = Dependencies::python(source);
     let used = frameworks::find(source, runtime::PYTHON, &packages);
-    let own_server = frameworks::server(&used).map(|(command, file)| WebServer {
-        command,
-        package: "",
-        reason: file.to_owned(),
-    });
+    let own_server = frameworks::server(&used)
+        .filter(|_| source.is_planned())
+        .map(|(command, file)| WebServer {
+            command,
+            package: "",
+            reason: file.to_owned(),
+        });
     let application =
         find_application(source).map(|(file, application)| serve(source, file, &application));
     application.or(own_server).or_else(|| {

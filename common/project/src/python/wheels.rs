@@ -26,7 +26,7 @@ const FIRST_RELEASES: [(&str, [[u32; 3]; 5]); 10] = [
 ];
 /// Packages without wheels, and the Debian packages that they are compiled with.
 const LIBRARIES: [(&str, &[&str]); 1] = [(
-    "mysqlclient|flask-mysqldb",
+    "mysqlclient|mysql|flask-mysqldb",
     &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"],
 )];
 

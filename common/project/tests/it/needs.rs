@@ -283,12 +283,17 @@ fn each_tool_migrates_before_the_release() {
 fn a_script_migrates_only_if_it_does_nothing_else() {
     for (script, expected) in [
         ("knex migrate:latest", "npm run migrate"),
+        ("npm run wipe && knex migrate:latest", "!npm run migrate"),
+        ("knex migrate:latest --env staging", "!npm run migrate"),
         (
             "knex migrate:rollback && knex migrate:latest",
             "!npm run migrate",
         ),
     ] {
-        let json = package("knex pg", &format!(r#""migrate": "{script}","#));
+        let json = package(
+            "knex pg",
+            &format!(r#""migrate": "{script}", "wipe": "knex migrate:rollback","#),
+        );
         check(
             &[
                 ("package.json", &json),
@@ -504,5 +509,119 @@ fn an_application_that_listens_only_in_development_is_served() {
             ("server.js", server),
         ],
         &["PORT)' ./server.js", "!port 3000"],
+    );
+}
+
+#[test]
+fn a_configuration_only_for_development_is_completed() {
+    let json = package("sequelize pg", "");
+    let development = r#"{"development": {"host": "127.0.0.1", "dialect": "postgres"}"#;
+    for (rest, expected) in [
+        ("}", "all.production ="),
+        (
+            r#", "production": {"use_env_variable": "DATABASE_URL"}}"#,
+            "!all.production",
+        ),
+    ] {
+        check(
+            &[
+                ("package.json", &json),
+                ("config/config.json", &format!("{development}{rest}")),
+            ],
+            &[expected, "is a PostgreSQL"],
+        );
+    }
+}
+
+#[test]
+fn an_empty_package_of_settings_is_passed_over() {
+    let mut files = django("Django", "");
+    files.pop();
+    files.extend([
+        ("shop/settings/__init__.py", ""),
+        ("shop/settings/local.py", "DATABASES = {}\n"),
+    ]);
+    check(&files, &["shop.settings.local_paasmaker"]);
+}
+
+#[test]
+fn tools_get_the_options_and_libraries_that_they_need() {
+    check(&[("uv.lock", ""), ("app.py", FLASK)], &["--python .venv"]);
+    check(&django("Django\nmysql", ""), &["libmariadb-dev"]);
+    let json = r#"{"main": "a.js", "dependencies": {"pg": "8", "drizzle-kit": "^0.20.1"}}"#;
+    check(
+        &[("package.json", json), ("a.js", "process.env.DATABASE_URL")],
+        &["push:pg"],
+    );
+}
+
+#[test]
+fn streamlit_serves_unless_the_project_has_another_server() {
+    for (main, expected) in [
+        ("import pages", "streamlit run main.py"),
+        ("import aiohttp", "`python main.py`"),
+    ] {
+        check(
+            &[("requirements.txt", "streamlit"), ("main.py", main)],
+            &[expected],
+        );
+    }
+}
+
+#[test]
+fn a_running_application_keeps_its_sqlite_file_when_a_driver_is_added() {
+    let kept = Some(vec!["shop.db".to_owned().try_into().unwrap()]);
+    let mut existing = Existing {
+        kept,
+        ..Existing::default()
+    };
+    let app = format!("{FLASK}url = os.getenv('DATABASE_URL', 'sqlite:///shop.db')\n");
+    let files = [("requirements.txt", "Flask\npsycopg2"), ("app.py", &app)];
+    assert_has(&plan_for(&files, &existing), &["data in `shop.db`"]);
+    existing
+        .services
+        .insert("paasmaker.service.postgres".to_owned(), "db".to_owned());
+    assert_has(&plan_for(&files, &existing), &["data in `shop.db`"]);
+}
+
+#[test]
+fn credentials_and_addresses_go_only_where_they_belong() {
+    let server = "const { DATABASE_URL, NEXT_PUBLIC_DATABASE_URL, PASSWORD } = process.env
+const login = process.env.AUTH_URL || 'https://login.acme.com'\nconst salt = process.env.PASSWORD_SALT || 'old'\n";
+    check(
+        &[("package.json", &package("pg", "")), ("server.js", server)],
+        &[
+            "by DATABASE_URL",
+            "!NEXT_PUBLIC",
+            "!AUTH_URL",
+            "!PASSWORD",
+        ],
+    );
+}
+
+#[test]
+fn a_database_elsewhere_is_not_migrated() {
+    let app = format!("{FLASK}url = 'postgresql://me@db.acme.com/shop'\n");
+    check(
+        &[
+            ("requirements.txt", "Flask\nFlask-Migrate\npsycopg2"),
+            ("app.py", &app),
+            ("migrations/env.py", ""),
+            ("migrations/versions/1.py", ""),
+        ],
+        &[
+            "not this cluster's",
+            "!runs before each release",
+            "!is a PostgreSQL",
+        ],
+    );
+}
+
+#[test]
+fn django_keeps_settings_that_work() {
+    let settings = "DATABASES = {}\nif CLOUD:\n    ENGINE = 'django.db.backends.postgresql'\nMEDIA_ROOT = '/data/uploads'\n";
+    check(
+        &django("Django", settings),
+        &["!is a PostgreSQL", "!stores data"],
     );
 }
