@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueHint};
 use common::id::ApplicationName;
 use common::manifest;
+use common::suggestions::PLAN;
 use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
 use project::{DetectedProject, Needs};
@@ -125,6 +126,9 @@ fn detect(
     {
         let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
         detected.notices.insert(0, warning.to_owned());
+    }
+    if detected.manifest.contains(PLAN) {
+        detected.notices.push("this is the plan for a new application: if it runs already, `pm deploy --dry-run` shows what would change, such as `keep`, `release` and `env`".to_owned());
     }
     if !detected.settings.values.is_empty() {
         detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());

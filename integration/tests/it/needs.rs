@@ -49,6 +49,7 @@ async fn django_with_a_developers_settings_runs_and_keeps_its_data() -> Result<(
         ("shop/settings.py", include_str!("needs/settings.py")),
         ("shop/urls.py", include_str!("needs/urls.py")),
         ("styles/site.css", "p {}"),
+        ("a\n  nonsense: 1 #.py", "UPLOAD_FOLDER = 'media'"),
     ];
     let project = write(&dev, "shop", &files)?;
 
@@ -61,6 +62,8 @@ async fn django_with_a_developers_settings_runs_and_keeps_its_data() -> Result<(
         ],
     );
     pm_line(&dev, "env set shop PARTNER_KEY=k").await?;
+    // The plan must use this database, and still keep the uploads.
+    pm_line(&dev, "service create shop main --plugin postgres").await?;
 
     let mut shell = Command::new("bash");
     shell
@@ -75,7 +78,7 @@ async fn django_with_a_developers_settings_runs_and_keeps_its_data() -> Result<(
         &output,
         &[
             "shop/settings.py:9 needs REGION",
-            "is a PostgreSQL",
+            "keeping `uploads",
             "debug mode",
         ],
     );

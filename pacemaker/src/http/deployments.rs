@@ -13,6 +13,7 @@ use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::secret::Secret;
+use common::suggestions::PLAN;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddService, Command, CommitPackage, Deploy, Deployed, Outcome};
@@ -265,9 +266,16 @@ async fn deploy(
     notices.extend(pin_images(api, &mut spec, &deployment).await?);
     let paths = paths_to_suggest(api, caller, &mut spec, &deployment).await?;
     let (content, options) = (deployment.content, deployment.options);
+    // A plan suggests no database that a failed deployment has added.
+    let is_planned = spec
+        .instance_types
+        .iter()
+        .any(|one| one.env.contains_key(PLAN));
     let suggested_paths = keep::SuggestedPaths {
         paths: &paths,
-        has_database: !options.suggested_services.is_empty() || content.package.is_some(),
+        has_database: !options.suggested_services.is_empty()
+            || content.package.is_some()
+            || is_planned,
     };
     if is_second {
         let services = options.suggested_services;

@@ -4,12 +4,17 @@
 use std::io::{self, IsTerminal as _};
 
 use agent::random_text;
-use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
+use common::api::applications::VIEW;
+use common::api::settings::{
+    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
+};
 use common::api::{ApplicationView, workspaces};
-use common::id::ApplicationName;
-use common::manifest::service;
+use common::credentials::default_variables;
+use common::id::{ApplicationId, ApplicationName};
+use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::PLAN;
+use common::workspace::PREVIEW_OF;
 use project::Existing;
 
 use crate::connection::Connection;
@@ -24,61 +29,110 @@ pub(super) async fn existing(
     view: Option<&ApplicationView>,
     action: &str,
 ) -> CommandResult<Option<Existing>> {
-    let mut existing = Existing::default();
-    let mut is_planned = view.is_none_or(|view| view.current.or(view.previous).is_none());
+    let has_run = |view: &&ApplicationView| view.current.or(view.previous).is_some();
+    let empty = request(connection, name, Vec::new());
     // References in variables came with comparisons. A refusal of the empty change also shows that there are any.
-    if is_planned
+    if view.filter(has_run).is_none()
         && matches!(
-            connection
-                .compare(&CHANGE, (), &request(connection, name, Vec::new()), action)
-                .await,
+            connection.compare(&CHANGE, (), &empty, action).await,
             Ok(None)
         )
     {
         return Ok(None);
     }
     let all = connection.get(&workspaces::LIST, (), action).await?;
-    for workspace in all
-        .into_iter()
-        .filter(|one| one.stub == connection.workspace)
-    {
-        let secrets = workspace
-            .secrets
-            .into_iter()
-            .map(|name| (name, String::new()));
-        existing.variables.extend(
-            workspace
-                .variables
-                .into_iter()
-                .chain(secrets)
-                .map(|(name, value)| (name.to_string(), value)),
-        );
+    let own = all.iter().find(|one| one.stub == connection.workspace);
+    // A preview has the workspace's variables and the rules of its original, if its user may see that.
+    let original = match own.and_then(|own| own.tags.get(PREVIEW_OF)?.as_u64()) {
+        Some(id) => connection.get(&VIEW, ApplicationId(id), action).await.ok(),
+        None => None,
+    };
+    let home = original
+        .as_ref()
+        .map_or(&connection.workspace, |one| &one.workspace);
+    let mut existing = Existing {
+        kept: view.filter(has_run).map(|view| view.keep.clone()),
+        ..Existing::default()
+    };
+    for workspace in all.iter().filter(|one| one.stub == *home) {
+        let secrets = workspace.secrets.iter().map(|name| (name, ""));
+        let values = workspace
+            .variables
+            .iter()
+            .map(|(name, value)| (name, value.as_str()));
+        let variables = values
+            .chain(secrets)
+            .map(|(name, value)| (name.to_string(), value.to_owned()));
+        existing.variables.extend(variables);
     }
     if let Some(view) = view {
-        let filter = SettingFilter {
-            release: None,
-            inherited: Some(true),
-        };
-        for setting in connection
-            .client
-            .get(&LIST, view.id, &filter)
-            .await
-            .map_err(connection.failed(action))?
-        {
-            is_planned |= setting.name.as_str() == PLAN;
-            if setting.source.is_none() {
-                existing
-                    .variables
-                    .insert(setting.name.to_string(), setting.value.unwrap_or_default());
-            }
-        }
-        existing.services = services(view).rev().collect();
+        add_own(
+            view,
+            settings(connection, view, action).await?,
+            &mut existing,
+        );
+    }
+    let mut is_planned = true;
+    if let Some(running) = view
+        .filter(has_run)
+        .or_else(|| original.as_ref().filter(has_run))
+    {
+        let settings = settings(connection, running, action).await?;
+        is_planned = settings.iter().any(|one| one.name.as_str() == PLAN);
     }
     let is_off = existing
         .variables
         .get(PLAN)
         .is_some_and(|value| value == "off");
     Ok((is_planned && !is_off).then_some(existing))
+}
+
+/// All variables of an application.
+async fn settings(
+    connection: &Connection,
+    view: &ApplicationView,
+    action: &str,
+) -> CommandResult<Vec<SettingView>> {
+    let filter = SettingFilter {
+        release: None,
+        inherited: Some(true),
+    };
+    let all = connection.client.get(&LIST, view.id, &filter).await;
+    all.map_err(connection.failed(action))
+}
+
+/// Adds the settings and the services of an application.
+fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Existing) {
+    existing.services = services(view).rev().collect();
+    for SettingView {
+        name,
+        value,
+        source,
+        ..
+    } in settings
+    {
+        // Until a deployment creates a service, only its variables show it.
+        let pending = source
+            .as_deref()
+            .and_then(|source| source.strip_prefix("service "));
+        if let Some(service) =
+            pending.filter(|own| view.services.iter().all(|one| one.name.as_str() != *own))
+        {
+            let plugins = [POSTGRES, MYSQL, MONGODB, REDIS].into_iter();
+            for plugin in plugins
+                .filter(|plugin| default_variables(plugin).any(|usual| usual == name.as_str()))
+            {
+                existing
+                    .services
+                    .entry(plugin.to_owned())
+                    .or_insert_with(|| service.to_owned());
+            }
+        } else if source.is_none() {
+            existing
+                .variables
+                .insert(name.to_string(), value.unwrap_or_default());
+        }
+    }
 }
 
 /// The plugin and the name of each service that the next release gets. A managed server has the plugin of its kind.
