@@ -15,6 +15,18 @@ const DATABASES: [(&str, &str, &str); 4] = [
     (REDIS, "redis", "6379"),
 ];
 
+/// Python modules whose packages have other names.
+const PACKAGES: [(&str, &str); 8] = [
+    ("psycopg2", "psycopg2-binary"),
+    ("psycopg", "psycopg[binary]"),
+    ("MySQLdb", "mysqlclient"),
+    ("PIL", "Pillow"),
+    ("jwt", "PyJWT"),
+    ("yaml", "PyYAML"),
+    ("dotenv", "python-dotenv"),
+    ("decouple", "python-decouple"),
+];
+
 /// An application that failed.
 #[derive(Clone, Copy, Debug)]
 pub struct Failed<'a> {
@@ -88,7 +100,13 @@ fn missing_variables(failed: &Failed<'_>) -> Option<String> {
     let is_url_of =
         |plugin| default_variables(plugin).any(|usual| names.iter().any(|name| name == usual));
     if let Some(database) = DATABASES.iter().find(|(plugin, ..)| is_url_of(plugin)) {
-        return create(failed, database);
+        // Other databases have the same variable.
+        let doubt = if database.0 == POSTGRES {
+            "DATABASE_URL is not set. If it is for PostgreSQL, "
+        } else {
+            ""
+        };
+        return create(failed, database).map(|advice| format!("{doubt}{advice}"));
     }
     let (application, names) = (failed.application, names.join(" "));
     let option = if pattern!(r"^(SECRET_KEY|JWT_SECRET|SESSION_SECRET)$").is_match(&names) {
@@ -179,6 +197,9 @@ fn missing_package(failed: &Failed<'_>) -> Option<String> {
             "pkg_resources" => {
                 "`pkg_resources` is not installed: add `setuptools<81` to the requirements"
                     .to_owned()
+            }
+            _ if let Some((_, package)) = PACKAGES.iter().find(|(own, _)| *own == module) => {
+                format!("the module `{module}` is missing: add `{package}` to the requirements")
             }
             _ => format!(
                 "the module `{module}` is missing: add its package to the requirements, or commit it"

@@ -11,6 +11,7 @@ mod databases;
 mod django;
 mod environments;
 mod files;
+mod letter_case;
 mod migrations;
 mod port;
 mod values;
@@ -93,6 +94,10 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let mut variables = variables::find(&survey);
     add_frameworks(&survey, draft);
     let storage = databases::add(&survey, &mut variables, settings.as_ref(), draft);
+    if storage == databases::Storage::Files {
+        files::name_sqlite(&survey, &variables, draft);
+    }
+    letter_case::add(&survey, draft);
     port::add(&survey, &variables, draft);
     values::add(&survey, &variables, draft);
     files::add(&survey, &variables, storage, draft);

@@ -373,7 +373,9 @@ fn report_fixed_address(survey: &Survey<'_>, product: &Product, draft: &mut Draf
             "" => {
                 product.plugin != REDIS
                     && pattern!(r"(?i)password").is_match(&found.file.text)
-                    && own.is_match(&found.file.text)
+                    && (own.is_match(&found.file.text)
+                        || (product.plugin == POSTGRES
+                            && pattern!(r#"['"]pg['"]|psycopg"#).is_match(&found.file.text)))
             }
             scheme => own.is_match(scheme),
         });

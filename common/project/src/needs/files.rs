@@ -47,6 +47,32 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
     }
 }
 
+/// Gives a value to the variable from which a project takes its SQLite file, if it has none.
+pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
+    let names = pattern!(r"^(SQLALCHEMY_)?(DATABASE|DB|SQLITE)_(UR[IL]|PATH|FILE(_?NAME)?)$");
+    let has = |packages| survey.packages.has(packages);
+    for (name, variable) in variables.iter().filter(|(name, _)| names.is_match(name)) {
+        let is_open = !variable.line.is_empty()
+            && variable.default.as_ref().is_none_or(String::is_empty)
+            && !draft.has_variable(name)
+            && !survey.existing.variables.contains_key(name);
+        let value = match variable
+            .example
+            .as_deref()
+            .filter(|value| is_database(value))
+        {
+            Some(example) => example,
+            None if has("@libsql/client") => "file:database.sqlite",
+            None if has("better-sqlite3|sqlite3") => "database.sqlite",
+            None => continue,
+        };
+        if is_open && !draft.is_image() && !pattern!(r"^/|:////").is_match(value) {
+            draft.explain(&variable.place, format!("{name} is `{value}`"));
+            draft.set(name, value);
+        }
+    }
+}
+
 fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let in_code = pattern!(
         r#"(?:\b(?:[\w.]*(?:join|resolve)\(|str\(|Path\(|\w+ */ *)[^=:\n]*?)?f?['"`][^'"`\n]*(?:\{[^}\n]*)?\w\.(?:sqlite3?|db)['"`][^,;\n]*"#

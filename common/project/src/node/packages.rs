@@ -32,6 +32,14 @@ impl PackageManager {
             install,
             prune,
         };
+        // These follow the lock file too, but also cope with one that is out of date, or that git ignores.
+        let install = |strict, tolerant| {
+            if source.is_planned() {
+                tolerant
+            } else {
+                strict
+            }
+        };
         match lock {
             Some("yarn.lock") if text.contains("\n__metadata:") => {
                 let is_older = text.contains("\n  version: 6\n");
@@ -51,7 +59,7 @@ impl PackageManager {
                 manager(
                     "yarn",
                     Some("yarn@1".to_owned()),
-                    "install --frozen-lockfile",
+                    install("install --frozen-lockfile", "install"),
                     Some(prune),
                 )
             }
@@ -63,24 +71,22 @@ impl PackageManager {
                 manager(
                     "pnpm",
                     Some(format!("pnpm@{version}")),
-                    "install --frozen-lockfile",
+                    install("install --frozen-lockfile", "install --no-frozen-lockfile"),
                     prune,
                 )
             }
             Some("bun.lock" | "bun.lockb") => manager(
                 "bun",
                 Some(format!("bun@{}", version.unwrap_or("1"))),
-                "install --frozen-lockfile",
+                install("install --frozen-lockfile", "install"),
                 None,
             ),
-            // This follows the lock file too, but also copes with one that is out of date, or that git ignores.
-            Some(_) if source.is_planned() => manager(
+            Some(_) => manager(
                 "npm",
                 None,
-                "install --no-audit",
+                install("ci", "install --no-audit"),
                 Some("prune --omit=dev --ignore-scripts"),
             ),
-            Some(_) => manager("npm", None, "ci", Some("prune --omit=dev --ignore-scripts")),
             None => manager(
                 "npm",
                 None,

@@ -71,6 +71,7 @@ fn each_usual_failure_has_one_step() {
             "RuntimeError: Either 'SQL_URI' or 'SQL_BINDS' must be set.",
             "shop SQL_URI`",
         ),
+        ("ModuleNotFoundError: No module named 'jwt'", "add `PyJWT`"),
     ];
     for (output, expected) in cases {
         let found = advice(output, &[]).unwrap_or_default();

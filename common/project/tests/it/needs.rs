@@ -590,12 +590,7 @@ fn credentials_and_addresses_go_only_where_they_belong() {
 const login = process.env.AUTH_URL || 'https://login.acme.com'\nconst salt = process.env.PASSWORD_SALT || 'old'\n";
     check(
         &[("package.json", &package("pg", "")), ("server.js", server)],
-        &[
-            "by DATABASE_URL",
-            "!NEXT_PUBLIC",
-            "!AUTH_URL",
-            "!PASSWORD",
-        ],
+        &["by DATABASE_URL", "!NEXT_PUBLIC", "!AUTH_URL", "!PASSWORD"],
     );
 }
 
@@ -623,5 +618,54 @@ fn django_keeps_settings_that_work() {
     check(
         &django("Django", settings),
         &["!is a PostgreSQL", "!stores data"],
+    );
+}
+
+#[test]
+fn imports_in_another_letter_case_get_links() {
+    let server = "require('./routes/Users')\nrequire('./Models/user.js')\nrequire('./routes/users')\nrequire('./none')\n";
+    check(
+        &[
+            ("package.json", &package("express", "")),
+            ("server.js", server),
+            ("routes/users.js", ""),
+            ("models/user.js", ""),
+        ],
+        &[
+            "ln -s -- users.js routes/Users.js",
+            "ln -s -- models Models",
+            "!none",
+        ],
+    );
+}
+
+#[test]
+fn the_variable_for_an_sqlite_file_gets_a_kept_one() {
+    let server = "import Database from 'better-sqlite3'\nnew Database(process.env.DATABASE_URL)\n";
+    let json = package("better-sqlite3", "");
+    let files = [
+        ("package.json", json.as_str()),
+        ("server.js", server),
+        (".env.example", "DATABASE_URL=local.db"),
+    ];
+    check(&files[..2], &["data in `database.sqlite`"]);
+    check(&files, &["data in `local.db`"]);
+}
+
+#[test]
+fn a_pool_on_localhost_and_its_schema_are_reported() {
+    let server = "const { Pool } = require('pg')\nnew Pool({ host: 'localhost', password: '1' })\n";
+    check(
+        &[
+            ("package.json", &package("pg", "")),
+            ("server.js", server),
+            ("tables.sql", "CREATE TABLE a ()"),
+            ("pnpm-lock.yaml", ""),
+        ],
+        &[
+            "server.js:2 connects to localhost",
+            "tables.sql has the tables",
+            "--no-frozen-lockfile",
+        ],
     );
 }
