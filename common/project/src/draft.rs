@@ -68,6 +68,8 @@ pub(super) struct Command {
     pub(super) text: String,
     /// The file that it comes from.
     pub(super) reason: String,
+    /// What the plan shows instead of a script of ours.
+    pub(super) summary: Option<&'static str>,
 }
 
 /// An instance type.
@@ -150,8 +152,30 @@ impl Process {
 }
 
 impl Command {
+    /// A script of ours, which the plan shows as `summary`.
+    pub(super) fn script(text: String, reason: &str, summary: &'static str) -> Self {
+        Self {
+            summary: Some(summary),
+            ..Self::new(text, reason)
+        }
+    }
+
+    /// Its line in the plan. `when` follows the command itself.
+    fn describe(&self, when: &str) -> String {
+        let Self {
+            text,
+            reason,
+            summary,
+        } = self;
+        summary.map_or_else(
+            || format!("{reason}: `{text}`{when}"),
+            |summary| format!("{reason}: {summary}"),
+        )
+    }
+
     pub(super) fn new(text: impl Into<String>, reason: &str) -> Self {
         Self {
+            summary: None,
             text: text.into(),
             reason: reason.to_owned(),
         }
@@ -369,17 +393,12 @@ impl Draft {
                 name.trim_end_matches('?')
             ));
         }
-        // A command that writes a file is explained by a conclusion.
-        for command in self
-            .prepare
-            .iter()
-            .filter(|one| !one.text.starts_with("cat > "))
-        {
-            reasons.push(format!("{}: `{}`", command.reason, command.text));
-        }
-        for Command { text, reason } in &self.release {
-            reasons.push(format!("{reason}: `{text}` runs before each release"));
-        }
+        reasons.extend(self.prepare.iter().map(|one| one.describe("")));
+        reasons.extend(
+            self.release
+                .iter()
+                .map(|one| one.describe(" runs before each release")),
+        );
         for Process {
             name,
             program,

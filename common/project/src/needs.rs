@@ -17,7 +17,7 @@ mod port;
 mod values;
 mod variables;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::keep::KeptPath;
 use common::manifest::{runtime, variable_name};
@@ -155,7 +155,8 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
         .iter()
         .map(|used| used.framework.name)
         .collect();
-    names.dedup();
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(*name));
     if let Some(first) = survey.frameworks.first() {
         draft.explain(&first.file, format!("it uses {}", names.join(", ")));
     }

@@ -142,3 +142,34 @@ require('http').createServer((_, response) => response.end('/@vite/client')).lis
     dev.mark_passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn a_file_that_drops_its_tables_runs_only_once() -> Result<()> {
+    require(&[need::NPM, need::POSTGRES]);
+    let dev = DevProcess::start().await?;
+    let server = "const pg = require('pg'), pool = new pg.Pool()
+require('http').createServer(async (request, response) => {
+  if (request.url == '/add') await pool.query('insert into notes default values')
+  response.end(`${(await pool.query('select from notes')).rowCount}`)
+}).listen(process.env.PORT)";
+    let files = [
+        (
+            "package.json",
+            r#"{"main": "server.js", "dependencies": {"pg": "8"}}"#,
+        ),
+        ("server.js", server),
+        (
+            "tables.sql",
+            "drop table if exists notes; create table notes (id serial)",
+        ),
+    ];
+    let project = write(&dev, "shop", &files)?;
+    dev.pm(&["deploy", &project]).await?.success()?;
+    dev.get(&DevProcess::host("shop"), "/add").await?;
+
+    dev.pm(&["deploy", &project]).await?.success()?;
+
+    assert_eq!(body(&dev, "shop").await?, "1");
+    dev.mark_passed();
+    Ok(())
+}

@@ -210,6 +210,7 @@ fn commands(text: &mut String, indent: &str, all: &[Command]) -> fmt::Result {
     for Command {
         text: command,
         reason,
+        ..
     } in all
     {
         writeln!(text, "{indent}- {}   # {reason}", quoted(command))?;

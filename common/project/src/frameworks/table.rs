@@ -84,7 +84,7 @@ pub(super) const NODE: &[Framework] = &[
         variables: &[("PROTOCOL_HEADER", "x-forwarded-proto"), ("HOST_HEADER", "x-forwarded-host")], ..DEFAULT },
     Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-node")], output: Some(Server("node build")), ..DEFAULT },
     Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-static")], output: Some(SinglePage("build", "_app/immutable")), ..DEFAULT },
-    Framework { name: "SvelteKit, with adapter-node instead of its own adapter",
+    Framework { name: "adapter-node instead of its own adapter",
         signs: &[Package("@sveltejs/kit"), Text(r"^(svelte|vite)\.config\.", r#"(?m)^import .*['"]@sveltejs/adapter-(auto|vercel|netlify)"#)],
         setup: Some(SVELTE_ADAPTER), output: Some(Server("node build")), ..DEFAULT },
     Framework { name: "Nuxt", signs: &[Package("nuxt")], development: &["nuxt dev", "nuxi dev"],
@@ -127,6 +127,9 @@ pub(super) const NODE: &[Framework] = &[
         secrets: &[("BETTER_AUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
     Framework { name: "nuxt-auth-utils", signs: &[Package("nuxt-auth-utils")], secrets: &[("NUXT_SESSION_PASSWORD", SECRET_LENGTH)], ..DEFAULT },
 
+    // With `strict`, `push` asks a question, and succeeds without changes if there is no terminal.
+    Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Text(r"^drizzle\.config\.", r"strict: *true")],
+        finish: Some("sed -i 's/strict: *true/strict: false/' drizzle.config.*"), ..DEFAULT },
     // Without migrations, `push` refuses changes that would lose data.
     Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
         migration: migration("npx prisma migrate deploy", r"prisma migrate deploy"), ..DEFAULT },

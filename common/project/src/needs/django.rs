@@ -124,14 +124,11 @@ impl Settings {
         let text = WRAPPER
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
-        draft.prepare_first(
-            format!("cat > {} <<'END'\n{text}END", quoted(&path)),
-            &file.path,
-        );
-        draft.explain(
-            &file.path,
-            "these settings are used, with the cluster's hostnames, database and paths".to_owned(),
-        );
+        let write = format!("cat > {} <<'END'\n{text}END", quoted(&path));
+        let summary = "these settings are used, with the cluster's hostnames, database and paths";
+        draft
+            .prepare
+            .insert(0, Command::script(write, &file.path, summary));
         draft.replace(VARIABLE, format!("{}{SUFFIX}", self.module));
     }
 

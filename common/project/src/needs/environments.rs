@@ -8,7 +8,7 @@ use common::launch::quoted;
 use super::Survey;
 use super::databases::{Storage, is_remote};
 use crate::code::{File, literals};
-use crate::draft::Draft;
+use crate::draft::{Command, Draft};
 use crate::pattern::pattern;
 
 /// The file, if it has nothing for production that must be respected.
@@ -49,5 +49,8 @@ pub(super) fn adapt(file: &File, storage: Storage, draft: &mut Draft) {
             "printf '\\n;module.exports.production = module.exports.development = {{...module.exports.development, {address}}}' >> {path}"
         )
     };
-    draft.prepare(command, &file.path);
+    let summary = "its entry for development is used, with the cluster's database";
+    draft
+        .prepare
+        .push(Command::script(command, &file.path, summary));
 }

@@ -1,6 +1,7 @@
 //! Makes a project's migrations its release command.
 
 use common::launch::quoted;
+use common::manifest::service::POSTGRES;
 use serde_json::Value;
 
 use super::Survey;
@@ -8,7 +9,10 @@ use super::databases::Storage;
 use crate::draft::{Command, Draft, Program};
 use crate::frameworks::{Migration, Used};
 use crate::node;
-use crate::pattern::{compile, pattern};
+use crate::pattern::{capture, compile, pattern};
+
+/// Runs the file in its argument if the database has no tables. Such files often drop tables first.
+const ONCE: &str = r#"node -e '(async file => { const client = new (require("pg").Client)(process.env.DATABASE_URL); await client.connect(); if (!(await client.query("select from pg_tables where schemaname = current_schema")).rowCount) file.endsWith(".sql") ? await client.query(fs.readFileSync(file, "utf8")) : child_process.execFileSync("node", [file], {stdio: "inherit"}); process.exit() })(process.argv[1])'"#;
 
 pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     if !draft.release.is_empty() {
@@ -57,7 +61,7 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         (None, Some((used, Migration { command, .. }))) => {
             Command::new(used.command(command), &used.file)
         }
-        (None, None) => return report_schema(survey, storage, draft),
+        (None, None) => return add_schema(survey, storage, draft),
     };
     // Its tables may be those of another application, or of production while this is a preview.
     if storage == Storage::Elsewhere {
@@ -112,32 +116,66 @@ fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<St
         .collect()
 }
 
-/// Names a file with the tables of a project without migrations. Such files often drop tables first, so they are not run.
-fn report_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
-    let has_tables = |path: &&String| {
-        path.ends_with(".sql")
-            && pattern!(r"(?i)create table").is_match(&survey.source.text(path).unwrap_or_default())
+/// Creates the tables of a project without migrations, or names the command that does.
+fn add_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
+    let (Storage::Service(plugin), Some(file)) = (storage, schema_file(survey)) else {
+        return;
     };
-    let mut files = survey.source.paths.iter().filter(has_tables);
-    let is_created = survey
-        .code
-        .find(pattern!(
-            r"(?i)create table|\.sql['\x22]|\.sync\(|synchronize|create_all"
-        ))
-        .is_some();
-    if let (Storage::Service(plugin), Some(file), None, false) =
-        (storage, files.next(), files.next(), is_created)
-    {
-        let suggested = draft
-            .databases
-            .iter()
-            .find(|database| database.plugin == plugin);
-        let service = survey
-            .existing
-            .services
-            .get(plugin)
-            .or_else(|| suggested.map(|database| &database.name));
-        let service = service.cloned().unwrap_or_default();
-        draft.warn(format!("{file} has the tables, and nothing runs it: if the database is empty, run `pm service import APP {service} < {}`", quoted(file)));
+    let (path, is_sql) = (
+        quoted(&format!("./{file}")).to_string(),
+        file.ends_with(".sql"),
+    );
+    let text = survey.source.text(file).unwrap_or_default();
+    let needs_shell =
+        is_sql && pattern!(r"(?im)^\\|create database|from stdin|owner to").is_match(&text);
+    if plugin == POSTGRES && survey.packages.has("pg") && !needs_shell && !draft.is_image() {
+        let summary = "it creates the tables if the database has none";
+        return draft
+            .release
+            .push(Command::script(format!("{ONCE} {path}"), file, summary));
     }
+    let mut suggested = draft
+        .databases
+        .iter()
+        .filter(|one| one.plugin == plugin)
+        .map(|one| &one.name);
+    let service = survey
+        .existing
+        .services
+        .get(plugin)
+        .or_else(|| suggested.next());
+    let command = match service.filter(|_| is_sql) {
+        Some(service) => format!("pm service import APP {service} < {path}"),
+        None => format!("pm run APP -- node {path}"),
+    };
+    draft.warn(format!(
+        "{file} has the tables, and nothing runs it: if the database is empty, run `{command}`"
+    ));
+}
+
+/// The one script or SQL file with a project's tables, unless the application creates them itself.
+fn schema_file<'a>(survey: &'a Survey<'_>) -> Option<&'a str> {
+    let creates = pattern!(r"(?i)create table|\.sql['\x22]|\.sync\(|synchronize|create_all");
+    let mut scripts = survey
+        .code
+        .0
+        .iter()
+        .filter(|file| creates.is_match(&file.text));
+    let Some(script) = scripts.next() else {
+        let has_tables = |path: &&String| {
+            path.ends_with(".sql")
+                && creates.is_match(&survey.source.text(path).unwrap_or_default())
+        };
+        let mut files = survey.source.paths.iter().filter(has_tables);
+        return files
+            .next()
+            .filter(|_| files.next().is_none())
+            .map(String::as_str);
+    };
+    let name = capture(
+        pattern!(r"(?i)(?:^|/)([\w-]*(?:seed|populate|init|setup|create|schema)[\w-]*)\.[cm]?js$"),
+        &script.path,
+    )?;
+    let import = compile(&format!(r#"/{name}(\.[cm]?js)?['"]"#));
+    (scripts.next().is_none() && survey.code.find(&import).is_none()).then_some(&script.path)
 }

@@ -16,6 +16,8 @@ pub(super) struct PackageManager {
     install: &'static str,
     /// The arguments that remove development dependencies, if it can do that safely.
     prune: Option<&'static str>,
+    /// True if npm tries again without peer dependencies. Developers install with that option when those conflict.
+    has_fallback: bool,
 }
 
 impl PackageManager {
@@ -31,6 +33,7 @@ impl PackageManager {
             lock,
             install,
             prune,
+            has_fallback: name == "npm" && source.is_planned(),
         };
         // These follow the lock file too, but also cope with one that is out of date, or that git ignores.
         let install = |strict, tolerant| {
@@ -110,9 +113,21 @@ impl PackageManager {
         }
     }
 
+    fn with_fallback(&self, arguments: &str) -> String {
+        let command = self.command(arguments);
+        if self.has_fallback {
+            format!("sh -c '{command} || {command} --legacy-peer-deps'")
+        } else {
+            command
+        }
+    }
+
     /// The command that installs all packages. Build tools are usually development dependencies.
     pub(super) fn install(&self, has_workspaces: bool) -> String {
-        let command = format!("env NODE_ENV=development {}", self.command(self.install));
+        let command = format!(
+            "env NODE_ENV=development {}",
+            self.with_fallback(self.install)
+        );
         match self.lock {
             // The packages of a workspace are in several directories.
             Some(lock) if !has_workspaces => {
@@ -124,7 +139,7 @@ impl PackageManager {
 
     /// The command that removes development dependencies, unless the application says not to, as on Heroku.
     pub(super) fn prune(&self) -> Option<String> {
-        let command = self.command(self.prune?);
+        let command = self.with_fallback(self.prune?);
         Some(format!(
             "[ \"${{NPM_CONFIG_PRODUCTION:-}}\" = false ] || CI=true {command}"
         ))

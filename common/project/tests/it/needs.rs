@@ -664,8 +664,41 @@ fn a_pool_on_localhost_and_its_schema_are_reported() {
         ],
         &[
             "server.js:2 connects to localhost",
-            "tables.sql has the tables",
+            "tables.sql: it creates the tables",
             "--no-frozen-lockfile",
         ],
+    );
+}
+
+#[test]
+fn a_script_with_the_tables_runs_unless_the_application_imports_it() {
+    let seed = (
+        "db/seed.js",
+        "query(`CREATE TABLE a ()`, process.env.DATABASE_URL)",
+    );
+    for (driver, server, expected) in [
+        ("pg", "", "db/seed.js: it creates the tables"),
+        ("pg", "require('./db/seed')", "!seed.js"),
+        ("mysql2", "", "-- node ./db/seed.js`"),
+    ] {
+        check(
+            &[
+                ("package.json", &package(driver, "")),
+                ("server.js", server),
+                seed,
+            ],
+            &[expected],
+        );
+    }
+}
+
+#[test]
+fn nothing_in_a_build_or_a_release_waits_for_an_answer() {
+    check(
+        &[
+            ("package.json", &package("drizzle-kit", "")),
+            ("drizzle.config.ts", "strict: true"),
+        ],
+        &["strict: false", "--legacy-peer-deps"],
     );
 }
