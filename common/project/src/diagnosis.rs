@@ -48,6 +48,7 @@ pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
         refused_host,
         missing_package,
         foreign_registry,
+        own_code,
     ];
     rules.iter().find_map(|rule| rule(failed))
 }
@@ -222,5 +223,19 @@ fn foreign_registry(failed: &Failed<'_>) -> Option<String> {
     Some(format!(
         "the lock file has packages from {host}, which the node cannot find: if that is a mirror, run `pm env set {} NPM_CONFIG_REPLACE_REGISTRY_HOST=always`",
         failed.application
+    ))
+}
+
+fn own_code(failed: &Failed<'_>) -> Option<String> {
+    if failed.output.contains("SystemCheckError") {
+        return Some(
+            "Django refuses the project's own code: fix what `python manage.py check` reports"
+                .to_owned(),
+        );
+    }
+    let places = pattern!(r"(?m)^(?:/app|\.)/(\S+?:\d+):\d+(?:: ERROR: |\nType error: )");
+    let place = capture(places, failed.output).filter(|place| !place.contains("node_modules"))?;
+    Some(format!(
+        "the project's own code does not compile: fix {place}"
     ))
 }

@@ -1,11 +1,14 @@
 //! Concludes a project's databases from its drivers, and gives each the variables by which the project finds it.
 
+mod credentials;
+
 use std::collections::BTreeMap;
 
 use common::credentials::default_variables;
 use common::manifest::runtime;
 use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 
+use self::credentials::{templates, url_template};
 use super::django::Settings;
 use super::variables::{Variable, Variables};
 use super::{Survey, environments};
@@ -110,6 +113,9 @@ pub(super) fn add(
         if is_sql && (has_service || survey.existing.kept.is_none()) {
             storage = Storage::Service(product.plugin);
         }
+        if is_sql && django.is_none() {
+            add_port(product, &mut env, &reason, draft);
+        }
         variables.retain(|name, _| !env.contains_key(name));
         let database = Database::new(product.name, product.plugin, &reason);
         provide(survey, Database { env, ..database }, draft);
@@ -117,35 +123,27 @@ pub(super) fn add(
     storage
 }
 
-/// The variables of a database, with their credentials. Those such as `DB_HOST` belong to the main one.
-fn templates(
-    survey: &Survey<'_>,
-    variables: &Variables,
+/// Adds a variable for the port if a project reads only the host. A managed server does not have the usual port.
+fn add_port(
     product: &Product,
-    is_main: bool,
-) -> BTreeMap<String, String> {
-    let own = compile(product.words);
-    let named = pattern!(r"(?i)redis|mongo|elastic|mysql|maria|postg|influx|vector");
-    let belongs = |(name, variable): &(&String, &Variable)| {
-        own.is_match(name)
-            || variable
-                .samples()
-                .filter_map(scheme)
-                .any(|scheme| own.is_match(scheme))
-            || (is_main && !named.is_match(name))
+    env: &mut BTreeMap<String, String>,
+    reason: &str,
+    draft: &mut Draft,
+) {
+    let has = |part: &str| env.values().any(|template| template.contains(part));
+    if !has("{hostname}") || has("{port}") || has("{url}") {
+        return;
+    }
+    // The drivers for PostgreSQL read it themselves.
+    let name = if product.plugin == POSTGRES {
+        "PGPORT"
+    } else {
+        "DB_PORT"
     };
-    // Without these, `HOST` and `PASSWORD` may be for anything.
-    let has_bare_names = ["HOST", "PASSWORD", "DATABASE"]
-        .iter()
-        .all(|name| variables.contains_key(*name));
-    let all = variables.iter().filter(belongs);
-    all.filter_map(|(name, variable)| {
-        Some((
-            name.clone(),
-            template(survey, product, (name, variable), has_bare_names)?,
-        ))
-    })
-    .collect()
+    if product.plugin == MYSQL {
+        draft.warn(format!("{reason}: the application reads no port for its MySQL, which is not on 3306: let it read {name}"));
+    }
+    env.insert(name.to_owned(), "{port}".to_owned());
 }
 
 /// True if the user or the code has the address of a server that is not the cluster's.
@@ -225,108 +223,6 @@ fn sql_product(
         .rev()
         .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
     drivers.max_by_key(|(product, _)| mentions(product))
-}
-
-/// The credentials that a variable takes, if its name or its values are those of a database.
-fn template(
-    survey: &Survey<'_>,
-    product: &Product,
-    (name, variable): (&str, &Variable),
-    has_bare_names: bool,
-) -> Option<String> {
-    // Tests drop their tables, browsers get public variables, and these others are second databases.
-    if pattern!(r"TEST|SHADOW|REPLICA|LEGACY|PGADMIN|_EXPRESS_|UPSTASH|FIREBASE|PUBLIC_|^(VITE|REACT_APP|VUE_APP|GATSBY)_").is_match(name) {
-        return None;
-    }
-    let own = compile(product.words);
-    let sample = variable
-        .samples()
-        .filter_map(scheme)
-        .find(|scheme| own.is_match(scheme));
-    let parts = pattern!(
-        r"(?:^|_)(?:DB|DATABASE|PG|POSTGRES(?:QL)?|MYSQL|MARIADB|SQL|RDS|TYPEORM|MONGO(?:DB)?|ATLAS|REDIS)_?(?:DB_|ROOT_|DATABASE_)?((?:CONNECTION_)?[A-Z]+)$"
-    );
-    let is_other_url = || {
-        variable
-            .samples()
-            .filter_map(scheme)
-            .any(|scheme| !pattern!(r"sqlite|file|postg|mysql").is_match(scheme))
-    };
-    let part = match capture(parts, name).unwrap_or_default() {
-        _ if sample.is_some() => "URL",
-        _ if is_other_url() => return None,
-        // `host: process.env.HOST`, next to a connection's other parts.
-        "" if has_bare_names
-            && ["HOST", "USER", "USERNAME", "PASSWORD", "DATABASE"].contains(&name) =>
-        {
-            name
-        }
-        part => part,
-    };
-    let is_redis = product.plugin == REDIS;
-    let template = match part {
-        "URL" | "URI" | "DSN" | "CONNECTION_STRING" | "CONNECTION_URL" | "CONNECTION_URI" => {
-            return Some(url_template(survey, product, sample));
-        }
-        "HOST" | "HOSTNAME" | "SERVER" => "{hostname}",
-        "PORT" => "{port}",
-        "USER" | "USERNAME" | "LOGIN" => "{username}",
-        "PASSWORD" | "PASSWD" | "PASS" | "PWD" => "{password}",
-        "NAME" | "DATABASE" | "DB" | "DBNAME" if !is_redis => "{database}",
-        "ENGINE"
-            if survey.uses("Django").is_some()
-                && variable
-                    .samples()
-                    .all(|one| one.is_empty() || one.contains('.')) =>
-        {
-            if product.plugin == MYSQL {
-                "django.db.backends.mysql"
-            } else {
-                "django.db.backends.postgresql"
-            }
-        }
-        "CONNECTION" if survey.language == runtime::PHP && product.plugin == MYSQL => "mysql",
-        "CONNECTION" if survey.language == runtime::PHP => "pgsql",
-        "DIALECT" | "TYPE"
-            if variable
-                .default
-                .as_ref()
-                .is_none_or(|value| !own.is_match(value)) =>
-        {
-            if product.plugin == MYSQL {
-                "mysql"
-            } else {
-                "postgres"
-            }
-        }
-        _ => return None,
-    };
-    Some(template.to_owned())
-}
-
-/// A URL whose scheme names the driver, for libraries that choose theirs by it.
-fn url_template(survey: &Survey<'_>, product: &Product, sample: Option<&str>) -> String {
-    let has = |names| survey.packages.has(names);
-    let is_alchemy = has("sqlalchemy|flask-sqlalchemy|sqlmodel|alembic");
-    let is_async = || survey.code.find(pattern!(r"create_async_engine")).is_some();
-    let scheme = match (product.plugin, sample) {
-        (POSTGRES | MYSQL, Some(scheme)) if scheme.contains('+') => scheme,
-        (POSTGRES, _) if is_alchemy && has("asyncpg") && is_async() => "postgresql+asyncpg",
-        (POSTGRES, _) if is_alchemy && has("psycopg2|psycopg2-binary") => "postgresql+psycopg2",
-        (POSTGRES, _) if is_alchemy && has("psycopg") => "postgresql+psycopg",
-        (MYSQL, _) if is_alchemy && has("aiomysql") && is_async() => "mysql+aiomysql",
-        (MYSQL, _) if is_alchemy && has("pymysql") => "mysql+pymysql",
-        (MYSQL, _) if is_alchemy && has("mysql-connector-python") => "mysql+mysqlconnector",
-        (MYSQL, _) if survey.language == runtime::RUBY => {
-            if has("trilogy") {
-                "trilogy"
-            } else {
-                "mysql2"
-            }
-        }
-        _ => return "{url}".to_owned(),
-    };
-    format!("{scheme}://{{username}}:{{password}}@{{hostname}}:{{port}}/{{database}}")
 }
 
 /// Adds the variables that a framework or a driver reads without the project naming them. Returns false if there are none.
@@ -419,10 +315,6 @@ fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
     } else {
         draft.databases.push(database);
     }
-}
-
-fn scheme(value: &str) -> Option<&str> {
-    capture(pattern!(r"^([\w+]+)://"), value)
 }
 
 /// True for the URL or the name of a server that exists, unlike `localhost` or a container's name.

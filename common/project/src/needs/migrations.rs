@@ -121,10 +121,7 @@ fn add_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     let (Storage::Service(plugin), Some(file)) = (storage, schema_file(survey)) else {
         return;
     };
-    let (path, is_sql) = (
-        quoted(&format!("./{file}")).to_string(),
-        file.ends_with(".sql"),
-    );
+    let (path, is_sql) = (quoted(&format!("./{file}")), file.ends_with(".sql"));
     let text = survey.source.text(file).unwrap_or_default();
     let needs_shell =
         is_sql && pattern!(r"(?im)^\\|create database|from stdin|owner to").is_match(&text);

@@ -55,6 +55,11 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         } else if let Some(value) = from_example(name, variable) {
             copied.push(name.as_str());
             draft.replace(name, value);
+        } else if let Some(value) = for_tokens(name).filter(|_| {
+            variable.is_required || (variable.default.is_none() && !variable.line.is_empty())
+        }) {
+            draft.explain(&variable.place, format!("{name} is `{value}`"));
+            draft.set(name, value);
         } else if let Some(value) = without_mail(name).filter(|_| variable.is_required) {
             draft.set(name, value);
             unset.push(name.as_str());
@@ -63,10 +68,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
                 .needs
                 .required
                 .insert(name.clone(), variable.place.clone());
-        } else if variable.example.is_some()
-            && !variable.line.is_empty()
-            && variable.default.as_ref().is_none_or(String::is_empty)
-        {
+        } else if may_be_needed(name, variable) {
             unset.push(name);
         } else if is_default_password(name, variable) {
             draft.warn(format!("{}: without {name}, the password is the one in the code: run `pm env set APP {name}`", variable.place));
@@ -90,6 +92,13 @@ fn list(names: &[&str]) -> String {
         }
         Some(_) | None => names.join(", "),
     }
+}
+
+/// True for a secret or a variable of an example that the code reads without a default.
+fn may_be_needed(name: &str, variable: &Variable) -> bool {
+    (variable.example.is_some() || is_secret_name(name))
+        && !variable.line.is_empty()
+        && variable.default.as_ref().is_none_or(String::is_empty)
 }
 
 /// True for an administrator's password that everyone who sees the code knows.
@@ -201,6 +210,15 @@ fn from_example<'a>(name: &str, variable: &'a Variable) -> Option<&'a str> {
             && !value.is_empty()
             && !variable.line.is_empty());
     (is_usable && is_wanted).then_some(value)
+}
+
+/// The usual value of a setting for the tokens that an application signs with its secret.
+fn for_tokens(name: &str) -> Option<&'static str> {
+    match name.trim_start_matches("JWT_") {
+        "ALGORITHM" => Some("HS256"),
+        "ACCESS_TOKEN_EXPIRE_MINUTES" => Some("30"),
+        _ => None,
+    }
 }
 
 /// A value with which an application starts although it cannot send mail.

@@ -5,6 +5,8 @@ use serde_json::Value;
 use super::super::Source;
 use super::FILE;
 
+const NPM_PRUNE: Option<&str> = Some("prune --omit=dev --ignore-scripts");
+
 /// A package manager.
 pub(super) struct PackageManager {
     /// The name of its program.
@@ -84,18 +86,8 @@ impl PackageManager {
                 install("install --frozen-lockfile", "install"),
                 None,
             ),
-            Some(_) => manager(
-                "npm",
-                None,
-                install("ci", "install --no-audit"),
-                Some("prune --omit=dev --ignore-scripts"),
-            ),
-            None => manager(
-                "npm",
-                None,
-                "install",
-                Some("prune --omit=dev --ignore-scripts"),
-            ),
+            Some(_) => manager("npm", None, install("ci", "install --no-audit"), NPM_PRUNE),
+            None => manager("npm", None, "install", NPM_PRUNE),
         }
     }
 

@@ -72,6 +72,8 @@ fn each_usual_failure_has_one_step() {
             "shop SQL_URI`",
         ),
         ("ModuleNotFoundError: No module named 'jwt'", "add `PyJWT`"),
+        ("/app/src/a.ts:19:11: ERROR: Expected", "fix src/a.ts:19"),
+        ("./app/a.ts:4:10\nType error: Module", "fix app/a.ts:4"),
     ];
     for (output, expected) in cases {
         let found = advice(output, &[]).unwrap_or_default();

@@ -36,12 +36,17 @@ pub(super) fn reason(output: &str) -> Option<String> {
         .skip(1)
         .filter_map(|rest| rest.split([';', ',', ' ', '\n']).next());
     if let Some(version) = wanted.last().filter(|_| is_version_missing) {
+        let missing =
+            lines().find_map(|line| line.split_once("No matching distribution found for "));
+        let package = missing.map_or("a package", |(_, package)| package);
+        // pip also lists the versions that it has ignored for other packages.
         return Some(format!(
-            "a package may need Python {version}: if the build used an older one, write that version to .python-version"
+            "{package} does not exist, or needs Python {version}: if the build used an older one, write that version to .python-version"
         ));
     }
+    let markers = ["No matching version found for ", "404 Not Found - GET "];
     if let Some(package) =
-        lines().find_map(|line| line.split_once("No matching version found for "))
+        lines().find_map(|line| markers.iter().find_map(|marker| line.split_once(marker)))
     {
         return Some(format!(
             "the registry does not have {}: check the versions in package.json, and your mirror of the registry",
@@ -73,11 +78,15 @@ mod tests {
             ),
             (
                 "6.0 Requires-Python >=3.12; 6.1 Requires-Python >=3.12\nERROR: No matching distribution found for Django",
-                "Python 3.12:",
+                "Django does not exist, or needs Python 3.12:",
             ),
             (
                 "npm error notarget No matching version found for left@9.9.9.",
                 "have left@9.9.9:",
+            ),
+            (
+                "npm error 404 Not Found - GET https://npm.example.com/left-1.tgz",
+                "left-1.tgz:",
             ),
             (
                 "Failed to build greenlet\nthis command failed: pip install",

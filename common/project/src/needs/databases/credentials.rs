@@ -1,0 +1,148 @@
+//! Decides which of a database's credentials a variable takes.
+
+use std::collections::BTreeMap;
+
+use common::manifest::runtime;
+use common::manifest::service::{MYSQL, POSTGRES, REDIS};
+
+use super::Product;
+use crate::needs::Survey;
+use crate::needs::variables::{Variable, Variables};
+use crate::pattern::{capture, compile, pattern};
+
+/// The variables of a database, with their credentials. Those such as `DB_HOST` belong to the main one.
+pub(super) fn templates(
+    survey: &Survey<'_>,
+    variables: &Variables,
+    product: &Product,
+    is_main: bool,
+) -> BTreeMap<String, String> {
+    let own = compile(product.words);
+    let named = pattern!(r"(?i)redis|mongo|elastic|mysql|maria|postg|influx|vector");
+    let belongs = |(name, variable): &(&String, &Variable)| {
+        own.is_match(name)
+            || variable
+                .samples()
+                .filter_map(scheme)
+                .any(|scheme| own.is_match(scheme))
+            || (is_main && !named.is_match(name))
+    };
+    // Without these, `HOST` and `PASSWORD` may be for anything.
+    let has_bare_names = ["HOST", "PASSWORD", "DATABASE"]
+        .iter()
+        .all(|name| variables.contains_key(*name));
+    let all = variables.iter().filter(belongs);
+    all.filter_map(|(name, variable)| {
+        Some((
+            name.clone(),
+            template(survey, product, (name, variable), has_bare_names)?,
+        ))
+    })
+    .collect()
+}
+
+/// The credentials that a variable takes, if its name or its values are those of a database.
+fn template(
+    survey: &Survey<'_>,
+    product: &Product,
+    (name, variable): (&str, &Variable),
+    has_bare_names: bool,
+) -> Option<String> {
+    // Tests drop their tables, browsers get public variables, and these others are second databases.
+    if pattern!(r"TEST|SHADOW|REPLICA|LEGACY|PGADMIN|_EXPRESS_|UPSTASH|FIREBASE|PUBLIC_|^(VITE|REACT_APP|VUE_APP|GATSBY)_").is_match(name) {
+        return None;
+    }
+    let own = compile(product.words);
+    let sample = variable
+        .samples()
+        .filter_map(scheme)
+        .find(|scheme| own.is_match(scheme));
+    let parts = pattern!(
+        r"(?:^|_)(?:DB|DATABASE|PG|POSTGRES(?:QL)?|MYSQL|MARIADB|SQL|RDS|TYPEORM|MONGO(?:DB)?|ATLAS|REDIS)_?(?:DB_|ROOT_|DATABASE_|PROD(?:UCTION)?_?)?((?:CONNECTION_)?[A-Z]+)$"
+    );
+    let is_other_url = || {
+        variable
+            .samples()
+            .filter_map(scheme)
+            .any(|scheme| !pattern!(r"sqlite|file|postg|mysql").is_match(scheme))
+    };
+    let part = match capture(parts, name).unwrap_or_default() {
+        _ if sample.is_some() => "URL",
+        _ if is_other_url() => return None,
+        // `host: process.env.HOST`, next to a connection's other parts.
+        "" if has_bare_names
+            && ["HOST", "USER", "USERNAME", "PASSWORD", "DATABASE"].contains(&name) =>
+        {
+            name
+        }
+        part => part,
+    };
+    let is_redis = product.plugin == REDIS;
+    let template = match part {
+        "URL" | "URI" | "DSN" | "CONNECTION_STRING" | "CONNECTION_URL" | "CONNECTION_URI" => {
+            return Some(url_template(survey, product, sample));
+        }
+        "HOST" | "HOSTNAME" | "SERVER" => "{hostname}",
+        "PORT" => "{port}",
+        "USER" | "USERNAME" | "LOGIN" => "{username}",
+        "PASSWORD" | "PASSWD" | "PASS" | "PWD" => "{password}",
+        "NAME" | "DATABASE" | "DB" | "DBNAME" if !is_redis => "{database}",
+        "ENGINE"
+            if survey.uses("Django").is_some()
+                && variable
+                    .samples()
+                    .all(|one| one.is_empty() || one.contains('.')) =>
+        {
+            if product.plugin == MYSQL {
+                "django.db.backends.mysql"
+            } else {
+                "django.db.backends.postgresql"
+            }
+        }
+        "CONNECTION" if survey.language == runtime::PHP && product.plugin == MYSQL => "mysql",
+        "CONNECTION" if survey.language == runtime::PHP => "pgsql",
+        "DIALECT" | "TYPE"
+            if variable
+                .default
+                .as_ref()
+                .is_none_or(|value| !own.is_match(value)) =>
+        {
+            if product.plugin == MYSQL {
+                "mysql"
+            } else {
+                "postgres"
+            }
+        }
+        _ => return None,
+    };
+    Some(template.to_owned())
+}
+
+/// A URL whose scheme names the driver, for libraries that choose theirs by it.
+pub(super) fn url_template(survey: &Survey<'_>, product: &Product, sample: Option<&str>) -> String {
+    let has = |names| survey.packages.has(names);
+    let is_alchemy = has("sqlalchemy|flask-sqlalchemy|sqlmodel|alembic");
+    let is_async = || survey.code.find(pattern!(r"create_async_engine")).is_some();
+    let scheme = match (product.plugin, sample) {
+        (POSTGRES | MYSQL, Some(scheme)) if scheme.contains('+') => scheme,
+        (POSTGRES, _) if is_alchemy && has("asyncpg") && is_async() => "postgresql+asyncpg",
+        (POSTGRES, _) if is_alchemy && has("psycopg2|psycopg2-binary") => "postgresql+psycopg2",
+        (POSTGRES, _) if is_alchemy && has("psycopg") => "postgresql+psycopg",
+        (MYSQL, _) if is_alchemy && has("aiomysql") && is_async() => "mysql+aiomysql",
+        (MYSQL, _) if is_alchemy && has("pymysql") => "mysql+pymysql",
+        (MYSQL, _) if is_alchemy && has("mysql-connector-python") => "mysql+mysqlconnector",
+        (MYSQL, _) if survey.language == runtime::RUBY => {
+            if has("trilogy") {
+                "trilogy"
+            } else {
+                "mysql2"
+            }
+        }
+        _ => return "{url}".to_owned(),
+    };
+    format!("{scheme}://{{username}}:{{password}}@{{hostname}}:{{port}}/{{database}}")
+}
+
+fn scheme(value: &str) -> Option<&str> {
+    capture(pattern!(r"^([\w+]+)://"), value)
+}
