@@ -125,7 +125,17 @@ fn add_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     let text = survey.source.text(file).unwrap_or_default();
     let needs_shell =
         is_sql && pattern!(r"(?im)^\\|create database|from stdin|owner to").is_match(&text);
-    if plugin == POSTGRES && survey.packages.has("pg") && !needs_shell && !draft.is_image() {
+    // Everyone who can read the project knows the passwords of such accounts.
+    let has_accounts = pattern!(
+        r"(?i)bcrypt|argon|insert into \W?\w*(user|admin|account)|(user|admin)s?\.\w*create"
+    )
+    .is_match(&text);
+    if plugin == POSTGRES
+        && survey.packages.has("pg")
+        && !needs_shell
+        && !has_accounts
+        && !draft.is_image()
+    {
         let summary = "it creates the tables if the database has none";
         return draft
             .release

@@ -394,3 +394,19 @@ fn a_project_that_reads_no_port_gets_a_variable_for_it() {
         &["let it read DB_PORT"],
     );
 }
+
+#[test]
+fn accounts_with_known_passwords_are_not_created() {
+    let tables = (
+        "tables.sql",
+        "CREATE TABLE users (); INSERT INTO users DEFAULT VALUES",
+    );
+    check(
+        &[
+            ("package.json", &package("pg", "")),
+            ("server.js", "process.env.DATABASE_URL"),
+            tables,
+        ],
+        &["db < ./tables.sql`", "!it creates"],
+    );
+}
