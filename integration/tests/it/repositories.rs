@@ -17,7 +17,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 use crate::sources::{MANIFEST, commit, git, push};
-use crate::support::body;
+use crate::support::{body, pm_line};
 
 /// Where a router leads to the API; only browsers and git find it by themselves.
 const HOST: &str = "paasmaker.localhost";
@@ -537,4 +537,55 @@ async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()>
     );
     dev.mark_passed();
     Ok(())
+}
+
+/// Deploys a preview of a project without a manifest that cannot be planned without the variable `REGION`.
+async fn preview_that_reads_a_variable(was_planned: bool) -> Result<()> {
+    require(&[need::VENV]);
+    let dev = DevProcess::start().await?;
+    let forge = Forge::start(&dev).await?;
+    let work = forge.work_tree();
+    fs::remove_file(work.join("manifest.yml"))?;
+    fs::write(work.join("requirements.txt"), "")?;
+    fs::write(work.join("config.py"), "REGION = os.environ['REGION']\n")?;
+    fs::write(
+        work.join("Procfile"),
+        "web: python -m http.server $PORT --directory site",
+    )?;
+    if was_planned {
+        forge.push("main", "first").await?;
+        pm_line(&dev, "workspace set default --env REGION=north").await?;
+    }
+    let hook = connect(&dev, &forge, &["--pull-requests"]).await?;
+    wait_for_body(&dev, "first").await?;
+    forge.push("idea", "an idea").await?;
+
+    let opened = pull_request_event("opened", "acme/shop");
+    assert_eq!(hook.deliver("pull_request", &opened).await?.0, 202);
+
+    eventually("the preview runs, and asks for a login", || async {
+        let response = dev.get("web.shop.shop-pr-7.localhost", "/").await.ok()?;
+        (response.status == 401).then_some(())
+    })
+    .await?;
+    let variables = pm_line(&dev, "--workspace shop-pr-7 env list shop")
+        .await?
+        .stdout;
+    assert_eq!(
+        variables.contains("PAASMAKER_PLAN"),
+        was_planned,
+        "{variables}"
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_plan_of_a_preview_knows_the_variables_of_its_original() -> Result<()> {
+    preview_that_reads_a_variable(true).await
+}
+
+#[tokio::test]
+async fn a_preview_has_no_plan_if_its_original_has_none() -> Result<()> {
+    preview_that_reads_a_variable(false).await
 }

@@ -12,6 +12,7 @@ use common::credentials::references;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::secret::{Secret, is_secret_name};
 use common::settings::{VALUE_MAX_BYTES, VariableName};
+use common::suggestions::PLAN;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome};
 use pacemaker_core::records::applications::Application;
@@ -55,6 +56,7 @@ async fn list(
         let mut views: Vec<_> = views.collect();
         if call.query.inherited == Some(true) {
             views.extend(inherited(state, application));
+            views.extend(from_original(state, application));
         }
         Some(views)
     });
@@ -96,6 +98,16 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
             source: Some(format!("service {service}")),
         })
     }));
+    views
+}
+
+/// What the first release of a preview will inherit from its original. Its deployment may not read that itself.
+fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
+    let original = state
+        .preview_source(preview)
+        .filter(|_| preview.current_or_newest().is_none());
+    let mut views = original.map_or_else(Vec::new, |original| inherited(state, original));
+    views.retain(|view| view.name.as_str() == PLAN || view.source.as_deref() == Some("workspace"));
     views
 }
 

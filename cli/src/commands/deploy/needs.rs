@@ -4,13 +4,12 @@
 use std::io::{self, IsTerminal as _};
 
 use agent::random_text;
-use common::api::applications::VIEW;
 use common::api::settings::{
     CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
 };
 use common::api::{ApplicationView, workspaces};
 use common::credentials::default_variables;
-use common::id::{ApplicationId, ApplicationName};
+use common::id::ApplicationName;
 use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::PLAN;
@@ -42,19 +41,11 @@ pub(super) async fn existing(
     }
     let all = connection.get(&workspaces::LIST, (), action).await?;
     let own = all.iter().find(|one| one.stub == connection.workspace);
-    // A preview has the workspace's variables and the rules of its original, if its user may see that.
-    let original = match own.and_then(|own| own.tags.get(PREVIEW_OF)?.as_u64()) {
-        Some(id) => connection.get(&VIEW, ApplicationId(id), action).await.ok(),
-        None => None,
-    };
-    let home = original
-        .as_ref()
-        .map_or(&connection.workspace, |one| &one.workspace);
     let mut existing = Existing {
         kept: view.filter(has_run).map(|view| view.keep.clone()),
         ..Existing::default()
     };
-    for workspace in all.iter().filter(|one| one.stub == *home) {
+    if let Some(workspace) = own {
         let secrets = workspace.secrets.iter().map(|name| (name, ""));
         let values = workspace
             .variables
@@ -65,20 +56,14 @@ pub(super) async fn existing(
             .map(|(name, value)| (name.to_string(), value.to_owned()));
         existing.variables.extend(variables);
     }
-    if let Some(view) = view {
-        add_own(
-            view,
-            settings(connection, view, action).await?,
-            &mut existing,
-        );
-    }
     let mut is_planned = true;
-    if let Some(running) = view
-        .filter(has_run)
-        .or_else(|| original.as_ref().filter(has_run))
-    {
-        let settings = settings(connection, running, action).await?;
-        is_planned = settings.iter().any(|one| one.name.as_str() == PLAN);
+    if let Some(view) = view {
+        let settings = settings(connection, view, action).await?;
+        // A preview inherits this from its original.
+        if has_run(&view) || own.is_some_and(|own| own.tags.contains_key(PREVIEW_OF)) {
+            is_planned = settings.iter().any(|one| one.name.as_str() == PLAN);
+        }
+        add_own(view, settings, &mut existing);
     }
     let is_off = existing
         .variables
@@ -127,7 +112,7 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
                     .entry(plugin.to_owned())
                     .or_insert_with(|| service.to_owned());
             }
-        } else if source.is_none() {
+        } else if source.is_none_or(|source| source == "workspace") {
             existing
                 .variables
                 .insert(name.to_string(), value.unwrap_or_default());

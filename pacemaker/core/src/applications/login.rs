@@ -61,7 +61,8 @@ impl State {
     }
 
     /// The application that this one is a preview of.
-    pub(crate) fn preview_source(&self, application: &Application) -> Option<&Application> {
+    #[must_use]
+    pub fn preview_source(&self, application: &Application) -> Option<&Application> {
         let tag = self
             .workspaces
             .get(&application.workspace)?

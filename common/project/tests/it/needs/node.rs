@@ -1,6 +1,7 @@
 //! What a new Node.js application gets.
 
 use super::{Files, check};
+use crate::projects::launch_command;
 
 /// A `package.json` that starts `server.js`, with these packages and further scripts.
 fn package(names: &str, scripts: &str) -> String {
@@ -409,4 +410,16 @@ fn accounts_with_known_passwords_are_not_created() {
         ],
         &["db < ./tables.sql`", "!it creates"],
     );
+}
+
+#[test]
+fn an_application_from_before_plans_keeps_its_command() {
+    for (name, command) in [
+        ("@sveltejs/adapter-node", "node build"),
+        ("@astrojs/node", "node server.js"),
+    ] {
+        let json = format!(r#"{{"dependencies": {{"{name}": "*"}}}}"#);
+        let found = launch_command(&[("package.json", &json), ("server.js", "")]);
+        assert!(found.contains(command), "{found}");
+    }
 }
