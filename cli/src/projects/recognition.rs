@@ -22,13 +22,13 @@ const TEXT_MAX_BYTES: u64 = 1024 * 1024;
 /// Directories with installed or built files, which are skipped.
 const SKIPPED: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv", "target"];
 
-/// What is known about the cluster and the application.
+/// The facts about the cluster and the application.
 #[derive(Clone, Copy)]
 pub(crate) struct RecognitionOptions<'a> {
     /// The cluster's runtimes; empty if they are unknown.
     pub(crate) runtimes: &'a [RuntimeView],
     pub(crate) approach: Approach,
-    /// What the application has; none if its needs must not be worked out.
+    /// The existing parts of the application; none if its needs must not be worked out.
     pub(crate) existing: Option<&'a Existing>,
 }
 

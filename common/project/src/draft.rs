@@ -68,7 +68,7 @@ pub(super) struct Command {
     pub(super) text: String,
     /// The file that it comes from.
     pub(super) reason: String,
-    /// What the plan shows instead of a script of ours.
+    /// The text that the plan shows instead of a script of ours.
     pub(super) summary: Option<&'static str>,
 }
 
@@ -275,7 +275,7 @@ impl Draft {
         }
     }
 
-    /// Forgets what other files have said about a variable.
+    /// Removes the value that other files gave a variable.
     pub(super) fn unset(&mut self, name: &str) {
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
         for env in processes.chain([&mut self.env]) {
@@ -285,7 +285,7 @@ impl Draft {
         self.warnings.retain(|warning| !warning.contains(&advice));
     }
 
-    /// Sets a variable, whatever other files have said about it.
+    /// Sets a variable, replacing its value from other files.
     pub(super) fn replace(&mut self, name: &str, value: impl Into<String>) {
         self.unset(name);
         self.set(name, value);

@@ -21,9 +21,9 @@ pub(crate) const SECRET_LENGTH: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Framework {
     pub(crate) name: &'static str,
-    /// What identifies it. A project must show all of these.
+    /// Its signs. A project must show all of these.
     signs: &'static [Sign],
-    /// What runs in production, unless the project says so itself.
+    /// Its result for production, unless the project has its own command.
     pub(crate) output: Option<Output>,
     /// The beginnings of commands that run it for development.
     development: &'static [&'static str],

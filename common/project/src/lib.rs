@@ -135,7 +135,7 @@ pub struct Source<'a> {
     pub parse_variables: fn(&str) -> Result<BTreeMap<String, String>, String>,
     /// The choice of files to build from.
     pub approach: Approach,
-    /// What the application has already; none if its needs must not be worked out, because it runs without that.
+    /// The existing parts of the application; none if it runs without a plan.
     pub existing: Option<&'a Existing>,
 }
 

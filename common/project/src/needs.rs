@@ -5,7 +5,7 @@
 //! lead to a database, and `values` decides on the rest. `django` and `environments` adapt settings that read no
 //! variables.
 //!
-//! What runs already must not change, so only an application that has had this from its first deployment gets it.
+//! Running applications must not change, so only those that had a plan at their first deployment get one.
 
 mod databases;
 mod django;

@@ -21,7 +21,7 @@ use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::terminal::suggestion::with_workspace;
 
-/// What an application has already. None if it runs without a plan, or if the cluster is too old for one.
+/// The existing parts of an application. None if it runs without a plan, or if the cluster is too old for one.
 pub(super) async fn existing(
     connection: &Connection,
     name: &ApplicationName,

@@ -56,7 +56,7 @@ const OTHERS: [Product; 2] = [
     },
 ];
 
-/// Where the tables of an application are.
+/// The location of an application's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Storage {
     /// In SQLite, if it has any.

@@ -14,7 +14,7 @@ const VARIABLES_MAX: usize = 1000;
 /// The most classes with settings that are read in one file.
 const CLASSES_MAX: usize = 50;
 
-/// What a project's files say about a variable.
+/// A variable, as a project's files describe it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Variable {
     /// The first place that names it.

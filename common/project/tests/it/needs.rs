@@ -1,4 +1,4 @@
-//! What a new application gets. Each small project stands for a kind of project that has failed.
+//! The plans of new applications. Each small project stands for a kind of project that has failed.
 
 mod node;
 

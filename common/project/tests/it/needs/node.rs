@@ -1,4 +1,4 @@
-//! What a new Node.js application gets.
+//! The plans of new Node.js applications.
 
 use super::{Files, check};
 use crate::projects::launch_command;
