@@ -101,7 +101,7 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
     views
 }
 
-/// What the first release of a preview will inherit from its original. Its deployment may not read that itself.
+/// The variables that a new preview inherits from its original, which its deployment has no right to read.
 fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
     let original = state
         .preview_source(preview)
