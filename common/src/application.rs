@@ -18,6 +18,7 @@ use serde_json::Value;
 use crate::application::image::ImageSpec;
 use crate::application::keep::KeptPath;
 use crate::id::{ApplicationName, HostPattern, InstanceTypeName, PluginName, ServiceName};
+use crate::recipe::RecipeVersion;
 use crate::rules::{RulesSpec, is_default};
 use crate::secret::Hidden;
 use crate::time::Span;
@@ -57,6 +58,12 @@ pub struct VersionSpec {
     /// True if its pages and its error rate are not compared with those of the release before it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_comparison: bool,
+    /// True if a deployment of other code backs up the data first, and returns to it if it fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backs_up: bool,
+    /// The recipe that it was installed from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recipe: Option<RecipeVersion>,
 }
 
 impl VersionSpec {

@@ -3,16 +3,21 @@
 //! This module is pure: the pacemaker seals and opens the secrets.
 
 pub mod references;
+mod templates;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use self::templates::is_template;
 use crate::api::settings::SettingView;
 use crate::application::ServiceSpec;
-use crate::application::image::interpolation::interpolate;
 use crate::assignment::ServiceCredentials;
 use crate::manifest::service::{self, KINDS};
+
+pub use self::templates::{
+    add_own_templates, fill_templates, hides_services, mark_templates, take_templates,
+};
 
 /// The key that marks the placeholder of a secret in the cluster's state.
 pub const SEALED: &str = "sealed";
@@ -138,45 +143,6 @@ pub fn address(credentials: &Map<String, Value>) -> Option<String> {
     } else {
         format!("{host}:{port}")
     })
-}
-
-/// Marks the variables of a manifest that refer to settings, as templates without a service.
-pub fn mark_templates(env: &mut BTreeMap<String, String>) {
-    for value in env.values_mut().filter(|value| value.contains('$')) {
-        *value = format!("{MARKER}{MARKER}{value}");
-    }
-}
-
-fn is_template(value: &str) -> bool {
-    value
-        .strip_prefix(MARKER)
-        .is_some_and(|rest| rest.starts_with(MARKER))
-}
-
-/// Removes the variables that [`mark_templates`] has marked, and returns their templates.
-pub fn take_templates(env: &mut BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let prefix = format!("{MARKER}{MARKER}");
-    let marked = env.extract_if(.., |_, value| is_template(value));
-    marked
-        .map(|(name, value)| (name, value.replacen(&prefix, "", 1)))
-        .collect()
-}
-
-/// Fills in templates with the other variables. A variable that contains a secret becomes one.
-pub fn fill_templates(
-    templates: BTreeMap<String, String>,
-    env: &mut BTreeMap<String, String>,
-    secrets: &mut BTreeSet<String>,
-) {
-    let filled = templates
-        .into_iter()
-        .map(|(name, template)| (name, interpolate(&template, &|name| env.get(name).cloned())));
-    for (name, filled) in filled.collect::<Vec<_>>() {
-        if filled.used.iter().any(|used| secrets.contains(used)) {
-            secrets.insert(name.clone());
-        }
-        env.insert(name, filled.text);
-    }
 }
 
 /// Replaces values in credentials. `change` gets the name of a value and returns its replacement, if any.

@@ -85,7 +85,7 @@ pub enum StepName {
     Services,
     /// Prepare commands run on a builder node.
     Prepare,
-    /// The built package is stored. In a deletion, final backups are made.
+    /// The built package is stored. In a deletion or a safe update, backups are made.
     Package,
     /// Release commands run, such as migrations.
     Release,
@@ -167,6 +167,15 @@ impl Job {
         self.kind == JobKind::Delete && self.steps.iter().any(|step| step.name == StepName::Package)
     }
 
+    /// True for a deployment that stops the application and backs it up, in its step `package`.
+    #[must_use]
+    pub fn is_safe_update(&self) -> bool {
+        let names = self.steps.iter().map(|step| step.name);
+        names
+            .skip_while(|name| *name != StepName::Register)
+            .any(|name| name == StepName::Package)
+    }
+
     /// What remains of a job that was not completed, in words.
     #[must_use]
     pub fn describe_leftovers(&self) -> &'static str {
@@ -182,6 +191,8 @@ impl Job {
             "nothing was deleted"
         } else if self.kind == JobKind::Deploy && has_started(StepName::Stop) {
             "the release is deployed, but may lack data: `pm status` shows what is stopped, and `pm service show` the backups"
+        } else if self.is_safe_update() && has_started(StepName::Package) {
+            "the previous release stays current: `pm status` shows when it runs again"
         } else if has_started(StepName::Release) {
             "what the job had started has been stopped, but the changes made by its release commands remain"
         } else {

@@ -41,6 +41,7 @@ pub mod origin;
 pub mod peers;
 pub mod protocol;
 pub mod public_url;
+pub mod recipe;
 pub mod replication;
 pub mod repository;
 pub mod revision;

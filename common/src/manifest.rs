@@ -36,7 +36,7 @@ mod settings;
 mod shape;
 mod suggest;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use schemars::JsonSchema;
@@ -44,6 +44,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::application::VersionSpec;
 use crate::id::InstanceTypeName;
+use crate::recipe::Recipe;
+use crate::secret::SecretFormat;
 use crate::text::EncodingError;
 
 pub use check::{is_reserved_variable, variable_name};
@@ -69,6 +71,10 @@ pub struct CheckedManifest {
     pub notices: Vec<Notice>,
     /// Instance types whose quantity is missing or 0. `pm scale` sets it, and later deployments keep it.
     pub scaled: BTreeSet<InstanceTypeName>,
+    /// The secret settings to generate, unless they are set.
+    pub secrets: BTreeMap<String, SecretFormat>,
+    /// Its questions and first steps, if it is a recipe.
+    pub recipe: Option<Recipe>,
 }
 
 /// A fault in a manifest.
@@ -136,22 +142,21 @@ pub fn parse_with(
     check::check(&root, &format::ROOT, &mut faults);
     cross_checks::check(&root, &mut faults);
     let notices = faults.into_result()?;
-    match read::read(&root) {
-        Ok(spec) => Ok(CheckedManifest {
+    let checked = read::read(&root).and_then(|spec| {
+        Ok(CheckedManifest {
             scaled: read::scaled(&root),
+            secrets: read::recipe::secrets(&root)?,
+            recipe: read::recipe::recipe(&root)?,
             spec,
             notices,
-        }),
-        Err(misread) => {
-            let mut faults = Faults::default();
-            faults.push(
-                misread.position,
-                &Path::root(),
-                format!("expected {}", misread.expected),
-            );
-            refused(faults)
-        }
-    }
+        })
+    });
+    checked.or_else(|misread| {
+        let mut faults = Faults::default();
+        let message = format!("expected {}", misread.expected);
+        faults.push(misread.position, &Path::root(), message);
+        refused(faults)
+    })
 }
 
 /// True if the file declares itself a manifest, even if it has faults.

@@ -1,6 +1,7 @@
 //! Values that must not be shown.
 
 mod debug;
+mod format;
 mod masking;
 
 use std::fmt;
@@ -8,6 +9,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::format::SecretFormat;
 pub use self::masking::{is_secret_name, texts_to_mask};
 
 /// The text that replaces a secret in output.

@@ -9,6 +9,7 @@ mod file;
 mod listeners;
 mod mount;
 pub mod port;
+mod random;
 mod removal;
 mod size;
 mod tasks;
@@ -23,6 +24,7 @@ pub use file::{
 };
 pub use listeners::listeners_of;
 pub use mount::check_mounted;
+pub use random::random_below;
 pub use removal::remove_if_present;
 pub use size::directory_size;
 pub use tasks::{aligned_ticker, blocking, next_aligned_tick, ticker};

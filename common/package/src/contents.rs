@@ -114,6 +114,23 @@ impl Contents {
         Self::read(directory, Origin::Build, &[], &BTreeSet::new())
     }
 
+    /// True if it has an entry at this path, or a link on the way.
+    #[must_use]
+    pub fn has(&self, path: &Path) -> bool {
+        let mut entries = &self.entries;
+        for name in path.iter().filter(|name| *name != ".") {
+            match entries
+                .iter()
+                .find(|entry| entry.name == name)
+                .map(|entry| &entry.kind)
+            {
+                Some(EntryKind::Directory { entries: inner, .. }) => entries = inner,
+                found => return found.is_some(),
+            }
+        }
+        true
+    }
+
     /// The size of the uncompressed archive.
     #[must_use]
     pub fn bytes(&self) -> u64 {

@@ -204,6 +204,9 @@ pub struct DeployRequest {
     /// If true, the request is refused with the code `unchanged` if the current version has this source and manifest.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unless_unchanged: bool,
+    /// If true, the data is backed up first, and restored if the release fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backup: bool,
 }
 
 /// A database that the files of a project name.
@@ -226,6 +229,9 @@ pub struct RebuildRequest {
     /// If true, look for newer images with the same tags. If there are none, the response is the error `unchanged`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
+    /// If true, the data is backed up first, and restored if the release fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backup: bool,
     /// If true, the build begins with an empty cache.
     #[serde(default)]
     pub clean: bool,
@@ -412,6 +418,9 @@ pub struct VersionView {
     pub number: VersionNumber,
     /// How far its deployment has got.
     pub state: VersionState,
+    /// The recipe that it was installed from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recipe: Option<crate::recipe::RecipeVersion>,
     /// True for the version that receives the requests.
     pub is_current: bool,
     /// When it was deployed.
@@ -465,6 +474,12 @@ pub struct InstanceTypeView {
     /// True if its variables refer to settings, as those of a compose file do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interpolates: bool,
+    /// True if it has the parameter `environment`, and so only its own variables.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_environment: bool,
+    /// True if it has hostnames. Older clusters leave this out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_public: Option<bool>,
     /// True if newer images are deployed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_update: bool,
@@ -515,6 +530,9 @@ pub struct InstanceView {
     /// True while it has no process, because it has had no requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_asleep: bool,
+    /// True if its program has done its work and exited. It still counts as running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_completed: bool,
     /// The resources that it uses, if its node has reported them. Only set when a single application is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,

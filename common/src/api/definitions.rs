@@ -96,6 +96,9 @@ pub struct SetRequest {
     pub volumes: Vec<String>,
     /// True to start the release next to the current one.
     pub no_promote: bool,
+    /// If true, the data is backed up first, and restored if the release fails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub backup: bool,
 }
 
 /// A request to roll back only the code.

@@ -96,6 +96,9 @@ pub struct SettingsChanged {
     /// Changed variables that the build probably reads. Their old values stay in its result until the next build.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub read_by_build: Vec<VariableName>,
+    /// Changed variables that no process gets, because each type has only those under its `environment`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unused: Vec<VariableName>,
 }
 
 /// A setting.

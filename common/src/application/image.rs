@@ -8,6 +8,7 @@
 //! `heart/src/image.rs`, in this order.
 
 mod config;
+pub mod container;
 pub mod interpolation;
 mod registry;
 mod volume;
@@ -23,6 +24,7 @@ use crate::digest::Digest;
 use crate::time::Span;
 
 pub use config::{HealthCommand, ImageConfig, is_http_port};
+pub use container::{ContainerSpec, Readiness, RestartPolicy};
 pub use registry::{
     DOCKER_HUB, REGISTRY_PREFIX, RegistryAccess, is_reference, registry_name, repository,
 };
@@ -48,6 +50,8 @@ pub enum Capability {
     Buildah,
     /// Installing Debian packages for one application.
     Apt,
+    /// Running images with the parameters of [`ContainerSpec`].
+    Compose,
 }
 
 impl Capability {
@@ -59,6 +63,7 @@ impl Capability {
             Self::Network => "network",
             Self::Buildah => "buildah",
             Self::Apt => "apt",
+            Self::Compose => "compose",
         }
     }
 
@@ -66,7 +71,7 @@ impl Capability {
     #[must_use]
     pub const fn needs(self) -> &'static str {
         match self {
-            Self::Images => "a newer `pm`",
+            Self::Images | Self::Compose => "a newer `pm`",
             Self::Network => {
                 "iproute2 and nftables (`pm runtime add network`), or passt if the agent is not root"
             }
@@ -103,6 +108,9 @@ pub struct ImageSpec {
     pub interpolates: bool,
     /// True if a newer image with the same tag is deployed automatically.
     pub is_updated: bool,
+    /// Its own variables and files, and its lifetime.
+    #[serde(default, skip_serializing_if = "ContainerSpec::is_usual")]
+    pub container: ContainerSpec,
 }
 
 /// The origin of an image.

@@ -1,4 +1,5 @@
-//! References in variables: `${{services.NAME.KEY}}`, `${{app.url}}` and `${{app.hostname}}`.
+//! References in variables: `${{services.NAME.KEY}}`, `${{app.url}}`, `${{app.hostname}}`, and the same two
+//! for one type, as in `${{types.NAME.url}}`.
 //!
 //! Secrets, references without a target, and all other text stay literal.
 
@@ -16,17 +17,26 @@ const OPENING: &str = "${{";
 
 #[derive(Clone, Copy)]
 enum Reference<'a> {
-    Credential { service: &'a str, key: &'a str },
-    Url,
-    Hostname,
+    Credential {
+        service: &'a str,
+        key: &'a str,
+    },
+    /// The URL of a type, or of the application.
+    Url(Option<&'a str>),
+    Hostname(Option<&'a str>),
 }
 
 /// Parses the text after an [`OPENING`], and returns the rest with the reference.
 fn parse(text: &str) -> Option<(Reference<'_>, &str)> {
     let (path, rest) = text.split_once("}}")?;
     let reference = match path.trim() {
-        "app.url" => Reference::Url,
-        "app.hostname" => Reference::Hostname,
+        "app.url" => Reference::Url(None),
+        "app.hostname" => Reference::Hostname(None),
+        path if path.starts_with("types.") => match path.strip_prefix("types.")?.split_once('.')? {
+            (name, "url") => Reference::Url(Some(name)),
+            (name, "hostname") => Reference::Hostname(Some(name)),
+            _ => return None,
+        },
         path => {
             let (service, key) = path.strip_prefix("services.")?.rsplit_once('.')?;
             Reference::Credential { service, key }
@@ -78,18 +88,19 @@ pub fn resolve_application(
     secrets: &BTreeSet<String>,
     urls: &BTreeMap<InstanceTypeName, String>,
 ) {
-    let Some((_, url)) = urls.iter().min_by_key(|(name, _)| name.as_str() != "web") else {
-        return;
+    let url_of = |wanted: Option<&str>| {
+        let all = urls.iter();
+        let matching = all.filter(|(name, _)| wanted.is_none_or(|one| one == name.as_str()));
+        let (_, url) = matching.min_by_key(|(name, _)| name.as_str() != "web")?;
+        Some(url.trim_end_matches('/'))
     };
-    let url = url.trim_end_matches('/');
-    let hostname = url
-        .split("://")
-        .nth(1)
-        .and_then(|address| address.split(':').next());
     for (_, value) in env.iter_mut().filter(|(name, _)| !secrets.contains(*name)) {
         *value = substitute(value, |reference| match reference {
-            Reference::Url => Some(url.to_owned()),
-            Reference::Hostname => hostname.map(str::to_owned),
+            Reference::Url(name) => url_of(name).map(str::to_owned),
+            Reference::Hostname(name) => {
+                let (_, address) = url_of(name)?.split_once("://")?;
+                address.split(':').next().map(str::to_owned)
+            }
             Reference::Credential { .. } => None,
         });
     }
@@ -182,6 +193,7 @@ mod tests {
                 "web.test:5432",
                 false,
             ),
+            ("${{types.api.url}}", "https://api.test:8443", false),
             ("me:${{services.db.password}}", "me:pa$word", true),
             (literal, literal, false),
         ] {

@@ -61,7 +61,8 @@ impl Checker<'_> {
             Shape::List(list) | Shape::OneOrList(list) => self.list(located, list),
             Shape::Plugin(plugin) => self.plugin(located, plugin),
             Shape::Free | Shape::Parameters => self.free_form_map(located),
-            Shape::Variables => self.variables(located),
+            Shape::Variables => self.pairs(located, &free::VARIABLES),
+            Shape::Pairs(pairs) => self.pairs(located, pairs),
             Shape::Text(rule) => self.text(located, rule),
             Shape::OptionalText(_) if located.node.is_null() => {}
             Shape::OptionalText(rule) => self.text(located, rule),
@@ -334,8 +335,16 @@ impl Checker<'_> {
 
     /// Rejects control characters: none is safe in arguments, variables and logs alike.
     fn is_clean(&mut self, text: &str, position: Position, path: &Path) -> bool {
-        let control =
-            |character: &char| character.is_control() && !matches!(character, '\n' | '\t');
+        // Health checks write HTTP requests, and the files of images may be from Windows.
+        let allows_return = || {
+            let path = path.to_string();
+            path.contains(".parameters.healthcheck.") || path.contains(".parameters.contents")
+        };
+        let control = |character: &char| match character {
+            '\n' | '\t' => false,
+            '\r' => !allows_return(),
+            other => other.is_control(),
+        };
         let Some(character) = text.chars().find(control) else {
             return true;
         };

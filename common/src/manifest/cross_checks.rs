@@ -291,6 +291,8 @@ fn check_shell_syntax(instance: &Node, path: &Path, faults: &mut Faults) {
     });
     let command = runtime
         .and_then(|runtime| runtime.get("parameters"))
+        // With this parameter, variables are replaced.
+        .filter(|parameters| parameters.get("environment").is_none())
         .and_then(|parameters| parameters.get(LAUNCH_COMMAND));
     if let Some(command) = command {
         let path = path.key("runtime").key("parameters").key(LAUNCH_COMMAND);

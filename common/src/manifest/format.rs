@@ -6,6 +6,7 @@ pub(super) mod crons;
 mod demand;
 pub(super) mod image;
 pub(super) mod plugins;
+mod recipe;
 mod routing;
 
 use super::limits::{
@@ -56,6 +57,11 @@ pub(super) static ROOT: Table = Table {
             "The services that the application uses. PM_SERVICES has their credentials by name.",
             Shape::List(&SERVICES),
         ),
+        Key::optional(
+            "recipe",
+            "The name, the version and the questions of a manifest for `pm install`.",
+            Shape::Map(&recipe::RECIPE),
+        ),
     ],
 };
 
@@ -103,6 +109,16 @@ static APPLICATION: Table = Table {
             "env",
             "Environment variables for every instance type.",
             Shape::Variables,
+        ),
+        Key::optional(
+            "secrets",
+            "Secret settings that are generated unless they are set, with their formats, such as hex:64.",
+            Shape::Pairs(&recipe::SECRETS),
+        ),
+        Key::optional(
+            "backup_first",
+            "True to stop and back up the application before other code is deployed, and to go back if that fails.",
+            Shape::Boolean,
         ),
         Key::optional(
             "apt",

@@ -5,6 +5,7 @@
 
 mod crons;
 mod image;
+pub(super) mod recipe;
 mod routing;
 mod runtime;
 mod scripts;
@@ -60,6 +61,8 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         keep: Vec::new(),
         skips_comparison: application.get("compare_releases").is_some()
             && !boolean(application, "compare_releases")?,
+        backs_up: boolean(application, "backup_first")?,
+        recipe: recipe::recipe(root)?.map(|recipe| recipe.id),
         logs: application.get("logs").map(logs).transpose()?,
         prepare: prepare(application, &env)?,
         release: application
@@ -364,9 +367,11 @@ fn scripts(node: &Node, key: &str, directory: Option<&str>) -> Read<Vec<ShellScr
 }
 
 fn variables(node: &Node) -> Read<BTreeMap<String, String>> {
-    node.get("env")
-        .map(Node::entries)
-        .unwrap_or_default()
+    node.get("env").map_or_else(|| Ok(BTreeMap::new()), texts)
+}
+
+fn texts(node: &Node) -> Read<BTreeMap<String, String>> {
+    node.entries()
         .iter()
         .map(|entry| Ok((entry.key.clone(), text(&entry.value)?)))
         .collect()

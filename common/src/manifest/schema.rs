@@ -74,6 +74,11 @@ fn shape(shape: &Shape) -> Map<String, Value> {
         })),
         Shape::Boolean => object(json!({"type": "boolean"})),
         Shape::Word(words) => object(json!({"enum": words})),
+        Shape::Pairs(_) => object(json!({
+            "type": "object",
+            "maxProperties": VARIABLES_MAX,
+            "additionalProperties": {"type": ["string", "number", "boolean"]},
+        })),
         Shape::Variables => object(json!({
             "type": "object",
             "maxProperties": VARIABLES_MAX,

@@ -99,6 +99,16 @@ pub(super) enum Shape {
     Free,
     /// A mapping from variables to their values.
     Variables,
+    /// A mapping with other rules for its keys and values.
+    Pairs(&'static Pairs),
+}
+
+/// The rules of a mapping whose keys the user chooses.
+#[derive(Debug)]
+pub(super) struct Pairs {
+    /// Checks a key. An error completes "the name … ".
+    pub(super) name: fn(&str) -> Result<(), &'static str>,
+    pub(super) value: &'static Rule,
 }
 
 /// A list and its largest length.

@@ -28,18 +28,69 @@ pub fn interpolate(template: &str, value_of: &dyn Fn(&str) -> Option<String>) ->
     result
 }
 
+/// A part of a template.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part<'a> {
+    /// Text, without escapes.
+    Text(&'a str),
+    /// A reference.
+    Reference {
+        /// The name of the variable.
+        name: &'a str,
+        /// The rest between the braces, such as `:-default`.
+        modifier: &'a str,
+    },
+}
+
+/// The parts of a template, without those inside of modifiers.
+pub fn parts(template: &str) -> impl Iterator<Item = Part<'_>> {
+    let mut rest = template;
+    std::iter::from_fn(move || {
+        let Some(after) = rest.strip_prefix('$') else {
+            let text;
+            (text, rest) = rest.split_at_checked(rest.find('$').unwrap_or(rest.len()))?;
+            return (!text.is_empty()).then_some(Part::Text(text));
+        };
+        let (name, modifier, next) = reference(after);
+        if name.is_empty() {
+            rest = after.strip_prefix('$').unwrap_or(after);
+            return Some(Part::Text("$"));
+        }
+        rest = next;
+        Some(Part::Reference { name, modifier })
+    })
+}
+
+/// The names of all variables that a template may use.
+#[must_use]
+pub fn names(template: &str) -> Vec<String> {
+    let (mut names, mut pending) = (Vec::new(), vec![(template, 0_usize)]);
+    while let Some((template, depth)) = pending.pop() {
+        for part in parts(template).filter(|_| depth <= DEPTH_MAX) {
+            if let Part::Reference { name, modifier } = part {
+                names.push(name.to_owned());
+                pending.push((modifier, depth.saturating_add(1)));
+            }
+        }
+    }
+    names
+}
+
 impl Interpolated {
     fn add(&mut self, template: &str, value_of: &dyn Fn(&str) -> Option<String>, depth: usize) {
-        let mut rest = template;
-        while let Some((before, after)) = rest.split_once('$') {
-            self.text.push_str(before);
-            let (name, modifier, next) = reference(after);
-            if name.is_empty() || depth > DEPTH_MAX || self.text.len() > RESULT_MAX_BYTES {
-                self.text.push('$');
-                rest = after.strip_prefix('$').unwrap_or(after);
-                continue;
-            }
-            rest = next;
+        for part in parts(template) {
+            let (name, modifier) = match part {
+                Part::Text(text) => {
+                    self.text.push_str(text);
+                    continue;
+                }
+                Part::Reference { .. }
+                    if depth > DEPTH_MAX || self.text.len() > RESULT_MAX_BYTES =>
+                {
+                    continue;
+                }
+                Part::Reference { name, modifier } => (name, modifier),
+            };
             let value =
                 value_of(name).filter(|value| !(value.is_empty() && modifier.starts_with(':')));
             match (value, modifier.trim_start_matches(':').split_at_checked(1)) {
@@ -59,7 +110,6 @@ impl Interpolated {
                 (None, _) => self.missing.push(name.to_owned()),
             }
         }
-        self.text.push_str(rest);
     }
 }
 
@@ -70,6 +120,9 @@ fn reference(text: &str) -> (&str, &str, &str) {
         return (name, "", rest);
     };
     let (name, rest) = split_name(inner);
+    if name.is_empty() {
+        return ("", "", text);
+    }
     let mut open = 1_usize;
     let end = rest.find(|one| {
         open = match one {

@@ -4,11 +4,17 @@ use super::super::excerpt::excerpt;
 use super::super::fault::describe_node;
 use super::super::limits::{LABEL_MAX_BYTES, TEXT_MAX_BYTES, VARIABLES_MAX};
 use super::super::rule::VARIABLE;
+use super::super::shape::Pairs;
 use super::super::tree::{Content, Scalar};
 use super::{Checker, LocatedValue};
 
+pub(super) static VARIABLES: Pairs = Pairs {
+    name: variable_name,
+    value: &VARIABLE,
+};
+
 impl Checker<'_> {
-    pub(super) fn variables(&mut self, located: &LocatedValue<'_>) {
+    pub(super) fn pairs(&mut self, located: &LocatedValue<'_>, rules: &Pairs) {
         let Content::Map(entries) = &located.node.content else {
             return self.expected_mapping(
                 located,
@@ -26,14 +32,14 @@ impl Checker<'_> {
         }
         for entry in entries {
             let inner = located.entry(entry);
-            if let Err(reason) = variable_name(&entry.key) {
+            if let Err(reason) = (rules.name)(&entry.key) {
                 let message = format!("the name {} {reason}", excerpt(&entry.key));
                 self.faults.push(entry.position, &inner.path, message);
             }
             if inner.node.is_null() {
                 self.unexpected(&inner, "text, or \"\" for an empty value");
             } else {
-                self.text(&inner, &VARIABLE);
+                self.text(&inner, rules.value);
             }
         }
     }

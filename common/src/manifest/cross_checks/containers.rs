@@ -86,6 +86,11 @@ fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
     let has_two =
         parameters.is_some_and(|one| one.get("image").is_some() && one.get("build").is_some());
     refuse(
+        "runtime",
+        !is_standalone(instance) && parameters.is_some_and(|one| one.get("ready").is_some()),
+        "`ready` is for standalone types: others are ready when they listen on their port",
+    );
+    refuse(
         "port",
         is_standalone(instance),
         "a standalone type has no port: use `public: false` instead of `standalone`",

@@ -1,9 +1,9 @@
 //! The parameters of the image runtime, and the other keys that came with containers.
 
-use super::super::limits::INSTANCE_TYPES_MAX;
+use super::super::limits::{INSTANCE_TYPES_MAX, LABEL_MAX_BYTES};
 use super::super::rule::{self, Rule, require};
 use super::super::runtime::{LAUNCH_COMMAND, STANDALONE_WAIT};
-use super::super::shape::{Key, List, Shape, Table};
+use super::super::shape::{Key, List, Pairs, Shape, Table};
 use crate::application::image::{VOLUMES_MAX, Volume, absolute_path, is_reference};
 use crate::id::InstanceTypeName;
 
@@ -79,6 +79,36 @@ pub(in super::super) static PARAMETERS: Table = Table {
             Shape::Boolean,
         ),
         Key::optional(
+            "environment",
+            "Its only variables. Here and in its commands, ${NAME} refers to a variable of the application.",
+            Shape::Pairs(&ENVIRONMENT),
+        ),
+        Key::optional(
+            "inherit",
+            "True if it gets the application's variables in addition to `environment`.",
+            Shape::Boolean,
+        ),
+        Key::optional(
+            "contents",
+            "The texts of files, by their paths in the image. ${NAME} refers to a variable of the application.",
+            Shape::Pairs(&CONTENTS),
+        ),
+        Key::optional(
+            "read_only",
+            "The paths under `volumes`, `files` and `contents` that it cannot change.",
+            Shape::List(&PATHS),
+        ),
+        Key::optional(
+            "restart",
+            "The exits after which it starts again; always by default.",
+            Shape::Word(&["always", "on-failure", "never"]),
+        ),
+        Key::optional(
+            "ready",
+            "The point at which a standalone type counts as started; after `standalone_wait` by default.",
+            Shape::Word(&["started", "healthy", "completed"]),
+        ),
+        Key::optional(
             "auto_update",
             "True to deploy a newer image with the same tag automatically.",
             Shape::Boolean,
@@ -140,6 +170,26 @@ static HEALTHCHECK: Table = Table {
             Shape::Whole { min: 1, max: 1000 },
         ),
     ],
+};
+
+static ENVIRONMENT: Pairs = Pairs {
+    name: |name| {
+        let is_name = (1..=LABEL_MAX_BYTES).contains(&name.len())
+            && !name.contains(|one: char| one == '=' || one.is_control());
+        (is_name && !name.starts_with("PM_"))
+            .then_some(())
+            .ok_or("is not allowed; it must not contain `=`, or begin with PM_")
+    },
+    value: &rule::VARIABLE,
+};
+
+static CONTENTS: Pairs = Pairs {
+    name: |path| {
+        absolute_path(path)
+            .map(drop)
+            .ok_or("is not an absolute path")
+    },
+    value: &rule::VARIABLE,
 };
 
 static VOLUMES: List = List {

@@ -2,9 +2,12 @@
 
 use super::super::runtime::LAUNCH_COMMAND;
 use super::super::tree::Node;
-use super::{Read, boolean, integer, items, name, parse_list, require, span, text};
+use super::{Read, boolean, integer, items, name, parse_list, require, span, text, texts};
 use crate::application::SandboxSpec;
-use crate::application::image::{HealthCommand, ImageSource, ImageSpec, Volume, absolute_path};
+use crate::application::image::{
+    ContainerSpec, HealthCommand, ImageSource, ImageSpec, Readiness, RestartPolicy, Volume,
+    absolute_path,
+};
 use crate::id::{ApplicationName, InstanceTypeName};
 use crate::launch;
 
@@ -34,6 +37,33 @@ pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSp
         has_init: boolean(parameters, "init")?,
         interpolates: boolean(parameters, "interpolate")?,
         is_updated: boolean(parameters, "auto_update")?,
+        container: container(parameters)?,
+    })
+}
+
+fn container(parameters: &Node) -> Read<ContainerSpec> {
+    let word = |key| parameters.get(key).and_then(Node::text);
+    let ready = match word("ready") {
+        Some("healthy") => Readiness::Healthy,
+        Some("completed") => Readiness::Completed,
+        _ => Readiness::Started,
+    };
+    let contents = parameters.get("contents").map(texts).transpose()?;
+    let contents = contents.into_iter().flatten();
+    Ok(ContainerSpec {
+        environment: parameters.get("environment").map(texts).transpose()?,
+        inherits: boolean(parameters, "inherit")?,
+        contents: contents
+            .filter_map(|(path, text)| Some((absolute_path(&path)?, text)))
+            .collect(),
+        read_only: parse_list(parameters, "read_only", absolute_path)?,
+        restart: match word("restart") {
+            Some("never") => RestartPolicy::Never,
+            Some("on-failure") => RestartPolicy::OnFailure,
+            _ if ready == Readiness::Completed => RestartPolicy::OnFailure,
+            _ => RestartPolicy::Always,
+        },
+        ready,
     })
 }
 
@@ -42,18 +72,15 @@ fn dockerfile(build: &Node) -> Read<ImageSource> {
         |key, default: &'static str| build.get(key).and_then(Node::text).unwrap_or(default);
     let context = text_or("context", ".").trim_end_matches('/');
     let file = format!("{context}/{}", text_or("dockerfile", "Dockerfile"));
-    let arguments = build
-        .get("args")
-        .map(Node::entries)
-        .unwrap_or_default()
-        .iter();
     Ok(ImageSource::Dockerfile {
         context: context.to_owned(),
         file: file.trim_start_matches("./").to_owned(),
         target: build.get("target").map(text).transpose()?,
-        arguments: arguments
-            .map(|entry| Ok((entry.key.clone(), text(&entry.value)?)))
-            .collect::<Read<_>>()?,
+        arguments: build
+            .get("args")
+            .map(texts)
+            .transpose()?
+            .unwrap_or_default(),
     })
 }
 

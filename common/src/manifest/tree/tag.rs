@@ -29,6 +29,7 @@ impl CoreTag {
             Some(_) => Ok(Self::Other),
             // A lone `!` means that the scalar is text.
             None if tag.original() == "!" => Ok(Self::Text),
+            None if tag.original() == "!!merge" => Ok(Self::Other),
             None => Err(format!(
                 "the tag {} is unknown; only YAML's own tags, such as `!!str`, are allowed, and text that begins with `!` must be in quotation marks",
                 excerpt(&tag.original())

@@ -1,0 +1,150 @@
+//! The parts of an image's manifest that give it the meaning of a service in a compose file.
+//!
+//! With `environment`, an application's variables are only the values for `${NAME}`, as `.env` is in Compose:
+//!
+//! ```text
+//! own_templates ──► the pacemaker opens the secrets ──► fill_templates ──► the shim fills the arguments
+//! ```
+//! Arguments are filled last, so that no secret is written to the records of a process.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::ImageSpec;
+use super::interpolation::{interpolate, names};
+
+/// The prefix of the variables that hold the values for commands and files. No process sees them.
+pub const VALUE_PREFIX: &str = "PM_SETTING_";
+
+/// The prefix of an argument that is a template. Manifests cannot contain it.
+const ARGUMENT_MARKER: char = '\u{2}';
+
+/// The variables, files and lifetime of an image's process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ContainerSpec {
+    /// Its only variables, as templates. If this is set, its commands are templates too.
+    pub environment: Option<BTreeMap<String, String>>,
+    /// True if it gets the application's variables in addition.
+    pub inherits: bool,
+    /// The templates of files, by their paths in the image.
+    pub contents: BTreeMap<String, String>,
+    /// The volumes and files that it cannot change.
+    pub read_only: Vec<String>,
+    /// The exits after which it starts again.
+    pub restart: RestartPolicy,
+    /// The point at which a standalone type counts as started.
+    pub ready: Readiness,
+}
+
+/// The exits after which a process starts again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RestartPolicy {
+    /// All.
+    #[default]
+    Always,
+    /// Those with another code than 0.
+    OnFailure,
+    /// None.
+    Never,
+}
+
+/// The point at which a standalone process counts as started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Readiness {
+    /// It has run for `standalone_wait`.
+    #[default]
+    Started,
+    /// Its health check has passed.
+    Healthy,
+    /// It has exited with code 0.
+    Completed,
+}
+
+impl ContainerSpec {
+    /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
+    #[must_use]
+    pub fn is_usual(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// True if its process gets nothing but the variables under `environment`.
+    #[must_use]
+    pub const fn is_isolated(&self) -> bool {
+        self.environment.is_some() && !self.inherits
+    }
+
+    /// Marks the words of one of its commands that [`fill_argument`] must fill.
+    #[must_use]
+    pub fn mark_arguments(&self, mut words: Vec<String>) -> Vec<String> {
+        if self.environment.is_some() {
+            for word in words.iter_mut().filter(|word| word.contains('$')) {
+                word.insert(0, ARGUMENT_MARKER);
+            }
+        }
+        words
+    }
+}
+
+/// Fills a template with the variables that begin with [`VALUE_PREFIX`].
+#[must_use]
+pub fn fill_values(template: &str, variables: &BTreeMap<String, String>) -> String {
+    let value_of = |name: &str| variables.get(&format!("{VALUE_PREFIX}{name}")).cloned();
+    interpolate(template, &value_of).text
+}
+
+/// Fills an argument if it is marked as a template. A value never becomes more than one argument.
+#[must_use]
+pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> String {
+    argument.strip_prefix(ARGUMENT_MARKER).map_or_else(
+        || argument.to_owned(),
+        |template| fill_values(template, variables),
+    )
+}
+
+impl ImageSpec {
+    /// The templates of its variables, commands and files.
+    pub fn templates(&self) -> impl Iterator<Item = &String> {
+        let ContainerSpec {
+            environment,
+            contents,
+            ..
+        } = &self.container;
+        let health = self.health.iter().flat_map(|health| &health.arguments);
+        let commands = self.entrypoint.iter().chain(&self.command).chain(health);
+        let variables = environment.iter().flat_map(BTreeMap::values);
+        variables
+            .chain(commands.filter(|_| environment.is_some()))
+            .chain(contents.values())
+    }
+
+    /// The names that its templates refer to, directly or through the variables in `env`.
+    #[must_use]
+    pub fn referenced_names(&self, env: &BTreeMap<String, String>) -> BTreeSet<String> {
+        let direct: BTreeSet<String> = self.templates().flat_map(|one| names(one)).collect();
+        let values = direct.iter().filter_map(|name| env.get(name));
+        let indirect: Vec<String> = values.flat_map(|value| names(value)).collect();
+        direct.into_iter().chain(indirect).collect()
+    }
+
+    /// The templates of the variables that its process needs. `own` has the names of the settings for only its type.
+    pub(crate) fn own_templates<'a>(
+        &self,
+        env: &BTreeMap<String, String>,
+        own: impl Iterator<Item = &'a str>,
+    ) -> BTreeMap<String, String> {
+        let mut templates = self.container.environment.clone().unwrap_or_default();
+        if self.container.environment.is_some() {
+            templates.extend(own.map(|name| (name.to_owned(), format!("${name}"))));
+        }
+        // Logs mask these too, even if a variable has only a part of its text from a secret.
+        for name in self.referenced_names(env) {
+            templates.insert(format!("{VALUE_PREFIX}{name}"), format!("${name}"));
+        }
+        templates
+    }
+}

@@ -1,0 +1,77 @@
+//! The section `recipe`, and generated secrets.
+
+use super::super::check::variable_name;
+use super::super::rule::{self, Rule, require};
+use super::super::shape::{Key, List, Pairs, Shape, Table};
+use crate::secret::SecretFormat;
+
+/// The most questions: more than anyone would answer.
+const QUESTIONS_MAX: usize = 32;
+
+pub(super) static RECIPE: Table = Table {
+    keys: &[
+        Key::required(
+            "name",
+            "The name under which `pm install` finds it.",
+            Shape::Text(&rule::APPLICATION_NAME),
+        ),
+        Key::required(
+            "version",
+            "The version of the program that it installs.",
+            Shape::Text(&rule::VERSION),
+        ),
+        Key::optional(
+            "description",
+            "One line for the list of recipes.",
+            Shape::Text(&rule::VARIABLE),
+        ),
+        Key::optional(
+            "questions",
+            "The settings that `pm install` asks for.",
+            Shape::List(&QUESTIONS),
+        ),
+        Key::optional(
+            "first_steps",
+            "The text to print after the installation; ${URL}, ${APP} and the names of questions are replaced.",
+            Shape::Text(&rule::VARIABLE),
+        ),
+    ],
+};
+
+static QUESTIONS: List = List {
+    of: Shape::Map(&QUESTION),
+    min: 0,
+    max: QUESTIONS_MAX,
+};
+
+static QUESTION: Table = Table {
+    keys: &[
+        Key::required("name", "The name of the setting.", Shape::Text(&NAME)),
+        Key::required("prompt", "The text to show.", Shape::Text(&rule::VARIABLE)),
+        Key::optional(
+            "default",
+            "The answer if the user gives none.",
+            Shape::Text(&rule::VARIABLE),
+        ),
+        Key::optional(
+            "password",
+            "True for a secret, which is generated and shown once if the user gives none.",
+            Shape::Boolean,
+        ),
+    ],
+};
+
+static NAME: Rule = Rule {
+    expected: "the name of a variable",
+    check: |text| require(variable_name(text).is_ok()),
+    pattern: Some("^[A-Za-z_][A-Za-z0-9_]*$"),
+};
+
+pub(super) static SECRETS: Pairs = Pairs {
+    name: variable_name,
+    value: &Rule {
+        expected: SecretFormat::EXPECTED,
+        check: |text| require(text.parse::<SecretFormat>().is_ok()),
+        pattern: None,
+    },
+};

@@ -1,0 +1,49 @@
+//! Reads the section `recipe`, and the secrets to generate.
+
+use std::collections::BTreeMap;
+
+use super::super::tree::Node;
+use super::{Read, UnreadableValue, boolean, items, name, require, text};
+use crate::id::ApplicationName;
+use crate::recipe::{Recipe, RecipeQuestion, RecipeVersion};
+use crate::secret::SecretFormat;
+
+/// The recipe, if the manifest is one.
+pub(in super::super) fn recipe(root: &Node) -> Read<Option<Recipe>> {
+    let Some(node) = root.get("recipe") else {
+        return Ok(None);
+    };
+    let optional = |node: &Node, key| node.get(key).map(text).transpose();
+    let questions = items(node, "questions").map(|question| {
+        Ok(RecipeQuestion {
+            name: text(require(question, "name")?)?,
+            prompt: text(require(question, "prompt")?)?,
+            default: optional(question, "default")?,
+            is_password: boolean(question, "password")?,
+        })
+    });
+    Ok(Some(Recipe {
+        id: RecipeVersion {
+            name: name(require(node, "name")?, ApplicationName::parse)?,
+            version: text(require(node, "version")?)?,
+        },
+        description: optional(node, "description")?.unwrap_or_default(),
+        questions: questions.collect::<Read<_>>()?,
+        first_steps: optional(node, "first_steps")?.unwrap_or_default(),
+    }))
+}
+
+/// The formats of the secrets to generate.
+pub(in super::super) fn secrets(root: &Node) -> Read<BTreeMap<String, SecretFormat>> {
+    let all = require(root, "application")?.get("secrets");
+    let entries = all.map(Node::entries).unwrap_or_default().iter();
+    entries
+        .map(|entry| {
+            let format = text(&entry.value)?.parse().map_err(|()| UnreadableValue {
+                position: entry.value.position,
+                expected: SecretFormat::EXPECTED,
+            })?;
+            Ok((entry.key.clone(), format))
+        })
+        .collect()
+}
