@@ -47,7 +47,7 @@ pub(crate) use apt::APT_LAYER;
 pub(crate) use data::DataDirectories;
 pub use group::{Group, LimitEvents};
 pub(crate) use image::descriptor_path;
-pub use image::{ImageRoot, VolumeMount};
+pub use image::{FileMount, ImageRoot, VolumeMount};
 pub use kept::KeptMounts;
 pub(crate) use kept::open_below;
 pub(crate) use owner::chown_all;

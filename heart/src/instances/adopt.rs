@@ -151,6 +151,7 @@ fn adopt_instance(
         EarlierRun::Ended => {
             let end = End::read(&directory.run());
             entry.needs_startup |= end.stop_requested && !entry.is_asleep;
+            entry.has_succeeded = end.has_succeeded;
             (Condition::Idle, record_missed_exit(end, &entry))
         }
         EarlierRun::Nothing => (Condition::Idle, None),

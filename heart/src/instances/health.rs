@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::application::HealthSpec;
+use common::application::image::Readiness;
 use common::assignment::AssignedInstance;
 use common::instance::{Failure, FailureCode};
 use common::time::Span;
@@ -60,6 +61,10 @@ const MISSED_CHECKS_MAX: u32 = 6;
 pub(crate) enum StartCheck {
     /// It must live this long.
     Lives(Span),
+    /// Its image's health check must pass within this time.
+    Passes(Span, Box<HealthCheck>),
+    /// It must exit with code 0 within this time.
+    Completes(Span),
     /// It must listen, and answer if it has a health path.
     Listens {
         /// The address that routers and crons use.
@@ -106,6 +111,15 @@ impl StartCheck {
         directory: &WorkDirectory,
         runs: &Runs,
     ) {
+        match assigned.runtime.image().map(|image| image.container.ready) {
+            Some(Readiness::Completed) => *self = Self::Completes(assigned.start_timeout),
+            Some(Readiness::Healthy) => {
+                if let Some(check) = HealthCheck::for_image(assigned, directory, runs) {
+                    *self = Self::Passes(assigned.start_timeout, Box::new(check));
+                }
+            }
+            Some(Readiness::Started) | None => {}
+        }
         if let Self::Listens {
             health,
             own_port,
@@ -129,6 +143,17 @@ impl StartCheck {
             Self::Lives(span) => {
                 sleep(span.duration()).await;
                 Ok(())
+            }
+            // A command needs no address.
+            Self::Passes(timeout, check) => {
+                wait_for_health(check, ([0; 4], 0).into(), Limit::of(*timeout)).await
+            }
+            Self::Completes(timeout) => {
+                sleep(timeout.duration()).await;
+                let text = format!(
+                    "the process did not complete within {timeout}: increase `start_timeout`"
+                );
+                Err(failure(FailureCode::StartupFailed, text))
             }
             Self::Listens {
                 at,
@@ -207,7 +232,7 @@ impl StartCheck {
     /// Why a process ended before it passed: another process on its port may be the cause.
     pub(crate) fn port_failure(&self, shim: &ProcessIdentity) -> Option<Failure> {
         match self {
-            Self::Lives(_) => None,
+            Self::Lives(_) | Self::Passes(..) | Self::Completes(_) => None,
             Self::Listens { at, .. } => match listener(at.port(), at.ip(), shim) {
                 Ok(Listener::Stranger) => Some(port_taken(at.port())),
                 Ok(Listener::Nobody | Listener::Instance { .. } | Listener::Elsewhere { .. })

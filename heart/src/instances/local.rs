@@ -115,6 +115,12 @@ pub struct Entry {
     /// True from the decision to let it sleep until its next start has succeeded or failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_asleep: bool,
+    /// True if its last run exited with code 0 by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_succeeded: bool,
+    /// True if its restart policy allows no other run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_finished: bool,
     /// Why it receives no requests although it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
@@ -222,6 +228,8 @@ impl Entry {
             last_failure: None,
             has_served: false,
             is_asleep: false,
+            has_succeeded: false,
+            is_finished: false,
             unready: None,
             application: assigned.subject.application_id,
         }

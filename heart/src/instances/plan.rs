@@ -99,7 +99,9 @@ fn desired_state(
     };
     match assigned.goal {
         InstanceGoal::Registered => DesiredState::LaidOut,
-        InstanceGoal::Running if actual.stays_asleep() => DesiredState::LaidOut,
+        InstanceGoal::Running if actual.stays_asleep() || actual.entry.is_finished => {
+            DesiredState::LaidOut
+        }
         InstanceGoal::Running if assigned.exclusive && !is_allowed => DesiredState::LaidOut,
         InstanceGoal::Running => DesiredState::Running,
     }

@@ -85,7 +85,8 @@ fn instance_report(
 
 /// The state that pacemakers and users see.
 fn state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
-    if instance.entry.is_asleep && goal == Some(InstanceGoal::Running) {
+    let is_completed = instance.entry.is_finished && instance.entry.failure.is_none();
+    if (instance.entry.is_asleep || is_completed) && goal == Some(InstanceGoal::Running) {
         return InstanceState::Running;
     }
     match instance.work {

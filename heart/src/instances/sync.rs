@@ -185,6 +185,7 @@ impl MainLoop {
             // Its tree may be unused now.
             Event::Removed { .. } => self.housekeeping.plan(now),
             Event::Passed { .. }
+            | Event::Succeeded { .. }
             | Event::HealthChanged { .. }
             | Event::CheckFailed { .. }
             | Event::Outgrown { .. }

@@ -41,6 +41,7 @@ pub(crate) const MANIFEST: &str = "manifest.json";
 pub(crate) fn abilities() -> impl Iterator<Item = Capability> {
     let as_root = |program| geteuid().is_root() && find_tool(program).is_some();
     [
+        (Capability::Compose, true),
         (Capability::Network, supports_own_networks()),
         (Capability::Buildah, as_root("buildah")),
         // The layer covers only `/usr`, so `/bin` and `/lib` must be in it.

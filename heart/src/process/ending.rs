@@ -35,6 +35,8 @@ pub(crate) struct End {
     at: Timestamp,
     /// True if it was asked to end.
     pub(crate) stop_requested: bool,
+    /// True if it exited with code 0 by itself.
+    pub(crate) has_succeeded: bool,
     /// True if its shim ended it because no pacemaker had responded for too long.
     pub(crate) was_cut_off: bool,
     /// True if its shim was killed too, as in a power cut: the process did not crash.
@@ -76,6 +78,8 @@ impl End {
             output_tail,
             at: record.map_or_else(wall_clock, |record| record.at),
             stop_requested,
+            has_succeeded: !stop_requested
+                && record.is_some_and(|record| record.ending == Ending::Exited { code: 0 }),
             was_cut_off: record.is_some_and(|record| record.cut_off),
             was_lost: record.is_none(),
             is_logged: run_directory.join(LOGGED_MARKER).exists(),
@@ -176,7 +180,12 @@ fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
         return Some(limit);
     }
     match &record.ending {
-        Ending::Exited { code: 0 } => Some("the command must stay in the foreground".to_owned()),
+        Ending::Exited { code: 0 } => {
+            let sandbox = stored.specification.sandbox.as_ref();
+            let may_exit =
+                sandbox.is_some_and(|one| one.image.as_ref().is_some_and(|one| one.may_exit));
+            (!may_exit).then(|| "the command must stay in the foreground".to_owned())
+        }
         Ending::Exited { code } if NOT_EXECUTED.contains(code) => {
             diagnosis::explain(&stored.specification)
         }

@@ -96,9 +96,18 @@ pub(crate) fn for_instance(
     }
     if let Some(port) = port {
         environment.insert("PM_PORT".to_owned(), port.to_string());
-        environment.insert("PORT".to_owned(), port.to_string());
+        if !has_own_port(assigned) {
+            environment.insert("PORT".to_owned(), port.to_string());
+        }
     }
     environment
+}
+
+/// True for an image with `environment` that needs no `PORT` from us. For some, that is the port of their database.
+fn has_own_port(assigned: &AssignedInstance) -> bool {
+    let (image, network) = (assigned.runtime.image(), assigned.network.as_ref());
+    image.is_some_and(|image| image.container.environment.is_some())
+        && network.is_some_and(|one| one.port.is_some() || assigned.env.contains_key("PORT"))
 }
 
 /// The environment of a build's commands.

@@ -9,7 +9,8 @@ use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use nix::sched::{CloneFlags, unshare};
-use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat2, unlinkat};
+use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat, openat2, unlinkat};
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::build::{
@@ -26,8 +27,17 @@ pub struct ImageRoot {
     pub directory: PathBuf,
     /// The volumes, each after those above it.
     pub volumes: Vec<VolumeMount>,
+    /// The files and directories that are mounted over the volumes above them.
+    #[serde(default)]
+    pub files: Vec<FileMount>,
+    /// The paths of the volumes and files that are read-only.
+    #[serde(default)]
+    pub read_only: Vec<PathBuf>,
     /// True if the program is process 1.
     pub is_init: bool,
+    /// True if the program may exit when it has done its work.
+    #[serde(default)]
+    pub may_exit: bool,
     /// For `apt-get`: the directory for its changes to the node's system, which it sees in place of an image.
     pub system_changes: Option<PathBuf>,
 }
@@ -39,6 +49,15 @@ pub struct VolumeMount {
     pub store: PathBuf,
     /// Its name there.
     pub name: String,
+    /// Its path in the sandbox.
+    pub inside: PathBuf,
+}
+
+/// A file or a directory of a sandbox that is not part of a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileMount {
+    /// Its path on the node; none for what the image has at the same path.
+    pub outside: Option<PathBuf>,
     /// Its path in the sandbox.
     pub inside: PathBuf,
 }
@@ -66,19 +85,18 @@ impl Sandbox {
                 .map_err(with_context("the writable system"))?;
             self.hide(site)?;
         }
-        for volume in &image.volumes {
-            self.mount_volume(volume, &root)
-                .map_err(with_context(&format!(
-                    "the volume {}",
-                    volume.inside.display()
-                )))?;
-        }
+        self.mount_volumes_and_files(image, &root)?;
         for one in &self.mounts {
             remove_link(&root, &one.inside);
             mount_writable(one, site).map_err(with_context(&one.inside.to_string_lossy()))?;
         }
         self.make_directory(&root, &image.directory)
             .map_err(with_context("its working directory"))?;
+        for path in &image.read_only {
+            open_path(&root, path)
+                .and_then(|mount| read_only::apply_to_one(&mount))
+                .map_err(with_context(&format!("the read-only {}", path.display())))?;
+        }
         // These come last, so that no link of the image leads the steps above into them.
         self.mount_kernel_fs(site)?;
         read_only::apply(&site.join("sys")).map_err(with_context("/sys"))?;
@@ -87,20 +105,48 @@ impl Sandbox {
         switch_root(site).map_err(with_context("the root directory"))
     }
 
-    fn mount_volume(&self, volume: &VolumeMount, root: &File) -> io::Result<()> {
-        let store = File::open(&volume.store)?;
-        let source = open_below(
-            &store,
-            Path::new(&volume.name),
-            OFlags::PATH | OFlags::DIRECTORY,
-        )?;
-        let target = self.make_directory(root, &volume.inside)?;
+    /// Mounts each after those above it. All are opened first, because a volume may cover a file of the image.
+    fn mount_volumes_and_files(&self, image: &ImageRoot, root: &File) -> io::Result<()> {
+        let volumes = image.volumes.iter().map(|volume| {
+            let flags = OFlags::PATH | OFlags::DIRECTORY;
+            let source = File::open(&volume.store)
+                .and_then(|store| Ok(open_below(&store, Path::new(&volume.name), flags)?));
+            (&volume.inside, source)
+        });
+        let files = image.files.iter().map(|file| match &file.outside {
+            Some(outside) => (&file.inside, File::open(outside)),
+            None => (&file.inside, open_path(root, &file.inside)),
+        });
+        let mut all: Vec<_> = volumes.chain(files).collect();
+        all.sort_by_key(|(inside, _)| *inside);
+        for (inside, source) in all {
+            source
+                .and_then(|source| self.mount_inside(&source, inside, root))
+                .map_err(with_context(&format!("the volume {}", inside.display())))?;
+        }
+        Ok(())
+    }
+
+    fn mount_inside(&self, source: &File, inside: &Path, root: &File) -> io::Result<()> {
+        let target = match inside.parent().zip(inside.file_name()) {
+            Some((parent, name)) if !source.metadata()?.is_dir() => {
+                let parent = self.make_directory(root, parent)?;
+                let flags = OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+                match openat(&parent, name, flags, Mode::from_raw_mode(0o644)) {
+                    Ok(created) => fchown(&created, self.process_user(), self.process_user())?,
+                    Err(Errno::EXIST) => {}
+                    Err(error) => return Err(error.into()),
+                }
+                open_path(root, inside)?
+            }
+            _ => self.make_directory(root, inside)?,
+        };
         let identity = |file: &File| file.metadata().map(|found| (found.dev(), found.ino()));
         if identity(&target)? == identity(root)? {
             // Other instances could then change the paths that are used by name.
             return Err(io::Error::other("it is a link to the root directory"));
         }
-        Ok(bind(&descriptor_path(&source), &descriptor_path(&target))?)
+        Ok(bind(&descriptor_path(source), &descriptor_path(&target))?)
     }
 
     /// Opens a directory of the image. Missing ones are created for the image's user.
@@ -121,6 +167,11 @@ impl Sandbox {
 fn open_inside(root: &File, directory: &Path) -> io::Result<File> {
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
     Ok(openat2(root, directory, flags, Mode::empty(), ResolveFlags::IN_ROOT)?.into())
+}
+
+fn open_path(root: &File, path: &Path) -> io::Result<File> {
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    Ok(openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT)?.into())
 }
 
 /// Removes a link where a file must be mounted, such as `/etc/resolv.conf`. If that fails, so does the mount.

@@ -31,6 +31,11 @@ pub(super) fn apply(path: &Path) -> io::Result<()> {
     set(libc::AT_FDCWD, &text(path)?, AT_RECURSIVE, None)
 }
 
+/// Does the same for an open mount, but not for those below it.
+pub(super) fn apply_to_one(mount: &File) -> io::Result<()> {
+    set(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, None)
+}
+
 /// Mounts `source` at `target`, read-only, so that its files have the same owners inside of a user namespace as they
 /// have outside now. Overlays of such mounts need Linux 5.19.
 pub(super) fn mount_mapped(source: &Path, target: &Path, users: &File) -> io::Result<()> {

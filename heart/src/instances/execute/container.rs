@@ -1,10 +1,12 @@
 //! Turns the ordinary sandbox of a process into that of its image, and gives it its own network.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use common::application::image::{ImageConfig, ImageSpec, VOLUMES, Volume};
+use common::application::image::container::fill_values;
+use common::application::image::{ImageConfig, ImageSpec, RestartPolicy, VOLUMES, Volume};
 use common::application::keep::AssignedKeep;
 use common::application::{RuntimeSpec, StopSignal};
 use common::assignment::{Subject, service_of_directory};
@@ -26,7 +28,7 @@ use crate::packages::image::{
 };
 use crate::process::runs;
 use crate::process::shim::ProcessRecord;
-use crate::sandbox::{ImageRoot, Sandbox, UserRange, VolumeMount};
+use crate::sandbox::{FileMount, ImageRoot, Sandbox, UserRange, VolumeMount};
 
 /// The default variables that describe the node's system, and would be wrong in an image.
 const NODE_VARIABLES: [&str; 5] = [
@@ -223,6 +225,9 @@ fn set_root(
     sandbox.image = Some(ImageRoot {
         hostname: process.hostname(),
         directory: working_directory(image, config),
+        files: file_mounts(process, image, sandbox.process_user())?,
+        read_only: image.container.read_only.iter().map(Into::into).collect(),
+        may_exit: image.container.restart != RestartPolicy::Always,
         ..ImageRoot::default()
     });
     (sandbox.home, sandbox.kept) = ("/".into(), None);
@@ -239,6 +244,37 @@ fn set_root(
         .map(|(inside, text)| mount_text(process.directory, inside, text));
     sandbox.mounts = mounts.collect::<io::Result<_>>()?;
     Ok(account.home)
+}
+
+/// Writes the files under `contents`. Returns their mounts, and those of the source's files that no volume may cover.
+fn file_mounts(
+    process: &ContainedProcess<'_>,
+    image: &ImageSpec,
+    user: Option<u32>,
+) -> io::Result<Vec<FileMount>> {
+    let container = &image.container;
+    let copied = image.files.keys().filter(|path| {
+        (container.environment.is_some() || container.read_only.contains(path))
+            && image.volumes.iter().all(|volume| volume.path != **path)
+    });
+    let copied = copied.map(|path| FileMount {
+        outside: None,
+        inside: path.into(),
+    });
+    let mut mounts: Vec<FileMount> = copied.collect();
+    for (number, (path, template)) in container.contents.iter().enumerate() {
+        let text = fill_values(template, process.env);
+        let file = mount_text(process.directory, &format!("contents-{number}"), &text)?.outside;
+        if text.starts_with("#!") {
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o755))?;
+        }
+        host::set_owner(&file, user)?;
+        mounts.push(FileMount {
+            outside: Some(file),
+            inside: path.into(),
+        });
+    }
+    Ok(mounts)
 }
 
 /// Replaces the node's defaults with the image's. The variables of the application and of the platform win.
@@ -275,6 +311,7 @@ fn program(image: &ImageSpec, config: &ImageConfig, port: Option<u16>) -> io::Re
     let split = |command: &String| match command.as_str() {
         "" => Ok(Vec::new()),
         command => common::launch::arguments(command, port.or(Some(DEFAULT_PORT)))
+            .map(|words| image.container.mark_arguments(words))
             .map_err(io::Error::other),
     };
     let entrypoint = image.entrypoint.as_ref().map(split).transpose()?;

@@ -114,7 +114,9 @@ impl Shared {
                     .iter()
                     .any(|awaited| awaited.as_str() == *name)
             };
-            let absent = peers.iter().filter(|peer| peer.targets.is_empty());
+            let absent = peers
+                .iter()
+                .filter(|peer| peer.targets.is_empty() && peer.instances.is_empty());
             match absent
                 .filter_map(|peer| peer.names.first())
                 .find(is_awaited)

@@ -279,6 +279,12 @@ impl Supervision {
             ..failure
         });
         let was_cut_off = end.was_cut_off;
+        if end.has_succeeded {
+            let (instance, run) = (self.instance, self.run);
+            executor
+                .send_event(Event::Succeeded { instance, run })
+                .await;
+        }
         // This must finish before anything restarts, because the log has one writer at a time.
         drop(tokio::task::spawn_blocking(move || end.append_to_log(&message)).await);
         executor.check_written(self.instance).await;

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::application::HealthSpec;
+use common::application::image::HealthCommand;
 use common::assignment::AssignedInstance;
 
 use super::command::CommandProbe;
@@ -52,7 +53,11 @@ impl HealthCheck {
         directory: &WorkDirectory,
         runs: &Runs,
     ) -> Option<Self> {
-        let configured = assigned.runtime.image()?.health.clone();
+        let image = assigned.runtime.image()?;
+        let configured = image.health.clone().map(|check| HealthCommand {
+            arguments: image.container.mark_arguments(check.arguments),
+            ..check
+        });
         let check = configured
             .or_else(|| saved_config(directory).ok()?.health())
             .filter(|check| !check.arguments.is_empty())?;

@@ -1,5 +1,6 @@
 //! How events change the state of this node. Pure: the time is an argument.
 
+use common::application::image::RestartPolicy;
 use common::assignment::{AssignedInstance, Assignment, BuildState};
 use common::id::{InstanceId, JobId};
 use common::instance::{Failure, FailureCode, InstanceGoal};
@@ -70,6 +71,13 @@ pub enum Event {
         /// How much it wrote.
         failure: Failure,
     },
+    /// A process exited with code 0 by itself. [`Event::Ended`] follows.
+    Succeeded {
+        /// The instance.
+        instance: InstanceId,
+        /// The number of the run.
+        run: u64,
+    },
     /// All processes of a run have ended.
     Ended {
         /// The instance.
@@ -112,6 +120,9 @@ impl Local {
             local.entry.application = assigned.subject.application_id;
             if assigned.goal == InstanceGoal::Registered && local.is_at_rest() {
                 local.clear_failures();
+            }
+            if local.is_at_rest() {
+                local.apply_restart_policy(assigned);
             }
         }
     }
@@ -162,6 +173,9 @@ impl Local {
                 }
                 self.on_ended(instance, run, failure, now);
             }
+            Event::Succeeded { instance, run } => {
+                self.update_run(instance, run, |local| local.entry.has_succeeded = true);
+            }
             Event::Removed { instance, is_gone } => self.removed(instance, is_gone, now),
             Event::BuildChanged { job, state } => {
                 if let Some(build) = self.builds.get_mut(&job) {
@@ -207,6 +221,7 @@ impl Local {
             }
         }
         local.entry.runs += 1;
+        local.entry.has_succeeded = false;
         local.work = Some(Work::Launching);
         Ok(())
     }
@@ -334,6 +349,24 @@ impl LocalInstance {
     /// True if it is laid out, and has no process and no task.
     fn is_at_rest(&self) -> bool {
         self.condition == Condition::Idle && self.work.is_none() && self.entry.is_laid_out
+    }
+
+    /// Decides whether it runs again. A standalone process that has succeeded is done, even if it is stopped and started.
+    fn apply_restart_policy(&mut self, assigned: &AssignedInstance) {
+        let image = assigned.runtime.image();
+        let policy = image.map_or(RestartPolicy::Always, |image| image.container.restart);
+        let entry = &mut self.entry;
+        let failure = entry.failure.as_ref();
+        let has_exited = failure.is_some_and(|failure| failure.code == FailureCode::Exited);
+        entry.is_finished = match policy {
+            RestartPolicy::Always => false,
+            _ if entry.has_succeeded && assigned.standalone => {
+                (entry.failure, entry.restarts) = (None, 0);
+                true
+            }
+            RestartPolicy::OnFailure => has_exited && entry.has_succeeded,
+            RestartPolicy::Never => has_exited,
+        };
     }
 
     /// Forgets failures, so that the next start is like the first.

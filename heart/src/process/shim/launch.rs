@@ -12,6 +12,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
+use common::application::image::container::{VALUE_PREFIX, fill_argument};
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
 use rustix::pipe::{PipeFlags, pipe_with};
@@ -223,20 +224,25 @@ struct Plan {
 impl Plan {
     fn new(stored: &StoredSpecification) -> io::Result<Self> {
         let specification = &stored.specification;
-        let Some(program) = specification.arguments.first() else {
+        let mut variables = specification.environment.clone();
+        variables.extend(specification.secrets.variables.clone());
+        let arguments = specification.arguments.iter();
+        let arguments: Vec<String> = arguments
+            .map(|argument| fill_argument(argument, &variables))
+            .collect();
+        let Some(program) = arguments.first() else {
             let message = "the command is empty";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         };
-        let environment = specification.environment.iter();
-        let environment = environment.chain(&specification.secrets.variables);
-        let environment = environment
-            .filter(|(name, _)| *name != RUN_VARIABLE)
+        let environment = variables
+            .iter()
+            .filter(|(name, _)| *name != RUN_VARIABLE && !name.starts_with(VALUE_PREFIX))
             .map(|(name, value)| format!("{name}={value}"))
             .chain([format!("{RUN_VARIABLE}={}", stored.marker)]);
         Ok(Self {
             directory: specification.directory.clone(),
             programs: texts(programs(program, specification))?,
-            arguments: texts(specification.arguments.clone())?,
+            arguments: texts(arguments)?,
             environment: texts(environment)?,
         })
     }
