@@ -168,6 +168,8 @@ impl Bench {
                 origin: None,
                 package: None,
                 settings_of: None,
+                secrets: BTreeMap::new(),
+                backs_up: false,
             }));
         }
     }
@@ -407,6 +409,8 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
     };
     VersionSpec {
         skips_comparison: false,
+        backs_up: false,
+        recipe: None,
         application: ApplicationName::parse(&format!("application-{number}")).unwrap(),
         home: None,
         logs: None,

@@ -19,7 +19,7 @@ mod previews;
 mod release_effects;
 mod risks;
 pub(crate) mod stopping;
-mod transfer;
+pub(crate) mod transfer;
 mod write;
 
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ impl State {
             last_builder: _, serves: _, upgrade: _, old_data: _, replication: _, servers: _, backups: _, rotations: _,
             detached: _, borrowed: _, going: _, staying: _, origins: _, carry_over: _, scalings: _, expires: _,
             is_resuming: _, needs_release: _, last_set: _, followed: _,
-            page_check: _, watch: _, trouble: _,
+            page_check: _, watch: _, trouble: _, update: _,
         } = application;
         let ApplicationRules {
             access,

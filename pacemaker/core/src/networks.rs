@@ -34,6 +34,12 @@ fn names(application: &Application, name: &str, aliases: &[String]) -> Vec<Strin
     [&[name.to_owned(), full_name(application, name)], aliases].concat()
 }
 
+/// True for a type that only hearts run which can wait for standalone types.
+fn is_compose(spec: &InstanceTypeSpec) -> bool {
+    let image = spec.runtime.image();
+    image.is_some_and(|image| !image.container.is_usual())
+}
+
 impl State {
     /// The network of a process of a type on a node; none if it uses the machine's. Marks the credentials whose
     /// addresses only work by name there.
@@ -73,7 +79,7 @@ impl State {
                 && version.quantity(name) > 0
                 && version
                     .instance_type(name)
-                    .is_some_and(|other| !other.standalone)
+                    .is_some_and(|other| !other.standalone || is_compose(spec) || is_compose(other))
         });
         Some(AssignedNetwork {
             port: spec.sandbox.port,

@@ -21,6 +21,7 @@ pub mod repositories;
 pub mod rules;
 pub mod services;
 pub mod settings;
+pub mod updates;
 pub mod upgrades;
 pub mod usage;
 pub mod users;

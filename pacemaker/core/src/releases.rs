@@ -5,6 +5,7 @@
 
 pub(crate) mod change;
 mod overrides;
+mod required;
 mod settings;
 mod untouched;
 

@@ -157,6 +157,9 @@ impl Sealer {
                 *value = filled;
             }
         }
+        if credentials::hides_services(env) {
+            services.clear();
+        }
         credentials::fill_templates(templates, env, secrets);
         Ok(())
     }

@@ -159,6 +159,8 @@ async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> A
         }
         let operation = if call.body.no_promote {
             Operation::Try
+        } else if call.body.backup {
+            Operation::Update
         } else {
             Operation::Edit
         };

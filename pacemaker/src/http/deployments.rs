@@ -1,6 +1,6 @@
 //! Deployments.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::api::applications::{RebuildRequest, SuggestedService};
@@ -13,11 +13,13 @@ use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::secret::Secret;
+use common::settings::VariableName;
 use common::suggestions::PLAN;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddService, Command, CommitPackage, Deploy, Deployed, Outcome};
 use pacemaker_core::definition::Operation;
+use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
 
 use super::definitions;
@@ -41,6 +43,7 @@ struct Deployment {
 struct DeploymentOptions {
     promote: bool,
     clean: bool,
+    backup: bool,
     unless_unchanged: bool,
     /// True to resolve the tags of images again, and to refuse the deployment if that changes nothing.
     pulls: bool,
@@ -70,6 +73,7 @@ pub(crate) async fn create(
         options: DeploymentOptions {
             promote: body.promote,
             clean: body.clean,
+            backup: body.backup,
             unless_unchanged: body.unless_unchanged,
             pulls: false,
             original: None,
@@ -138,6 +142,7 @@ pub(crate) async fn rebuild(
         clean,
         promote,
         pull,
+        backup,
     } = call.body;
     let deployment = Deployment {
         workspace: workspace.ok_or_else(|| super::users::unknown_scope(None, Some(call.path)))?,
@@ -150,6 +155,7 @@ pub(crate) async fn rebuild(
             // Only a build without the cache pulls the base images of Dockerfiles again.
             clean: clean || pull,
             pulls: pull,
+            backup,
             ..DeploymentOptions::default()
         },
     };
@@ -259,6 +265,7 @@ async fn deploy(
     let name = checked.spec.application.clone();
     let release = api.read(State::protocol);
     let is_second = release >= ProtocolVersion::SECOND;
+    let secrets = generate_secrets(api, &checked, &deployment)?;
     let mut spec = checked.spec;
     api.read(|state| keep_quantities(state, workspace, &mut spec, &checked.scaled));
     let mut notices = checked.notices;
@@ -314,8 +321,30 @@ async fn deploy(
         package: content.package.filter(|_| is_second),
         origin: content.origin.filter(|_| release >= ProtocolVersion::THIRD),
         settings_of: options.original,
+        secrets,
+        backs_up: options.backup,
     }));
     job_started(&api.propose(command).await?, notices)
+}
+
+/// New values for the manifest's secrets. Refuses a deployment that would still lack required settings.
+fn generate_secrets(
+    api: &Api,
+    checked: &CheckedManifest,
+    deployment: &Deployment,
+) -> ApiResult<BTreeMap<VariableName, Sealed>> {
+    let mut secrets = BTreeMap::new();
+    for (name, format) in &checked.secrets {
+        let value = format.generate(host::random_below).ok_or_else(|| {
+            let reason = std::io::Error::other("could not generate random bytes");
+            Failure::internal("generating a secret", &reason)
+        })?;
+        let sealed = api.context.sealer.seal(name, &value);
+        secrets.extend(name.parse().ok().map(|name| (name, sealed)));
+    }
+    let (workspace, original) = (&deployment.workspace, deployment.options.original);
+    api.read(|state| state.check_required(workspace, &checked.spec, original, &secrets))?;
+    Ok(secrets)
 }
 
 /// The paths that a version may keep. A published one keeps those of its original in any case, because their files follow.

@@ -187,6 +187,11 @@ async fn change(
         let application = find(state, &request.workspace, &request.application)?;
         Some(state.overrides(application, application.current_or_newest(), &set))
     });
+    let unused = api.read(|state| {
+        let version = find(state, &request.workspace, &request.application)?.current_or_newest()?;
+        let names = set.iter().filter(|name| version.ignores_setting(name));
+        Some(names.cloned().collect())
+    });
     let (job, is_changed) = match outcome {
         Outcome::Done => (None, settings() != before),
         outcome => (Some(job_started(&outcome, Vec::new())?), true),
@@ -195,6 +200,7 @@ async fn change(
         job,
         is_changed,
         overrides: overrides.unwrap_or_default(),
+        unused: unused.unwrap_or_default(),
         read_by_build: if is_changed {
             read_by_build
         } else {

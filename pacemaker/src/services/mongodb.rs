@@ -83,5 +83,6 @@ pub(super) fn image() -> ImageSpec {
         has_init: true,
         interpolates: false,
         is_updated: false,
+        container: common::application::image::ContainerSpec::default(),
     }
 }

@@ -144,6 +144,7 @@ pub(crate) async fn deploy(client: &Client, manifest: &str) -> ApplicationId {
         suggested_keep: Vec::new(),
         clean: false,
         unless_unchanged: false,
+        backup: false,
         suggested_services: Vec::new(),
     };
     let key = Digest::of(manifest.as_bytes()).to_string();

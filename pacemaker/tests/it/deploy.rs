@@ -157,6 +157,7 @@ async fn invalid_manifest_is_rejected_with_its_errors() {
         suggested_keep: Vec::new(),
         clean: false,
         unless_unchanged: false,
+        backup: false,
         suggested_services: Vec::new(),
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
@@ -182,6 +183,7 @@ async fn source_that_was_never_uploaded_is_refused() {
         suggested_keep: Vec::new(),
         clean: false,
         unless_unchanged: false,
+        backup: false,
         suggested_services: Vec::new(),
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
@@ -204,6 +206,7 @@ async fn same_idempotency_key_deploys_once() {
         suggested_keep: Vec::new(),
         clean: false,
         unless_unchanged: false,
+        backup: false,
         suggested_services: Vec::new(),
     };
 
@@ -246,6 +249,7 @@ pub(crate) async fn start_deploy(client: &Client, content: &[u8]) -> common::id:
         suggested_keep: Vec::new(),
         clean: false,
         unless_unchanged: false,
+        backup: false,
         suggested_services: Vec::new(),
     };
     let key = Digest::of(content).to_string();

@@ -297,6 +297,7 @@ async fn user_without_access_to_a_package_must_upload_it_in_full() {
         suggested_keep: Vec::new(),
         clean: false,
         unless_unchanged: false,
+        backup: false,
         suggested_services: Vec::new(),
     };
     for (client, code) in [(&ci, "not_offered"), (&other, "package_not_found")] {

@@ -124,7 +124,7 @@ fn why(job: &Job, failure: &JobFailure) -> Markup {
 /// The phase that a step belongs to. Users do not need to know the scheduler's steps.
 const fn phase(kind: JobKind, step: StepName) -> &'static str {
     match (kind, step) {
-        (JobKind::Delete, StepName::Package) => "Backup",
+        (JobKind::Delete | JobKind::Deploy, StepName::Package) => "Backup",
         (JobKind::Deploy, StepName::Services)
         | (_, StepName::Source | StepName::Manifest | StepName::Prepare | StepName::Package) => {
             "Build"

@@ -72,6 +72,12 @@ pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
         );
         return Err(RejectionCode::Busy.with(reason));
     }
+    if application.update.is_some() && application.job.is_none() {
+        return Err(RejectionCode::Busy.with(format!(
+            "the data of `{}` is being restored after a failed update: try again in a moment",
+            application.name
+        )));
+    }
     if application.stopped == Some(Stopped::Publishing) {
         return Err(RejectionCode::VersionState.with(format!(
             "`{}` is being published: wait, or abort the job of its copy",

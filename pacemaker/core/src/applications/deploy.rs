@@ -14,6 +14,7 @@ use common::origin::Origin;
 use common::protocol::ProtocolVersion;
 use common::revision::Revision;
 use common::secret::Secret;
+use common::settings::VariableName;
 use serde::{Deserialize, Serialize};
 
 use super::checks::{
@@ -22,6 +23,7 @@ use super::checks::{
 use super::claims::check_claims;
 use super::features::version_feature;
 use super::packages::no_package;
+use super::update::add_backup_step;
 use crate::cluster::VersionPlacement;
 use crate::jobs::steps_of_deployment;
 use crate::limits::{APPLICATIONS_MAX, VERSIONS_PER_APPLICATION_MAX};
@@ -29,6 +31,8 @@ use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::records::settings::Sealed;
+use crate::records::updates::{Update, UpdateStage};
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
@@ -62,6 +66,12 @@ pub struct Deploy {
     /// The application of another workspace whose settings the version gets, as far as it lacks them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings_of: Option<ApplicationId>,
+    /// Generated secrets, which the version gets as far as it lacks them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<VariableName, Sealed>,
+    /// True for a safe update, even if the manifest does not ask for one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backs_up: bool,
 }
 
 /// What is needed to deploy a version again somewhere else.
@@ -124,6 +134,8 @@ impl LogCommand for Deploy {
             package,
             origin,
             settings_of,
+            secrets,
+            backs_up,
         } = self;
         let is_new = revision.is_some() || package.is_some();
         Feature::newest([
@@ -132,6 +144,8 @@ impl LogCommand for Deploy {
                 .is_some()
                 .then_some(Feature::third("the origin of a source")),
             settings_of.map(|_| Feature::third("publishing with settings")),
+            (!secrets.is_empty()).then_some(Feature::fourth("generated secrets")),
+            backs_up.then_some(Feature::fourth("backups before an update")),
             version_feature(spec),
         ])
     }
@@ -189,6 +203,7 @@ impl LogCommand for Deploy {
             Application::new(&state.counters, workspace, self.spec.application.clone())
         });
         let (mut application, mut version) = self.draft(application, source, built, change);
+        application.add_secrets(&mut version, &self.secrets);
         if version.spec != self.spec {
             check_offered(change.state, &version.spec)?;
         }
@@ -204,14 +219,40 @@ impl LogCommand for Deploy {
             .state
             .check_quota(&application, &version, placement)?;
         let claimed = check_claims(change.state, &application, &version)?;
-        let mut steps = steps_of_deployment(&self.spec, self.promote, change.state.protocol);
-        steps.retain(|step| self.package.is_none() || *step != StepName::Prepare);
-        let target = change.add_version(application, version, claimed);
-        Ok(change.begin_job(JobKind::Deploy, target, &steps))
+        Ok(self.begin(change, (application, version), claimed))
     }
 }
 
 impl Deploy {
+    /// Adds the version, and begins its job.
+    fn begin(
+        &self,
+        change: &mut Transition<'_>,
+        (application, version): (Application, Version),
+        claimed: BTreeSet<String>,
+    ) -> Outcome {
+        let mut steps = steps_of_deployment(&self.spec, self.promote, change.state.protocol);
+        steps.retain(|step| self.package.is_none() || *step != StepName::Prepare);
+        let is_update = self.promote
+            && change
+                .state
+                .needs_backup_first(&application, &version, self.backs_up);
+        if is_update {
+            add_backup_step(&mut steps);
+        }
+        let target = change.add_version(application, version, claimed);
+        let outcome = change.begin_job(JobKind::Deploy, target, &steps);
+        if is_update && let Some(application) = change.application(target.application) {
+            application.update = application.job.map(|job| Update {
+                job,
+                version: target.version,
+                stage: UpdateStage::Preparing,
+                set: None,
+            });
+        }
+        outcome
+    }
+
     /// Returns the future application and version without changing the state.
     pub(crate) fn draft(
         &self,

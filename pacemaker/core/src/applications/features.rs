@@ -22,6 +22,8 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         instance_types,
         services,
         skips_comparison,
+        backs_up,
+        recipe,
     } = spec;
     // Parameters exist since the first protocol version.
     let has_directory = services.iter().any(ServiceSpec::is_directory);
@@ -58,6 +60,8 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
             keep_needs,
             log_needs,
             skips_comparison.then_some(Feature::fourth("`compare_releases`")),
+            (*backs_up || recipe.is_some())
+                .then_some(Feature::fourth("recipes and `backup_first`")),
             keep.iter()
                 .any(KeptPath::is_in_image)
                 .then_some(Feature::fourth("kept paths of images")),
@@ -108,6 +112,10 @@ fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
         (
             sandbox.has_own_network || !sandbox.allow_from.is_empty(),
             Feature::fourth("`own_network` and `allow_from`"),
+        ),
+        (
+            runtime.image().is_some_and(|one| !one.container.is_usual()),
+            Feature::fourth("`environment`, `contents`, `read_only`, `restart` and `ready`"),
         ),
         (overlap.is_some(), Feature::fourth("overlap on kept paths")),
         (!is_default(rules), Feature::RULES),

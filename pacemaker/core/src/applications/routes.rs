@@ -167,9 +167,10 @@ impl State {
         instance_type: &InstanceTypeSpec,
     ) -> Route {
         let mut backends = self.backends(version, instance_type);
-        if instance_type.exclusive
-            && application.awaits_pages()
-            && application.exclusive_owner == Some(version.number)
+        if application.is_updating()
+            || instance_type.exclusive
+                && application.awaits_pages()
+                && application.exclusive_owner == Some(version.number)
         {
             backends.clear();
         }
@@ -186,6 +187,7 @@ impl State {
                 .unwrap_or_default(),
             instance_type: instance_type.name.clone(),
             hold: (application.is_resuming
+                || application.is_updating()
                 || application.stopped == Some(Stopped::Publishing)
                 || (application.handover || application.is_held) && instance_type.exclusive)
                 && backends.is_empty(),

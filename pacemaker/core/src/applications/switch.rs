@@ -87,6 +87,7 @@ impl Transition<'_> {
         if let Some(from) = switch.from {
             self.adopt_untouched(id, from, switch.to);
         }
+        self.complete_update(id);
         self.end_canary(id);
         self.adopt_crons(id);
     }

@@ -111,6 +111,7 @@ impl State {
             change: version.change.clone(),
             revision: version.revision.clone(),
             retreat: version.retreat.clone(),
+            recipe: version.spec.recipe.clone(),
             is_untried: version.is_untried,
             instance_types: version
                 .spec
@@ -126,6 +127,11 @@ impl State {
             name: spec.name.clone(),
             image: spec.runtime.image().map(|image| image.source.to_string()),
             interpolates: spec.runtime.image().is_some_and(|image| image.interpolates),
+            has_environment: spec
+                .runtime
+                .image()
+                .is_some_and(|image| image.container.environment.is_some()),
+            is_public: Some(spec.is_public()),
             auto_update: spec.runtime.image().is_some_and(|image| image.is_updated),
             port: spec.sandbox.port,
             quantity: version.quantity(&spec.name),
@@ -173,6 +179,11 @@ fn instance_view(state: &State, instance: &Instance) -> InstanceView {
         is_overloaded: instance.is_overloaded(),
         is_moving: instance.is_moving,
         is_asleep: state.is_asleep(instance),
+        is_completed: instance.seen.state == common::instance::InstanceState::Running
+            && instance.seen.pid.is_none()
+            && state
+                .type_of(instance)
+                .is_some_and(|(_, spec)| spec.standalone),
         // Not part of the state: the leader adds it from reports.
         usage: None,
     }

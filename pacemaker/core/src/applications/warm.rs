@@ -23,8 +23,9 @@ impl Transition<'_> {
             return;
         };
         let warm = application.warm;
+        let job = self.state.running_job(application);
         if let Some(from) = switch.from
-            && application.is_restart(switch)
+            && (application.is_restart(switch) || job.is_some_and(|one| one.job.is_safe_update()))
         {
             self.set_version_goal(id, from, VersionGoal::Registered);
             self.set_version_state(id, from, VersionState::Ready);

@@ -23,7 +23,7 @@ impl State {
         for application in self.applications.values() {
             if !application.crons.is_empty()
                 && application.current.is_some()
-                && application.stopped.is_none()
+                && !application.has_paused_crons()
                 && application.crons_version != application.current
             {
                 violations.push(format!(

@@ -24,7 +24,7 @@ impl Transition<'_> {
         let Some(number) = application.current else {
             return;
         };
-        let is_stopped = application.stopped.is_some();
+        let is_stopped = application.has_paused_crons();
         let specs_of = |number| {
             let version = application.versions.get(&number);
             let specs = version.map(|version| cron_specs(application, version));

@@ -194,6 +194,8 @@ impl Facts {
             logs,
             prepare: _,
             skips_comparison: _,
+            backs_up: _,
+            recipe: _,
             release: _,
             instance_types,
             services: _,

@@ -1,5 +1,7 @@
 //! The command that gives an application a whole definition, with a release if its processes change.
 
+use std::collections::BTreeMap;
+
 use common::api::VersionState;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::JobKind;
@@ -41,6 +43,8 @@ pub enum Operation {
     Edit,
     /// The same in a release that starts next to the current one.
     Try,
+    /// The same as a safe update, which backs up the data first.
+    Update,
     /// A change for the deployment that follows.
     Prepare,
     /// The code of this release runs with the current settings.
@@ -109,7 +113,11 @@ impl LogCommand for Define {
         }
         change.write_definition(defined, &self.before, &self.wanted);
         match &self.operation {
-            Operation::Edit | Operation::Try | Operation::Prepare | Operation::Reuse(_) => {}
+            Operation::Edit
+            | Operation::Try
+            | Operation::Update
+            | Operation::Prepare
+            | Operation::Reuse(_) => {}
             Operation::Follow(original) => change.record_followed(id, (**original).clone()),
             Operation::Transfer(source) => change.begin_transfer(id, *source, self.before.stopped),
         }
@@ -127,7 +135,7 @@ impl Define {
 
     fn describe(&self) -> String {
         match &self.operation {
-            Operation::Edit | Operation::Try | Operation::Prepare => {
+            Operation::Edit | Operation::Try | Operation::Update | Operation::Prepare => {
                 self.before.summarize(&self.wanted)
             }
             Operation::Reuse(release) => {
@@ -169,6 +177,8 @@ impl Define {
             package: code.package.as_ref().map(|package| package.digest.clone()),
             origin: None,
             settings_of: None,
+            secrets: BTreeMap::new(),
+            backs_up: self.operation == Operation::Update,
         }
     }
 

@@ -60,7 +60,7 @@ impl LogCommand for SetStopped {
 
 impl Transition<'_> {
     /// Crons do not make up for the time in which the application was stopped.
-    pub(super) fn set_stopped(&mut self, id: ApplicationId, stopped: Option<Stopped>) {
+    pub(crate) fn set_stopped(&mut self, id: ApplicationId, stopped: Option<Stopped>) {
         if let Some(application) = self.application(id) {
             // Routers hold requests until the instances run.
             application.is_resuming |=

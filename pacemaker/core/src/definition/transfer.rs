@@ -74,7 +74,7 @@ impl State {
     }
 
     /// The services whose data can be copied. Databases come last, so that they are copied first.
-    pub(super) fn copied_services(&self, application: &Application) -> Vec<ServiceName> {
+    pub(crate) fn copied_services(&self, application: &Application) -> Vec<ServiceName> {
         let used = application
             .current_version()
             .into_iter()
@@ -88,7 +88,7 @@ impl State {
     }
 
     /// True if no process of an application can write.
-    fn is_quiet(&self, application: &Application) -> bool {
+    pub(crate) fn is_quiet(&self, application: &Application) -> bool {
         let mut instances = application
             .versions
             .values()
@@ -99,7 +99,11 @@ impl State {
     }
 
     /// Fails as busy while a service has an order, and afterwards if that has failed.
-    fn check_order_ended(&self, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
+    pub(crate) fn check_order_ended(
+        &self,
+        id: ApplicationId,
+        service: &ServiceName,
+    ) -> Result<(), Rejection> {
         let backups = self.find_application(id)?.backups.get(service);
         wait_until(backups.is_none_or(|one| one.wanted.is_none()))?;
         let failure = backups.and_then(|one| one.ended.as_ref()?.failure.as_ref());
@@ -132,8 +136,8 @@ impl State {
     }
 }
 
-/// Fails as busy, so that a transfer continues after a later command.
-fn wait_until(condition: bool) -> Result<(), Rejection> {
+/// Fails as busy, so that a transfer or an update continues after a later command.
+pub(crate) fn wait_until(condition: bool) -> Result<(), Rejection> {
     condition
         .then_some(())
         .ok_or_else(|| RejectionCode::Busy.with(""))
@@ -233,11 +237,7 @@ impl Transition<'_> {
         if transfer.stage == TransferStage::Deploying {
             let source = self.state.find_application(from)?;
             // Visitors must not wait for a shell or a backup.
-            let is_idle =
-                source.job.is_none() && source.runs.is_empty() && source.orders().next().is_none();
-            wait_until(
-                !is_published || is_idle && source.crons.values().all(|cron| cron.live.is_empty()),
-            )?;
+            wait_until(!is_published || source.job.is_none() && source.is_at_rest())?;
             transfer.services = self.state.copied_services(source);
             transfer
                 .services

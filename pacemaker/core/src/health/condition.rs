@@ -45,7 +45,10 @@ impl State {
     /// The state of an application. What visitors notice comes before what its developers are doing.
     #[must_use]
     pub fn condition(&self, application: &Application) -> ConditionView {
-        let is_switching = application.handover || application.is_held || application.is_resuming;
+        let is_switching = application.handover
+            || application.is_held
+            || application.is_resuming
+            || application.is_updating();
         let Some(version) = application.current_version() else {
             return self.condition_without_release(application);
         };

@@ -11,6 +11,7 @@ use common::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{PageSource, has_pages};
+use crate::applications::update::BACKUP_STEP;
 use crate::instances::{Level, has_reached};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
@@ -138,7 +139,8 @@ impl State {
             application.versions.get(&record.job.version_number)?,
         );
         let waiting = match (&stage, record.step()?) {
-            (PageCheck::BeforeSwitch, StepName::Healthy) => None,
+            // In a safe update, the current release stops in the earlier of these steps.
+            (PageCheck::BeforeSwitch, BACKUP_STEP | StepName::Healthy) => None,
             (PageCheck::AfterHandover(types), StepName::Promote) => Some(types),
             _ => return None,
         };
@@ -153,7 +155,11 @@ impl State {
                 Some(types) => types.contains(&spec.name).then_some(PagePair {
                     old: None,
                     new,
-                    warm_up: HANDOVER_PATIENCE,
+                    warm_up: if application.update.is_some() {
+                        spec.start_timeout
+                    } else {
+                        HANDOVER_PATIENCE
+                    },
                 })?,
                 None => PagePair {
                     old: Some(self.source_in(current, &spec.name)?),
@@ -192,7 +198,7 @@ impl Transition<'_> {
                     application.versions.get(&target.version)?,
                 );
                 let switches = job.kind != JobKind::Rollback
-                    && job.by.is_some()
+                    && (job.by.is_some() || application.update.is_some())
                     && job.steps.iter().any(|step| step.name == StepName::Promote);
                 Some(
                     switches

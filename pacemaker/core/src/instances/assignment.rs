@@ -307,6 +307,11 @@ impl Version {
             .as_ref()
             .map_or(&spec.name, |files| &files.of);
         let secrets = self.add_variables(&mut env, Some(name));
+        if let Some(image) = spec.runtime.image() {
+            let own = self.settings.types.get(name).into_iter().flatten();
+            let own = own.map(|(name, _)| name.as_str());
+            common::credentials::add_own_templates(&mut env, image, own);
+        }
         (env, secrets)
     }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::{HeartReport, InstanceReport};
 use common::id::{Generation, InstanceId, NodeId};
-use common::instance::{Failure, InstanceState, OUTPUT_TAIL_MAX_BYTES};
+use common::instance::{Failure, FailureCode, InstanceState, OUTPUT_TAIL_MAX_BYTES};
 use common::node::Role;
 use common::protocol::ProtocolVersion;
 
@@ -234,7 +234,12 @@ impl Transition<'_> {
             (_, _) => Exposure::Out,
         };
         self.expose(id, exposure);
-        if seen.state == InstanceState::Failed && knows_goal && wants_process {
+        // No retry would change the package, so a job that only installs it must not wait.
+        let is_refused = self.state.protocol >= ProtocolVersion::FOURTH
+            && failure
+                .as_ref()
+                .is_some_and(|one| one.code == FailureCode::PackageRefused);
+        if seen.state == InstanceState::Failed && knows_goal && (wants_process || is_refused) {
             self.fail_job_of(&before, failure.as_ref());
             self.cancel_sibling_moves(&before);
         }

@@ -153,6 +153,7 @@ impl Transition<'_> {
             .job
             .steps
             .iter_mut()
+            .take_while(|earlier| earlier.name != step)
             .filter(|earlier| earlier.name < step)
         {
             if earlier.state != JobState::Succeeded {

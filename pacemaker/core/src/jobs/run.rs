@@ -80,6 +80,14 @@ impl LogCommand for StartRun {
                 stopped.describe()
             )));
         }
+        // The clients that copy the data have no author.
+        if application.is_updating() && change.by.is_some() {
+            let reason = format!(
+                "`{}` is being updated: try again in a moment",
+                application.name
+            );
+            return Err(RejectionCode::Busy.with(reason));
+        }
         if application.has_holding_order() {
             let reason = format!(
                 "the files of `{}` are being replaced or moved: try again in a moment",

@@ -18,6 +18,7 @@ use common::job::{JobKind, JobState, StepName};
 use common::protocol::ProtocolVersion;
 
 use crate::action::Action;
+use crate::applications::update::BACKUP_STEP;
 use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
@@ -76,6 +77,7 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::Services, JobKind::Delete) => &services::Remove,
         (StepName::Services, _) => &services::Provide,
         (FINAL_BACKUP_STEP, JobKind::Delete) => &services::BackUp,
+        (BACKUP_STEP, JobKind::Deploy) => &services::BackUpFirst,
         (StepName::Run, _) => &run::Run,
         (StepName::Source | StepName::Manifest | StepName::Package, _) => &NoOpStep,
     }
@@ -231,6 +233,7 @@ impl Transition<'_> {
             };
             let step = step_logic(kind, name);
             self.begin_step(job, name, step);
+            self.advance_update(id);
             self.hand_over(id);
             let context = self
                 .job_of(id)
@@ -240,6 +243,7 @@ impl Transition<'_> {
             }
             self.succeed_step(job, name, step);
         }
+        self.advance_update(id);
         self.record_stopped_writers(id);
         self.end_handover(id);
     }
@@ -309,6 +313,8 @@ mod tests {
     fn deployment_has_only_the_steps_that_it_needs() {
         let mut spec = VersionSpec {
             skips_comparison: false,
+            backs_up: false,
+            recipe: None,
             application: ApplicationName::parse("shop").unwrap(),
             home: None,
             logs: None,

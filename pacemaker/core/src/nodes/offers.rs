@@ -167,6 +167,12 @@ pub(crate) fn has_ability(description: &NodeDescription, ability: Capability) ->
 fn ability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
     let ability = if spec.sandbox.has_apt {
         Capability::Apt
+    } else if spec
+        .runtime
+        .image()
+        .is_some_and(|one| !one.container.is_usual())
+    {
+        Capability::Compose
     } else {
         Capability::Images
     };
@@ -185,6 +191,9 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
     };
     let action = match ability {
         Capability::Images | Capability::Network => "run images, or types with `port` or `public`",
+        Capability::Compose => {
+            "run images with `environment`, `contents`, `read_only`, `restart` or `ready`"
+        }
         Capability::Buildah => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
     };

@@ -313,7 +313,9 @@ impl State {
             let cause = format!("{kind}/{}", spec.name);
             let incidents = &self.notifications.incidents;
             let is_reported = incidents.contains_key(&cause_of(application.id, &cause));
-            let is_paused = (application.is_held || application.handover) && !is_reported;
+            let is_paused =
+                (application.is_held || application.handover || application.is_updating())
+                    && !is_reported;
             let is_down = self.is_down(version, spec) && !is_paused;
             let failure = instances().find_map(|one| one.seen.failure.as_ref());
             let crashed = failure.map(|failure| failure.message.clone());

@@ -35,6 +35,7 @@ use crate::records::repositories::Repository;
 use crate::records::rules::ApplicationRules;
 use crate::records::services::{Rotation, ServiceReference};
 use crate::records::settings::Value;
+use crate::records::updates::Update;
 use crate::records::upgrades::{OldServerData, Upgrade};
 
 /// The number of origins that are kept per application: enough for the forks, mirrors and checkouts of a company.
@@ -203,6 +204,9 @@ pub struct Application {
     /// Set while its requests fail or are slow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<ConditionView>,
+    /// The safe update that is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub update: Option<Update>,
 }
 
 /// An automatic change of a type's quantity.
@@ -331,6 +335,13 @@ impl Application {
             .filter_map(|backups| backups.wanted.as_ref())
     }
 
+    /// True if no one-off command, cron or work on its data is in progress.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.runs.is_empty()
+            && self.orders().next().is_none()
+            && self.crons.values().all(|cron| cron.live.is_empty())
+    }
+
     /// The order that is copying its files to another node.
     pub(crate) fn outgoing_move(&self) -> Option<&BackupOrder> {
         self.orders()
@@ -397,6 +408,7 @@ impl Application {
             page_check: None,
             watch: None,
             trouble: None,
+            update: None,
         }
     }
 

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::job::JobKind;
+use common::protocol::ProtocolVersion;
 use common::settings::{Settings, VariableName};
 use serde::{Deserialize, Serialize};
 
+use super::required::missing_settings;
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
 use crate::limits::{APPLICATIONS_MAX, MESSAGE_MAX_BYTES};
@@ -85,6 +87,9 @@ impl LogCommand for ChangeSettings {
             return Ok(Outcome::Done);
         };
         self.check_types(version)?;
+        if state.protocol >= ProtocolVersion::FOURTH {
+            check_still_set(version, &settings)?;
+        }
         let version = Version {
             settings,
             is_released: false,
@@ -95,6 +100,21 @@ impl LogCommand for ChangeSettings {
         let steps = with_release(&version, &switching_steps());
         change.redeploy(id, &version, JobKind::Promote, &steps)
     }
+}
+
+/// Refuses to take the value from a setting that a version requires.
+fn check_still_set(version: &Version, settings: &Settings<Value>) -> Result<(), Rejection> {
+    let is_shared = |name: &str| {
+        version
+            .workspace_secrets
+            .keys()
+            .any(|one| one.as_str() == name)
+    };
+    let [before, after] =
+        [&version.settings, settings].map(|one| missing_settings(&version.spec, one, &is_shared));
+    after.difference(&before).next().map_or(Ok(()), |name| {
+        Err(RejectionCode::Invalid.with(format!("the application requires a value for {name}")))
+    })
 }
 
 impl ChangeSettings {

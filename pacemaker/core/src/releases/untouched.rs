@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::InstanceTypeSpec;
+use common::application::image::Readiness;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
 use common::job::StepName;
 use common::protocol::ProtocolVersion;
@@ -37,6 +38,13 @@ impl State {
         if same.len() == types.len() && next.overrides == current.overrides {
             same.clear();
         }
+        // A migration runs once in each release.
+        for spec in types {
+            let image = spec.runtime.image();
+            if image.is_some_and(|image| image.container.ready == Readiness::Completed) {
+                same.remove(&spec.name);
+            }
+        }
         let troubled = self
             .instances_of(current)
             .filter(|one| one.seen.restarts > 0);
@@ -68,6 +76,9 @@ impl Version {
                 .as_ref()
                 .map_or(&spec.name, |files| &files.of);
             super::add_to(&mut env, &version.settings, Some(of));
+            if let Some(used) = version.used_names(spec) {
+                env.retain(|name, _| used.contains(name));
+            }
             InstanceTypeSpec {
                 quantity: 0,
                 scale: None,
@@ -111,7 +122,7 @@ impl Transition<'_> {
                     .job
                     .steps
                     .iter()
-                    .find(|step| step.name == StepName::Promote)?;
+                    .find(|step| step.name == StepName::Promote && application.update.is_none())?;
                 Some(state.untouched_types(
                     application.current_version()?,
                     application.versions.get(&target.version)?,

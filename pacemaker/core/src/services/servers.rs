@@ -180,6 +180,8 @@ impl LogCommand for MakeServer {
             origin: None,
             package: None,
             settings_of: None,
+            secrets: std::collections::BTreeMap::new(),
+            backs_up: false,
         };
         let (mut application, mut version) = deploy.draft(application, no_package, None, change);
         change.state.bind_to_files(&mut application, &mut version)?;
@@ -408,6 +410,8 @@ impl Application {
 fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError> {
     Ok(VersionSpec {
         skips_comparison: false,
+        backs_up: false,
+        recipe: None,
         application: name,
         home: None,
         logs: None,

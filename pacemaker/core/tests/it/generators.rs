@@ -96,6 +96,8 @@ pub(crate) fn version_spec(
 ) -> VersionSpec {
     VersionSpec {
         skips_comparison: false,
+        backs_up: false,
+        recipe: None,
         application: ApplicationName::parse(application).unwrap(),
         home: None,
         logs: None,

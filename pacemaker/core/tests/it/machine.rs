@@ -539,6 +539,8 @@ fn deployment(application: u8, quantity: u32, shape: Shape, promote: bool) -> Co
         origin: None,
         package: None,
         settings_of: None,
+        secrets: BTreeMap::new(),
+        backs_up: false,
     })
 }
 

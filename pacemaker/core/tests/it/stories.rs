@@ -37,6 +37,7 @@ mod shutdowns;
 mod spread;
 mod standby;
 mod switchovers;
+mod updates;
 mod upgrades;
 mod users;
 mod weights;

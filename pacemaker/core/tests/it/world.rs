@@ -45,7 +45,7 @@ pub(crate) const SETTINGS: ClusterSettings = ClusterSettings {
     certificate_ttl: Span::seconds(24 * 3600),
 };
 
-fn default_workspace() -> WorkspaceStub {
+pub(crate) fn default_workspace() -> WorkspaceStub {
     "default".parse().unwrap()
 }
 
@@ -214,6 +214,8 @@ impl World {
             origin: None,
             package: None,
             settings_of: None,
+            secrets: BTreeMap::new(),
+            backs_up: false,
         }))?;
         let Outcome::Job {
             job,

@@ -249,6 +249,8 @@ fn redeployment(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<St
         package: None,
         origin: None,
         settings_of: None,
+        secrets: BTreeMap::new(),
+        backs_up: false,
     };
     Some((deploy, tracked_images(application)))
 }

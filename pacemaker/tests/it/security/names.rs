@@ -175,6 +175,7 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
         suggested_keep: Vec::new(),
         clean: false,
         unless_unchanged: false,
+        backup: false,
         suggested_services: Vec::new(),
     };
     let started = client.deploy(&request, name).await.unwrap();

@@ -4,9 +4,11 @@ use common::api::VersionState;
 use common::protocol::ProtocolVersion;
 
 use super::{StepContext, StepLogic};
+use crate::instances::is_type_settled;
 use crate::node_reports::NodeReports;
-use crate::records::applications::{VersionGoal, VersionTarget};
+use crate::records::applications::{Version, VersionGoal, VersionTarget};
 use crate::records::definitions::TransferStage;
+use crate::records::updates::UpdateStage;
 use crate::transition::Transition;
 
 /// Waits until the services of a version exist as its manifest describes them.
@@ -46,6 +48,37 @@ impl StepLogic for BackUp {
         let services = context.application.awaited_backups();
         let waits = services.map(|service| format!("a final backup of `{service}` is being made"));
         waits.collect()
+    }
+}
+
+/// Waits until a safe update has stopped the application and backed it up (`applications::update`).
+pub(crate) struct BackUpFirst;
+
+impl StepLogic for BackUpFirst {
+    fn is_met(&self, context: &StepContext<'_>) -> bool {
+        // Deployments of the first protocol version have this step too.
+        let (state, application) = (context.state, context.application);
+        let has_servers = |version: &Version| {
+            let types = version.spec.instance_types.iter();
+            types
+                .filter(|spec| application.serves_migration(version, spec))
+                .all(|spec| is_type_settled(state, application, version, spec))
+        };
+        application.update.is_none_or(|update| {
+            update.stage > UpdateStage::BackingUp
+                && application.current_version().is_none_or(has_servers)
+        })
+    }
+
+    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        let text = match context.application.update.map(|update| update.stage) {
+            Some(UpdateStage::Preparing | UpdateStage::Waiting) => {
+                "one-off commands, crons and backups must end first"
+            }
+            Some(UpdateStage::Stopping) => "the application is stopping, and requests wait",
+            _ => "the data is being backed up, and requests wait",
+        };
+        vec![text.to_owned()]
     }
 }
 

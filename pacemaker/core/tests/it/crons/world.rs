@@ -202,6 +202,8 @@ impl CronWorld {
             origin: None,
             package: None,
             settings_of: None,
+            secrets: BTreeMap::new(),
+            backs_up: false,
         }));
         let Ok(Outcome::Job { application, .. }) = outcome else {
             panic!("a deployment makes a job, not {outcome:?}");

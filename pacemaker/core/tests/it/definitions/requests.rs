@@ -65,6 +65,8 @@ pub(super) fn deploy_source(
         package: None,
         origin: None,
         settings_of: None,
+        secrets: std::collections::BTreeMap::new(),
+        backs_up: false,
     }))
 }
 

@@ -222,6 +222,8 @@ fn repeated_request_with_the_same_key_has_one_effect() {
             origin: None,
             package: None,
             settings_of: None,
+            secrets: BTreeMap::new(),
+            backs_up: false,
         });
         command.with_key(key)
     };
@@ -256,6 +258,8 @@ fn application_records_where_it_was_deployed_from() {
             }),
             package: None,
             settings_of: None,
+            secrets: BTreeMap::new(),
+            backs_up: false,
         }));
         world.finish(job_of(&outcome.unwrap()));
         let application = world.state.applications().values().next().unwrap();

@@ -88,6 +88,8 @@ fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
             origin: None,
             package: None,
             settings_of: None,
+            secrets: BTreeMap::new(),
+            backs_up: false,
         }))
     };
 

@@ -134,5 +134,7 @@ fn deployment(source: &Digest) -> Command {
         origin: None,
         package: None,
         settings_of: None,
+        secrets: std::collections::BTreeMap::new(),
+        backs_up: false,
     })
 }

@@ -113,6 +113,8 @@ fn repeated_deployment_is_idempotent_even_with_a_different_cron_key() {
             origin: None,
             package: None,
             settings_of: None,
+            secrets: std::collections::BTreeMap::new(),
+            backs_up: false,
         });
         command.with_key("again")
     };

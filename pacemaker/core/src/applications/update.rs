@@ -1,0 +1,276 @@
+//! Safe updates: deployments that back up the data first, and return to it if they fail.
+//!
+//! ```text
+//! Preparing ─► Waiting ─► Stopping ─► BackingUp ─► Migrating ─► Starting ─► the release is current
+//!                                                      └────────────┴─ the job fails ─► Reverting ─► Restoring
+//! ```
+//! Until the new release is current, it gets no requests, and neither its crons nor its workers run. So going back loses
+//! nothing but its migrations. An update advances at the end of every command, and needs no particular leader.
+
+use common::api::VersionState;
+use common::api::definitions::Stopped;
+use common::application::InstanceTypeSpec;
+use common::application::image::Readiness;
+use common::id::ApplicationId;
+use common::job::{JobFailure, StepName};
+use common::protocol::ProtocolVersion;
+
+use crate::definition::transfer::wait_until;
+use crate::log_command::LogCommand as _;
+use crate::records::applications::{Application, Version, VersionGoal};
+use crate::records::health::PageCheck;
+use crate::records::jobs::{FINAL_BACKUP_STEP, JobRecord};
+use crate::records::outcome::{Rejection, RejectionCode};
+use crate::records::updates::{Update, UpdateStage};
+use crate::services::backup_sets::{BackUpSet, RestoreSet};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// The step that stops the application and backs it up. Released clients could not read a new kind of step.
+pub(crate) const BACKUP_STEP: StepName = FINAL_BACKUP_STEP;
+
+/// Changes the steps of a deployment so that all slow work is done before the application stops.
+pub(super) fn add_backup_step(steps: &mut Vec<StepName>) {
+    let release = steps
+        .iter()
+        .copied()
+        .find(|step| *step == StepName::Release);
+    steps.retain(|step| *step != StepName::Release);
+    let start = steps.partition_point(|step| *step < StepName::Start);
+    steps.splice(start..start, [BACKUP_STEP].into_iter().chain(release));
+}
+
+impl State {
+    /// True if a version is deployed as a safe update: by request, or because it has other code and its manifest says so.
+    pub(super) fn needs_backup_first(
+        &self,
+        application: &Application,
+        next: &Version,
+        is_requested: bool,
+    ) -> bool {
+        let is_due = application.current_version().is_some_and(|current| {
+            let has_other_code = (&current.source, current.spec.image_sources())
+                != (&next.source, next.spec.image_sources());
+            is_requested
+                || has_other_code
+                    && (next.spec.backs_up || next.spec.images().any(|image| image.is_updated))
+        });
+        is_due
+            && self.protocol >= ProtocolVersion::FOURTH
+            && !self.copied_services(application).is_empty()
+    }
+}
+
+impl Application {
+    /// True while an update keeps its current release from running, and routers hold its requests.
+    #[must_use]
+    pub fn is_updating(&self) -> bool {
+        self.update
+            .is_some_and(|update| update.stage > UpdateStage::Waiting)
+    }
+
+    /// True while no cron fires.
+    pub(crate) fn has_paused_crons(&self) -> bool {
+        let update = self.update;
+        self.stopped.is_some() || update.is_some_and(|one| one.stage > UpdateStage::Preparing)
+    }
+
+    /// True for a private image of the current release, such as a database, that release commands may need now.
+    pub(crate) fn serves_migration(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
+        let update = self
+            .update
+            .filter(|one| one.stage == UpdateStage::Migrating);
+        let next = update.and_then(|update| self.versions.get(&update.version));
+        next.is_some_and(|next| next.spec.release.is_some())
+            && self.current == Some(version.number)
+            && spec.runtime.image().is_some()
+            && !spec.is_public()
+            && !is_background(version, spec)
+    }
+
+    /// True if the instances of a type must not run now, because of an update.
+    pub(crate) fn waits_for_update(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
+        match self.update {
+            Some(update) if update.version == version.number => {
+                update.stage != UpdateStage::Starting || is_background(version, spec)
+            }
+            Some(_) | None => self.is_updating() && !self.serves_migration(version, spec),
+        }
+    }
+}
+
+/// True for a worker that the release does not need in order to start. It could do what no backup undoes.
+fn is_background(version: &Version, spec: &InstanceTypeSpec) -> bool {
+    let mut types = version.spec.instance_types.iter();
+    let image = spec.runtime.image();
+    spec.standalone
+        && image.is_none_or(|image| image.container.ready == Readiness::Started)
+        && !types.any(|other| other.sandbox.after.contains(&spec.name))
+}
+
+impl Transition<'_> {
+    /// Advances the update of an application as far as the state allows.
+    pub(crate) fn advance_update(&mut self, id: ApplicationId) {
+        while let Some(update) = self.state.applications.get(&id).and_then(|one| one.update) {
+            match self.next_stage(id, update) {
+                Ok(next) => self.set_update(id, next),
+                Err(rejection) if rejection.code == RejectionCode::Busy => return,
+                Err(rejection) => self.fail_update(id, update, &rejection.message),
+            }
+        }
+    }
+
+    /// Begins the next stage. Fails as busy if the present one is not done.
+    fn next_stage(
+        &mut self,
+        id: ApplicationId,
+        mut update: Update,
+    ) -> Result<Option<Update>, Rejection> {
+        let state = &*self.state;
+        let application = state.find_application(id)?;
+        let step = state.jobs.get(&update.job).and_then(JobRecord::step);
+        update.stage = match update.stage {
+            UpdateStage::Preparing
+            | UpdateStage::Waiting
+            | UpdateStage::Stopping
+            | UpdateStage::BackingUp
+                if step.is_none() =>
+            {
+                return Ok(None);
+            }
+            UpdateStage::Migrating | UpdateStage::Starting if step.is_none() => {
+                return Ok(self.begin_reverting(id, update));
+            }
+            UpdateStage::Preparing => {
+                let has_pages = application.page_check != Some(PageCheck::BeforeSwitch);
+                wait_until(step == Some(BACKUP_STEP) && has_pages)?;
+                UpdateStage::Waiting
+            }
+            UpdateStage::Waiting => {
+                // Visitors must not wait for a shell, a cron or another backup.
+                wait_until(application.is_at_rest())?;
+                self.stop_warm(id);
+                UpdateStage::Stopping
+            }
+            UpdateStage::Stopping => {
+                wait_until(state.is_quiet(application))?;
+                let backup = BackUpSet {
+                    application: id,
+                    is_for_cluster: false,
+                };
+                backup.apply(self)?;
+                let last = self.state.find_application(id)?.last_set.as_ref();
+                update.set = last.map(|set| set.number);
+                UpdateStage::BackingUp
+            }
+            UpdateStage::BackingUp => {
+                state.check_set_ended(application)?;
+                UpdateStage::Migrating
+            }
+            UpdateStage::Migrating => {
+                wait_until(step >= Some(StepName::Start))?;
+                UpdateStage::Starting
+            }
+            // It ends when the release becomes current.
+            UpdateStage::Starting => return Err(RejectionCode::Busy.with("")),
+            UpdateStage::Reverting => {
+                wait_until(state.is_quiet(application))?;
+                let restore = RestoreSet {
+                    application: id,
+                    set: update.set,
+                };
+                restore.apply(self)?;
+                UpdateStage::Restoring
+            }
+            UpdateStage::Restoring => return state.check_set_ended(application).map(|()| None),
+        };
+        Ok(Some(update))
+    }
+
+    /// Decides whether the data goes back after a failure.
+    fn begin_reverting(&mut self, id: ApplicationId, update: Update) -> Option<Update> {
+        let (set, typed) = (update.set?, self.state.typed(id));
+        if let Some(version) = self.version(id, update.version) {
+            version.is_released = false;
+        }
+        if self.state.borrowers(id).next().is_some() {
+            self.set_stopped(id, Some(Stopped::All));
+            let text = format!(
+                "The application stays stopped, because others may have written to its data since the backup: `pm service restore {typed} --all={set}` goes back anyway, and `pm start {typed}` starts it"
+            );
+            self.add_to_failure(update, &text);
+            return None;
+        }
+        let text = format!(
+            "The data goes back to set {set}, from before the update, and the replaced data is kept for a week"
+        );
+        self.add_to_failure(update, &text);
+        Some(Update {
+            stage: UpdateStage::Reverting,
+            ..update
+        })
+    }
+
+    /// Ends an update whose backup or restore has failed.
+    fn fail_update(&mut self, id: ApplicationId, update: Update, reason: &str) {
+        if update.stage >= UpdateStage::Reverting {
+            // The old release must not run on data that the new one has migrated.
+            self.set_stopped(id, Some(Stopped::All));
+            let (set, typed) = (update.set.unwrap_or_default(), self.state.typed(id));
+            let text = format!(
+                "The restore failed, so the application is stopped: {reason}. Run `pm service restore {typed} --all={set}`, then `pm start {typed}`"
+            );
+            self.add_to_failure(update, &text);
+        } else {
+            let failure = JobFailure {
+                step: BACKUP_STEP,
+                code: "backup_failed".to_owned(),
+                message: format!("could not back up the data before the update: {reason}"),
+                output_tail: String::new(),
+                instance: None,
+            };
+            self.end_and_undo(update.job, Some(failure));
+        }
+        self.set_update(id, None);
+    }
+
+    fn add_to_failure(&mut self, update: Update, sentence: &str) {
+        if let Some(failure) = self
+            .job(update.job)
+            .and_then(|one| one.job.failure.as_mut())
+        {
+            failure.message = format!("{}. {sentence}", failure.message.trim_end_matches('.'));
+        }
+    }
+
+    /// Ends an update whose release has become current. The previous one stays stopped, because the data has changed.
+    pub(super) fn complete_update(&mut self, id: ApplicationId) {
+        let application = self.application(id).filter(|one| one.update.is_some());
+        let Some(application) = application else {
+            return;
+        };
+        application.watch = None;
+        if let Some(from) = application.switch.and_then(|switch| switch.from) {
+            self.set_version_goal(id, from, VersionGoal::Registered);
+            self.set_version_state(id, from, VersionState::Ready);
+        }
+        self.set_update(id, None);
+    }
+
+    fn set_update(&mut self, id: ApplicationId, update: Option<Update>) {
+        if let Some(application) = self.application(id) {
+            application.is_resuming |= application.is_updating() && update.is_none();
+            application.update = update;
+        }
+        self.adopt_crons(id);
+    }
+}
+
+impl State {
+    /// Fails as busy while the last set is being made or restored, and afterwards if that has failed.
+    fn check_set_ended(&self, application: &Application) -> Result<(), Rejection> {
+        wait_until(application.orders().all(|order| order.set.is_none()))?;
+        let mut services = application.last_set.iter().flat_map(|set| &set.services);
+        services.try_for_each(|service| self.check_order_ended(application.id, service))
+    }
+}

@@ -1,0 +1,170 @@
+//! Safe updates: what runs at which time, and when the data goes back.
+
+use common::application::{InstanceTypeSpec, VersionSpec};
+use common::id::{InstanceTypeName, JobId};
+use common::job::JobState;
+use common::manifest::service::FILESYSTEM;
+use pacemaker_core::command::{AbortJob, Command, Deploy, Restart};
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::settings::{Sealed, Value};
+
+use super::data_jobs::record_loaded;
+use super::lost_data::{SHOP, lead_for, record_outcome, shop};
+use super::{MAIN, current, hello, job_of};
+use crate::world::{Behaviour, World};
+
+/// An application with a site, a worker and files, whose update has stopped it and waits for its backup.
+fn stopped_for_update(behaviour: Behaviour) -> (World, JobId) {
+    let (mut world, mut spec) = shop(69, FILESYSTEM);
+    spec.instance_types.push(InstanceTypeSpec {
+        name: InstanceTypeName::parse("worker").unwrap(),
+        standalone: true,
+        hostnames: Vec::new(),
+        ..spec.instance_types[0].clone()
+    });
+    let spec = VersionSpec {
+        backs_up: true,
+        ..spec
+    };
+    world.deploy(&spec, Behaviour::Good, true).unwrap();
+    lead_for(&mut world, 10_000);
+    let (job, _) = world.deploy(&spec, behaviour, true).unwrap();
+    lead_for(&mut world, 10_000);
+    (world, job)
+}
+
+/// The release and the type of each instance that should have a process.
+fn wanted(world: &World) -> Vec<String> {
+    let nodes = (1..=3).filter_map(|node| world.state.assignment(common::id::NodeId(node), 0));
+    let instances = nodes.flat_map(|assignment| assignment.instances);
+    let running = instances.filter(|one| one.goal == common::instance::InstanceGoal::Running);
+    let mut all: Vec<String> = running
+        .map(|one| format!("{} {}", one.subject.version, one.instance_type))
+        .collect();
+    all.sort();
+    all
+}
+
+fn holds_requests(world: &World) -> bool {
+    let table = world.state.routes();
+    let route = table.lookup(MAIN).unwrap();
+    route.hold && route.backends.is_empty()
+}
+
+fn complete_backup(world: &mut World) {
+    let package = world.upload("backup");
+    record_outcome(world, Ok(Some((package, BackupLocation::Pacemakers))));
+}
+
+#[test]
+fn update_backs_up_while_nothing_runs_and_nothing_reaches_the_release_until_it_is_current() {
+    let (mut world, job) = stopped_for_update(Behaviour::Good);
+    assert_eq!((wanted(&world), holds_requests(&world)), (vec![], true));
+
+    complete_backup(&mut world);
+
+    for _ in 0..1000 {
+        if current(&world, SHOP).is_some_and(|number| number.0 == 2) {
+            break;
+        }
+        assert!(holds_requests(&world));
+        assert!(wanted(&world).iter().all(|one| one == "2 web"));
+        world.step();
+    }
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
+    lead_for(&mut world, 5_000);
+    assert_eq!(wanted(&world), ["2 web", "2 worker"]);
+    assert!(!holds_requests(&world));
+}
+
+#[test]
+fn failed_update_restores_the_set_before_the_old_release_runs() {
+    let (mut world, job) = stopped_for_update(Behaviour::FailsToStart);
+
+    complete_backup(&mut world);
+    lead_for(&mut world, 10_000);
+
+    let failure = world.job(job).failure.clone().unwrap();
+    assert!(
+        failure.message.contains("goes back to set 1"),
+        "{failure:?}"
+    );
+    assert!(world.state.wanted_backups()[0].order.restore.is_some());
+    assert_eq!((wanted(&world), holds_requests(&world)), (vec![], true));
+    let versions = &world.state.applications()[&SHOP].versions;
+    assert!(!versions.values().last().unwrap().is_released);
+    record_loaded(&mut world, 0);
+    record_outcome(&mut world, Ok(None));
+    lead_for(&mut world, 5_000);
+    assert_eq!(wanted(&world), ["1 web", "1 worker"]);
+    assert!(!holds_requests(&world));
+}
+
+#[test]
+fn application_stays_stopped_if_its_data_cannot_go_back() {
+    let (mut world, job) = stopped_for_update(Behaviour::FailsToStart);
+    complete_backup(&mut world);
+    lead_for(&mut world, 10_000);
+
+    record_outcome(&mut world, Err("the disk is full".to_owned()));
+    lead_for(&mut world, 5_000);
+
+    let failure = world.job(job).failure.clone().unwrap();
+    assert!(failure.message.contains("--all=1"), "{failure:?}");
+    assert_eq!(wanted(&world), [""; 0]);
+}
+
+#[test]
+fn update_without_a_backup_changes_nothing() {
+    for is_aborted in [false, true] {
+        let (mut world, job) = stopped_for_update(Behaviour::Good);
+
+        if is_aborted {
+            world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+        } else {
+            record_outcome(&mut world, Err("the disk is full".to_owned()));
+        }
+        lead_for(&mut world, 5_000);
+
+        assert_ne!(world.job(job).state, JobState::Succeeded);
+        assert_eq!(wanted(&world), ["1 web", "1 worker"]);
+        let orders = world.state.wanted_backups();
+        assert!(orders.iter().all(|due| due.order.restore.is_none()));
+    }
+}
+
+#[test]
+fn generated_secret_outlives_a_failed_deployment_and_a_restart() {
+    let mut world = World::new(69, 1);
+    let spec = hello(1);
+    let application = world.deploy_ok(&spec).application;
+    let deploy = |world: &mut World, secret: &str| {
+        let source = world.upload(secret).digest;
+        let command = Command::Deploy(Deploy {
+            secrets: [("KEY".parse().unwrap(), Sealed(secret.to_owned()))].into(),
+            workspace: crate::world::default_workspace(),
+            spec: Box::new(spec.clone()),
+            manifest: String::new(),
+            source,
+            promote: true,
+            cron_key: None,
+            revision: None,
+            origin: None,
+            package: None,
+            settings_of: None,
+            backs_up: false,
+        });
+        job_of(&world.apply(&command).unwrap())
+    };
+    let job = deploy(&mut world, "01");
+    world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+    let restart = world.apply(&Command::Restart(Restart { application }));
+    world.finish(job_of(&restart.unwrap()));
+
+    let job = deploy(&mut world, "02");
+    world.finish(job);
+
+    let settings = world.state.applications()[&application].settings();
+    let expected = Value::Secret(Sealed("01".to_owned()));
+    assert_eq!(Vec::from_iter(settings.all.values()), [&expected]);
+}
